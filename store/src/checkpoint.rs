@@ -31,15 +31,14 @@ const CHECKPOINT_BYTES: u64 = 1 << 20;
 /// The byte threshold for a log of few records. Large pastes do not shrink when merged.
 const CHECKPOINT_BYTES_OF_FEW: u64 = 4 << 20;
 
-/// A log of more records than this is due in any case: to load it takes a merge for each.
+/// A log with more records than this is always due, because loading it takes one merge per record.
 const CHECKPOINT_RECORDS_MAX: u64 = 16 << 10;
 
-/// What a record takes besides its delta.
+/// The estimated size of a record in addition to its delta.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
 
-/// Whether a log is long enough for a checkpoint, given what came since the last one and how large
-/// that is. A large state is written anew only after it has grown by a quarter: otherwise a long
-/// document under slow typing would be written again and again.
+/// Whether a log needs a checkpoint. `records` and `bytes` count the appends since the last checkpoint. They must add a
+/// quarter of that checkpoint's size, or slow typing would rewrite a large document again and again.
 pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     let long = records > CHECKPOINT_RECORDS
         || (bytes > CHECKPOINT_BYTES && records > 2 * TAIL_RECORDS)
@@ -71,7 +70,7 @@ pub(crate) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usi
         .count()
 }
 
-/// A delta or a checkpoint as the store keeps it: its bytes, and the version they lead to.
+/// A stored delta or checkpoint: its bytes, and the version that it leads to.
 #[derive(Debug, Clone)]
 pub(crate) struct StoredDelta {
     pub(crate) to: VersionVector,
@@ -138,7 +137,7 @@ mod tests {
         let merged = document([&*checkpoint.bytes, &late]).expect("a valid log");
         assert_eq!(merged.text("t").to_string(), "X");
 
-        // With a collected checkpoint, the acknowledged delta would make the log unreadable.
+        // If the checkpoint dropped its tombstones, the acknowledged delta would make the log unreadable.
         assert_eq!(ann.reclaim(0, 0, &[]), 3);
         assert!(document([&*ann.encode_whole(), &late]).is_err());
         Ok(())

@@ -51,7 +51,7 @@ use crate::store::{Owner, Store, StoreOptions, Stored};
 /// Free space is checked after this many bytes, and after each flush.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// What a record may take besides its delta.
+/// The space reserved for a record in addition to its delta.
 const RECORD_BYTES_MORE: usize = 1024;
 
 /// A [`Store`] that keeps an append-only log in a folder. Only one process can have it open.
@@ -60,18 +60,18 @@ pub struct LogStore {
     documents: RwLock<Documents>,
     owners: Mutex<BTreeMap<(u32, u64), Indexed<Binding>>>,
     marks: Mutex<BTreeMap<PurgeId, Indexed<Purged>>>,
-    /// The numbers of documents that were purged, which are not given again.
+    /// The numbers of purged documents. They are never reused.
     gone: Mutex<BTreeSet<u32>>,
     due: Mutex<BTreeSet<DocumentName>>,
     /// Also serializes checkpoints and compaction, which hold whole documents in memory.
     index: Mutex<Index>,
-    /// How far the index follows.
+    /// The log position up to which the index is current.
     indexed: AtomicU64,
-    /// Something else than the log has changed what should be in it.
+    /// Whether the index needs an update although the log may not have grown, because a document was marked corrupt.
     stale: AtomicBool,
     /// Compaction is pointless until the log reaches this length.
     gave_up: AtomicU64,
-    /// What may still be written before the disk is asked again.
+    /// The bytes that may still be written before free space is checked again.
     room: AtomicU64,
     free_bytes_min: u64,
     sizes: Thresholds,
@@ -121,8 +121,7 @@ impl LogStore {
             documents.last = number;
             let doubt = found.is_damaged() || found.head.damaged;
             let Some(name) = found.name else {
-                // Without its name a log belongs to nobody; the document comes back from those who
-                // hold it.
+                // A log without a name cannot be assigned to a document. Peers and clients upload the document again.
                 tracing::error!(number, "document name is missing; skipping its log");
                 continue;
             };
@@ -171,7 +170,7 @@ impl LogStore {
         for entry in doubtful {
             match store.contents(&entry) {
                 Ok(contents) => store.merge_recovered(&entry, contents)?,
-                // Whoever reads it says so.
+                // The document is now marked corrupt, and later reads report the error.
                 Err(StoreError::Corrupt { .. }) => {}
                 Err(error) => return Err(error),
             }
@@ -266,7 +265,7 @@ impl LogStore {
             .as_ref()
             .map_or(Ok(()), |hold| hold.upgrade_format(Kind::Log))?;
         self.merge(&entry, compaction)?;
-        // What came meanwhile has asked for another one, on top of what is merged now.
+        // Appends during the merge may have marked the document as due, based on its size before the merge.
         let state = lock(&entry.state);
         if !state.head.is_due() {
             lock(&self.due).remove(document);
@@ -400,7 +399,7 @@ impl Store for LogStore {
     }
 
     fn flush(&self) -> Result<(), StoreError> {
-        // Others may fill the disk, and a write that fails ends everything.
+        // Check free space at the next write: other processes may fill the disk, and a failed write is fatal.
         self.room.store(0, Ordering::Relaxed);
         self.log.flush()?;
         self.check_place()
@@ -504,7 +503,7 @@ impl Drop for LogStore {
         if self.check_place().is_err() {
             return;
         }
-        // The next start is quicker so; all that was promised is safe without.
+        // Updating the index only speeds up the next start. Acknowledged changes are durable without it.
         let mut index = lock(&self.index);
         let behind = self.log.end() > self.indexed.load(Ordering::Relaxed);
         if behind || self.stale.load(Ordering::Relaxed) {

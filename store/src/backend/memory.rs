@@ -29,18 +29,18 @@ struct Log {
     checkpoint: Option<StoredDelta>,
     records: Vec<StoredDelta>,
     bytes: u64,
-    /// Whether one of the records erases.
+    /// Whether one of the records erases content.
     erases: bool,
 }
 
 impl MemoryStore {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
     }
 
     fn logs(&self) -> MutexGuard<'_, BTreeMap<DocumentName, Log>> {
-        // Nothing here panics between two writes, so what a poisoned lock guards is whole.
+        // No critical section panics between two related writes, so the data behind a poisoned lock is consistent.
         self.logs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

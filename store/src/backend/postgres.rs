@@ -48,7 +48,8 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 /// How every statement makes its commit durable.
 const DURABLY: &str = "driftwood.durably()";
 
-/// The same with [`DatabaseSettings::ignore_fsync`]. A pooler would not keep a setting of the session.
+/// Used instead of [`DURABLY`] if [`DatabaseSettings::ignore_fsync`] is set. Each statement repeats the setting,
+/// because a pooler does not keep session settings.
 const DURABLY_WITHOUT_FSYNC: &str =
     "case set_config('driftwood.ignore_fsync', 'on', true) when 'on' then driftwood.durably() end";
 
@@ -88,7 +89,7 @@ impl Database {
     pub async fn connect_with(url: &str, settings: DatabaseSettings) -> Result<Self> {
         let pool = Pool::builder(Endpoint::parse(url)?)
             .max_size(settings.pool_size().map_err(StoreError::Unusable)?)
-            // Taking turns would keep every connection in use, even under a light load.
+            // FIFO order would keep every connection in use, even under a light load.
             .queue_mode(QueueMode::Lifo);
         let pool = pool.build().expect("a pool without timeouts is valid");
         tokio::spawn(close_idle_connections(pool.weak()));

@@ -33,26 +33,26 @@ const FILE: &str = "documents.redb";
 /// Free space is checked after this many bytes, and after each flush.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// Pages that a small record takes along when it is written.
+/// The space reserved per write for the pages that even a small record rewrites.
 const WRITE_BYTES_MORE: u64 = 16 << 10;
 
 /// A [`Store`] backed by a redb database in a folder. Only one process can have it open.
 pub struct RedbStore {
     tables: RwLock<Tables>,
     documents: RwLock<BTreeMap<DocumentName, Arc<Entry>>>,
-    /// The highest number of a document.
+    /// The highest document number assigned so far.
     last: AtomicU32,
     owners: Mutex<Owners>,
     marks: Mutex<Marks>,
     due: Mutex<BTreeSet<DocumentName>>,
-    /// What is to be written at the next sync.
+    /// The documents with changes to write at the next flush.
     unwritten: Mutex<BTreeMap<u32, Arc<Entry>>>,
-    /// One transaction at a time.
+    /// Serializes write transactions.
     writing: Mutex<()>,
     /// Held during a checkpoint, which relies on the state it read staying in place.
     merging: Mutex<()>,
     room: Mutex<u64>,
-    /// The folder, and how much of its disk is kept free.
+    /// The folder, and the free bytes to reserve on its disk.
     place: Option<(PathBuf, u64)>,
     hold: Option<FolderLock>,
 }
@@ -90,7 +90,7 @@ impl State {
         check_intact(self.damaged, document)
     }
 
-    /// The records up to here are in a table.
+    /// The number of the last record that has been written to the database.
     fn written(&self) -> u64 {
         self.head.last - self.waiting.len() as u64
     }
@@ -128,7 +128,7 @@ impl RedbStore {
             path: path.to_owned(),
             reason,
         };
-        // The engine asserts what it finds in its file, so damage can show as a panic.
+        // redb asserts on the contents of its file, so corruption can cause a panic.
         let opened = std::panic::catch_unwind(|| Tables::open(&path.join(FILE)));
         let tables = match opened {
             Ok(Err(StoreError::Engine(reason))) => return Err(damaged(reason)),
@@ -211,7 +211,7 @@ impl RedbStore {
             return Arc::clone(entry);
         }
         let entry = Arc::new(Entry {
-            // Under the lock of the documents.
+            // The `documents` lock is held, so relaxed ordering is enough.
             number: self.last.fetch_add(1, Ordering::Relaxed) + 1,
             name: document.clone(),
             state: Mutex::default(),
@@ -243,7 +243,7 @@ impl RedbStore {
         StoreError::Corrupt { document, reason }
     }
 
-    /// The checkpoint and the records that are in tables, and those that wait.
+    /// Returns the checkpoint, the stored records and the buffered records, in order.
     fn pieces(&self, entry: &Entry) -> Result<Vec<StoredDelta>, StoreError> {
         let (waiting, written) = {
             let state = lock(&entry.state);
@@ -331,7 +331,7 @@ impl RedbStore {
             .map_err(|reason| self.damaged(&entry, reason))?;
         self.reserve_space(state.bytes.len())?;
 
-        // Another checkpoint of it may have come first.
+        // Give up if another checkpoint of this document was written in the meantime.
         let _alone = lock(&self.writing);
         self.hold
             .as_ref()
@@ -486,13 +486,13 @@ impl Store for RedbStore {
     }
 
     fn tidy(&self) -> Result<(), StoreError> {
-        // What a process left undone that ended in the middle.
+        // Finish a scrub that was interrupted when the process stopped.
         self.scrub().map(drop)
     }
 
     fn flush(&self) -> Result<(), StoreError> {
         let _alone = lock(&self.writing);
-        // Others may fill the disk, and a write that fails ends everything.
+        // Check free space at the next write: other processes may fill the disk, and a failed write is fatal.
         *lock(&self.room) = 0;
         self.write(None)?;
         self.check_place()
@@ -529,7 +529,7 @@ impl Store for RedbStore {
 
 impl Drop for RedbStore {
     fn drop(&mut self) {
-        // As the other stores do: what was appended is kept if that is possible.
+        // Try to keep unflushed appends, as the other backends do.
         if let Err(error) = self.flush() {
             tracing::warn!(%error, "final flush failed; unacknowledged changes were not stored");
         }

@@ -31,14 +31,14 @@ use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::{forces_checkpoint, tail};
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
-/// After this many records the next head is written.
+/// A new head is written after this many records.
 const HEAD_RECORDS: u64 = 64;
 
-/// How much may be appended before the disk's room is asked for again.
+/// Free space is checked after this many bytes.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// The engine writes whole pages when one of their records is added: about four times what came in,
-/// in our runs with records of 40 to 250,000 bytes.
+/// sled rewrites a whole page for each added record. It writes about four times the input size, measured with records
+/// of 40 to 250,000 bytes.
 const WRITE_AMPLIFICATION: u64 = 4;
 
 /// The legacy [`Store`], backed by sled alone. Use [`LogStore`](crate::LogStore) for new data.
@@ -50,11 +50,11 @@ pub struct SledStore {
     owners: sled::Tree,
     documents: RwLock<BTreeMap<DocumentName, Arc<Entry>>>,
     due: Mutex<BTreeSet<DocumentName>>,
-    /// One checkpoint at a time: it holds a whole document in memory.
+    /// Serializes checkpoints, because each holds a whole document in memory.
     checkpointing: Mutex<()>,
-    /// How many records were ever appended, those included that checkpoints have replaced.
+    /// The number of records ever appended, including those that checkpoints have replaced.
     records: AtomicU64,
-    /// What may still be written before the disk is asked again.
+    /// The bytes that may still be written before free space is checked again.
     room: AtomicU64,
     free_bytes_min: u64,
 }
@@ -106,8 +106,7 @@ impl SledStore {
                 .and_then(|name| DocumentName::new(name).ok());
             let number = key.as_ref().try_into().map(u32::from_be_bytes);
             let (Some(name), Ok(number)) = (name, number) else {
-                // Without its name a log belongs to nobody; the document comes back from those who
-                // hold it.
+                // A log without a name cannot be assigned to a document. Peers and clients upload the document again.
                 tracing::error!("document name is damaged; skipping its log");
                 continue;
             };
@@ -171,7 +170,7 @@ impl SledStore {
         Ok(entry)
     }
 
-    /// Puts down what the log amounts to, under a new key, and drops the head before it.
+    /// Writes the document's metadata under a new key, and removes the previous head.
     fn write_head(&self, number: u32, state: &mut State) -> Result<(), StoreError> {
         let key = state.next_head_key(number);
         if state.head_key == Some(key) {
@@ -206,7 +205,7 @@ impl SledStore {
         Ok(())
     }
 
-    /// Refuses the document from now on.
+    /// Marks the document as corrupt.
     fn damaged(&self, document: &DocumentName, entry: &Entry, reason: &'static str) -> StoreError {
         tracing::error!(document = document.as_str(), reason, "document is damaged");
         lock(&entry.state).damaged = Some(reason);
@@ -362,14 +361,14 @@ impl Store for SledStore {
             .map_err(|reason| self.damaged(document, &entry, reason))?;
         drop(merged);
 
-        // First the new state, and it is on disk before anything that it replaces goes.
+        // Make the checkpoint durable before removing the records that it replaces.
         let place = |position, checkpoint| RecordKey {
             document: entry.number,
             position,
             checkpoint,
         };
         self.reserve_space(whole.bytes.len() + 1024)?;
-        // An attempt that was interrupted here may have been longer.
+        // An interrupted checkpoint at this position may have left more chunks than this one overwrites.
         self.log.remove(place(upto, true), place(upto + 1, false))?;
         self.log.write(place(upto, true), &whole.to, &whole.bytes)?;
         self.flush()?;

@@ -27,7 +27,7 @@ const UNFINISHED: &str = "UNFINISHED";
 /// Holds the relay ID.
 const RELAY: &str = "relay-id";
 
-/// The folder of a log's index, which is of no use without the log.
+/// The subfolder with the log's index. It holds no data of its own.
 pub(crate) const INDEX: &str = "index";
 
 /// The newest format that this program knows.
@@ -154,7 +154,7 @@ pub fn populate<T, E: From<std::io::Error>>(
     Ok(filled)
 }
 
-/// Whether a folder is one that the index's engine makes.
+/// Whether a folder looks like the index's sled database.
 fn is_index(path: &Path) -> bool {
     ["conf", "db"].iter().all(|name| path.join(name).is_file())
 }
@@ -233,7 +233,7 @@ fn write_relay_id(path: &Path, relay: RelayId) -> std::io::Result<()> {
 /// # Errors
 /// If a file operation fails.
 pub fn sync_folder(path: &Path) -> std::io::Result<()> {
-    // Only Unix lets a folder be opened; elsewhere names are durable by themselves.
+    // Only Unix can open a directory. Other platforms make directory entries durable without a sync.
     if cfg!(unix) {
         File::open(path)?.sync_all()?;
     }
@@ -263,7 +263,7 @@ impl FolderLock {
         let gone = |error: std::io::Error| {
             matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
         };
-        // Another one may be in its place by now.
+        // The path alone is not enough: a new folder may have replaced the deleted one.
         if there.is_err_and(gone) || (self.reports_deletion && is_deleted(&self.file)) {
             return Err(StoreError::Gone {
                 path: self.folder.clone(),
@@ -287,7 +287,7 @@ fn is_deleted(file: &File) -> bool {
     file.metadata().is_ok_and(|meta| meta.nlink() == 0)
 }
 
-/// Elsewhere a file that is open cannot be deleted.
+/// On other platforms, an open file cannot be deleted.
 #[cfg(not(unix))]
 fn is_deleted(_: &File) -> bool {
     false
@@ -342,13 +342,13 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_that_was_not_filled_to_its_end_is_refused() {
+    fn folder_with_an_unfinished_import_is_refused() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path();
-        make_or_check(path, Kind::Log).expect("made");
-        populate(path, || Ok::<_, StoreError>(())).expect("filled");
-        make_or_check(path, Kind::Log).expect("it is whole");
-        populate(path, || Err::<(), _>(StoreError::Full)).expect_err("no room");
+        make_or_check(path, Kind::Log).expect("created");
+        populate(path, || Ok::<_, StoreError>(())).expect("imported");
+        make_or_check(path, Kind::Log).expect("the import finished");
+        populate(path, || Err::<(), _>(StoreError::Full)).expect_err("disk full");
         let refused = make_or_check(path, Kind::Log);
         assert!(matches!(refused, Err(StoreError::Unfinished { .. })));
     }

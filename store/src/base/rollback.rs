@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn restarts_moves_and_interrupted_checks_are_no_rollback() -> io::Result<()> {
+    fn restarts_moves_and_interrupted_checks_are_not_rollbacks() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let (first, moved) = (root.path().join("first"), root.path().join("moved"));
         fs::create_dir(&first)?;

@@ -11,13 +11,13 @@ pub(crate) const HEADER_BYTES: usize = 9;
 /// The reason why a value is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// The end is missing: the process stopped while it wrote.
+    /// The value is truncated, because the process stopped during the write.
     Torn,
-    /// Anything else.
+    /// Any other corruption.
     Damaged(&'static str),
 }
 
-/// Wraps a body so that damage shows.
+/// Prepends the header with the checksum.
 pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
     bytes.push(FORMAT);
@@ -27,7 +27,7 @@ pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The body of sealed bytes, if they are whole and belong to this key.
+/// Verifies a sealed value against its key, and returns the body.
 pub(crate) fn unseal<'a>(key: &[u8], bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
     let (format, rest) = bytes.split_first().ok_or(Fault::Torn)?;
     if *format != FORMAT {

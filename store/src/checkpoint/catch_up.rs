@@ -12,10 +12,10 @@ use std::collections::VecDeque;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, Delta, Doc, VersionVector};
 
-/// No delta begins with this.
+/// Marks a checkpoint with catch-up deltas. No delta begins with this byte.
 const CATCH_UP_TAG: u8 = 0x3f;
 
-/// The most records in a span.
+/// The maximum number of records in a span.
 const SPAN_RECORDS: usize = 128;
 
 /// A span also ends at this size.
@@ -34,7 +34,7 @@ const COUNT_MAX: usize = 1024;
 pub(crate) struct CatchUp<'a> {
     /// Each span's version entries and delta, oldest first.
     spans: Vec<(VersionVector, &'a [u8])>,
-    /// The state of a checkpoint; any other record as it is.
+    /// The state of a checkpoint, or the whole record if it has no catch-up deltas.
     pub(crate) delta: &'a [u8],
 }
 
@@ -71,17 +71,17 @@ impl<'a> CatchUp<'a> {
 pub(crate) struct Builder {
     spans: VecDeque<(VersionVector, Vec<u8>)>,
     bytes: usize,
-    /// Where the last one ends, and what was merged since.
+    /// The version at which the open span starts. The next two fields count the records merged since.
     start: VersionVector,
     stretch_records: usize,
     stretch_bytes: usize,
 }
 
 impl Builder {
-    /// Takes note of a record that was merged into `doc` just now.
+    /// Accounts for a record that has just been merged into `doc`.
     pub(crate) fn note(&mut self, doc: &Doc, record: &CatchUp<'_>) {
         if self.start.is_empty() {
-            // The first: a checkpoint, or what only somebody lacks who has nothing.
+            // The first record starts no span. It is a checkpoint, or a delta that only an empty reader lacks.
             for (to, delta) in &record.spans {
                 self.push(to.clone(), delta.to_vec());
             }
@@ -107,7 +107,7 @@ impl Builder {
             return;
         }
         if is_long || !doc.remembers_removals_since(&start) {
-            // Those before it lead nowhere.
+            // Spans must be contiguous, so skipping this one makes the earlier ones useless.
             return self.clear();
         }
         self.push(to, doc.encode_since(&start));
@@ -155,10 +155,10 @@ impl Builder {
 mod tests {
     use super::*;
 
-    /// Else a client could have bytes of its choice taken for bridges.
+    /// Otherwise a client could craft a delta that the store parses as catch-up deltas.
     #[test]
-    fn no_delta_begins_as_a_checkpoint_with_bridges_does() {
-        let error = Delta::decode(&[CATCH_UP_TAG, 0, 0, 0, 0, 0, 0]).expect_err("no delta");
+    fn no_delta_starts_with_the_catch_up_tag() {
+        let error = Delta::decode(&[CATCH_UP_TAG, 0, 0, 0, 0, 0, 0]).expect_err("not a delta");
         assert_eq!((error.offset(), error.reason()), (1, "unknown format"));
     }
 }

@@ -24,7 +24,7 @@ impl<'a> MissingDeltas<'a> {
         }
     }
 
-    /// What a reader lacks of a log.
+    /// Returns the deltas in `pieces` that a reader at `held` lacks, stopping once they reach `bytes_max`.
     pub(crate) fn of<P: Borrow<StoredDelta>>(
         held: &'a VersionVector,
         bytes_max: usize,
@@ -45,7 +45,7 @@ impl<'a> MissingDeltas<'a> {
         self.bytes_left == 0
     }
 
-    /// Takes the next record of the log.
+    /// Adds the log's next record, unless the reader already has it.
     pub(crate) fn take(&mut self, to: &VersionVector, record: impl AsRef<[u8]> + Into<Arc<[u8]>>) {
         if self.held.includes(to) {
             return;
@@ -55,7 +55,7 @@ impl<'a> MissingDeltas<'a> {
             return self.push(record.into());
         }
         let deltas = catch_up.from(self.held);
-        // All at once: to ask for the rest would read the state again.
+        // Add all of them even beyond the size limit, because a second request would read the whole checkpoint again.
         for delta in deltas.unwrap_or_else(|| vec![catch_up.delta]) {
             self.push(delta.into());
         }

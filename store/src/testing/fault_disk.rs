@@ -7,19 +7,19 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: usize = 512;
 
-/// What clients were told is safe.
+/// The state that has been acknowledged to clients, and must survive a power loss.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Acknowledged {
     pub(crate) versions: BTreeMap<DocumentName, VersionVector>,
     pub(crate) owners: usize,
-    /// Documents that were purged, and under which replica they were written before.
+    /// The purged documents, each with the replica ID that wrote it before the purge.
     pub(crate) gone: Vec<(DocumentName, driftwood_crdt::ReplicaId)>,
 }
 
-/// Entries of a table that is written whole.
+/// The entries of the index table, which is simulated as one atomic write.
 pub(crate) type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone)]
@@ -35,7 +35,7 @@ pub(crate) enum Op {
     Acknowledged(Acknowledged),
 }
 
-/// Files, and what becomes of them.
+/// In-memory files, and the trace of the operations on them.
 #[derive(Clone, Default)]
 pub(crate) struct FaultDisk(Arc<Mutex<Inner>>);
 
@@ -61,7 +61,7 @@ impl FaultDisk {
         self.inner().crowded = crowded;
     }
 
-    /// Fails where no file can be opened.
+    /// Fails while file descriptors are exhausted.
     pub(crate) fn check_descriptors(&self) -> std::io::Result<()> {
         if self.inner().crowded {
             // EMFILE
@@ -78,7 +78,7 @@ impl FaultDisk {
         }
     }
 
-    /// What a power cut has left.
+    /// Creates a disk from the image that a power loss left.
     pub(crate) fn of(image: Image) -> Self {
         let mut inner = Inner {
             table: image.table,
@@ -137,7 +137,7 @@ impl FaultDisk {
         length
     }
 
-    /// Does something, and keeps it in mind.
+    /// Applies an operation and adds it to the trace.
     pub(crate) fn act(&self, op: Op) {
         let mut inner = self.inner();
         match &op {
@@ -173,18 +173,18 @@ pub(crate) struct Image {
     pub(crate) table: Option<Arc<Entries>>,
 }
 
-/// What happens to all that was not synced.
+/// What a power loss does to unsynced writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
-    /// It is gone.
+    /// All are lost.
     All,
-    /// It is there.
+    /// All survive.
     None,
-    /// Some writes are there, whichever came first.
+    /// A random subset survives, regardless of order.
     Writes,
-    /// Some sectors are there; the others are as before, zeros where there was nothing.
+    /// Random sectors survive. The others keep their old content, or are zero if the file grew.
     Sectors,
-    /// As before, but where there was nothing is what the disk had there of old.
+    /// Like `Sectors`, but with random bytes instead of zeros.
     Garbage,
 }
 
@@ -208,7 +208,7 @@ impl Rng {
     }
 }
 
-/// Follows a trace, and knows what is durable.
+/// Replays a trace, and tracks which operations are durable.
 #[derive(Default)]
 pub(crate) struct DurableState {
     files: Vec<File>,
@@ -225,7 +225,7 @@ struct File {
 }
 
 impl DurableState {
-    /// All that a power cut has left is durable.
+    /// Starts from an image, all of which is durable.
     pub(crate) fn of(image: Image, promise: Acknowledged) -> Self {
         let mut platter = Self {
             promise,
@@ -269,7 +269,7 @@ impl DurableState {
         }
     }
 
-    /// What the disk may hold if the power goes now.
+    /// Generates an image that a power loss at this point could leave.
     pub(crate) fn image(&self, loss: Loss, rng: &mut Rng) -> Image {
         let keeps = |rng: &mut Rng| match loss {
             Loss::All => false,
@@ -319,7 +319,7 @@ fn rename(names: &mut BTreeMap<String, usize>, op: &Op) {
                 names.insert(to.clone(), file);
             }
         }
-        _ => unreachable!("only these are names"),
+        _ => unreachable!("not a directory operation"),
     }
 }
 
@@ -327,15 +327,15 @@ fn change(content: &mut Vec<u8>, op: &Op) {
     match op {
         Op::Write(_, at, bytes) => write(content, *at, bytes),
         Op::Truncate(_, length) => content.resize(*length as usize, 0),
-        _ => unreachable!("only these change a file"),
+        _ => unreachable!("not a write or truncation"),
     }
 }
 
-/// Writes some sectors of what was to be written.
+/// Simulates a torn write: only random sectors of `bytes` reach the file.
 fn tear(content: &mut Vec<u8>, at: usize, bytes: &[u8], loss: Loss, rng: &mut Rng) {
     let old = content.len();
     let end = at + bytes.len();
-    // The length may not have come along.
+    // The file's new length may be only partly persisted.
     if end > old && rng.roll(3) == 0 {
         content.resize(old.max(at + rng.roll(bytes.len() as u64 + 1) as usize), 0);
     } else {

@@ -10,14 +10,14 @@ use crate::store::Store;
 
 const DOCUMENTS: [&str; 3] = ["trip", "work", "notes"];
 
-/// Opens a store on what a disk holds.
+/// Opens a store on a simulated disk.
 type Open = fn(&FaultDisk) -> Box<dyn Store>;
 
 fn name(text: &str) -> DocumentName {
     DocumentName::new(text).expect("a name")
 }
 
-/// A document that is written, and what it was like at every step.
+/// A document under edit, and its canonical state at every version.
 struct Author {
     doc: Doc,
     states: BTreeMap<Vec<u8>, Vec<u8>>,
@@ -50,7 +50,7 @@ impl Author {
     }
 }
 
-/// Everything a relay asks of a store, in some order. The trace of it, and the documents.
+/// Runs a random mix of the store operations that a relay uses. Returns the disk trace and the documents.
 fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
     let world = FaultDisk::default();
     let store = open(&world);
@@ -58,7 +58,7 @@ fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
     let mut promise = Acknowledged::default();
     let mut owners = [0; DOCUMENTS.len()];
     for step in 0..steps {
-        // One is written most, and one is let be after a while.
+        // The first document gets the most writes. The third gets none after the first third of the steps.
         let at = [0, 0, 0, 1, 1, 2][rng.roll(if step < steps / 3 { 6 } else { 5 }) as usize];
         let length = if rng.roll(12) == 0 {
             rng.roll(900) + 1
@@ -85,11 +85,11 @@ fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
             store.tidy().expect("tidied");
         }
         if rng.roll(25) == 0 {
-            store.checkpoint(&document).expect("made");
+            store.checkpoint(&document).expect("checkpointed");
         }
         if rng.roll(50) == 0 {
             store.flush().expect("flushed");
-            // Until that is flushed again it may be there or not.
+            // Until the purge is flushed, the document may or may not survive a power loss.
             owners[at] = 0;
             promise.owners = promise.owners.min(owners.iter().sum());
             promise.versions.remove(&document);
@@ -99,7 +99,7 @@ fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
             promise.gone.push((document, old));
             world.act(Op::Acknowledged(promise.clone()));
             if rng.roll(2) == 0 {
-                assert!(store.scrub().expect("room"), "nothing is damaged");
+                assert!(store.scrub().expect("scrubbed"), "nothing is damaged");
             }
             let states = std::mem::take(&mut authors[at].states);
             authors[at] = Author::new(10_000 + step);
@@ -111,7 +111,7 @@ fn work(open: Open, steps: u64, rng: &mut Rng) -> (Vec<Op>, Vec<Author>) {
     (trace, authors)
 }
 
-/// Deletes a document for good, durably.
+/// Purges a document and flushes the store.
 fn purge(store: &dyn Store, document: &DocumentName, step: u64) {
     let mark = PurgeRecord {
         id: PurgeId::of(document),
@@ -123,10 +123,11 @@ fn purge(store: &dyn Store, document: &DocumentName, step: u64) {
     store.mark(&mark).expect("marked");
     store.purge(&BTreeSet::from([mark.id])).expect("purged");
     store.flush().expect("flushed");
-    assert_eq!(store.version(document).expect("unknown"), None);
+    assert_eq!(store.version(document).expect("readable"), None);
 }
 
-/// What must hold after every power cut; the store then, on its disk.
+/// Opens a store on an image, checks the durability guarantees, and appends to each document. Returns the disk and the
+/// documents, for a second power loss.
 fn check(
     open: Open,
     image: Image,
@@ -139,10 +140,13 @@ fn check(
     let marks = store.marks().expect("read");
     for (document, replica) in &promise.gone {
         let id = PurgeId::of(document);
-        assert!(marks.iter().any(|mark| mark.id == id), "a mark is lost");
+        assert!(
+            marks.iter().any(|mark| mark.id == id),
+            "a purge record was lost"
+        );
         let version = store.version(document).expect("not damaged");
         let seq = version.map_or(0, |version| version.get(*replica));
-        assert_eq!(seq, 0, "what was purged is back");
+        assert_eq!(seq, 0, "purged content reappeared");
     }
     let mut found = Vec::new();
     for (document, author) in DOCUMENTS.iter().zip(authors) {
@@ -150,17 +154,17 @@ fn check(
         let version = store.version(&document).expect("not damaged");
         let version = version.unwrap_or_default();
         if let Some(promised) = promise.versions.get(&document) {
-            assert!(version.includes(promised), "lost what was acknowledged");
+            assert!(version.includes(promised), "lost an acknowledged change");
         }
         let doc = replay(&*store, &document);
         assert_eq!(doc.version(), &version);
         let state = author.states.get(&version.encode());
         let state = state.expect("a state that the document once had");
-        assert!(*state == doc.canonical(), "not what it was at this version");
+        assert!(*state == doc.canonical(), "wrong content at this version");
         let states = author.states.clone();
         found.push(Author { doc, states });
     }
-    // It goes on until the power is cut again.
+    // The recovered store must accept further writes.
     let mut promise = promise.clone();
     for (document, author) in DOCUMENTS.iter().zip(&mut found) {
         let document = name(document);
@@ -187,20 +191,20 @@ fn check(
 fn replay(store: &dyn Store, document: &DocumentName) -> Doc {
     let mut doc = Doc::new(ReplicaId::new(u64::MAX));
     for delta in store.load(document).expect("not damaged") {
-        let delta = Delta::decode(&delta).expect("whole");
+        let delta = Delta::decode(&delta).expect("a valid delta");
         doc.merge(&delta).expect("no gap");
     }
     doc
 }
 
-/// `DRIFTWOOD_POWER_CUTS` is how many pieces of work are cut off; each gives some thousand images.
+/// `DRIFTWOOD_POWER_CUTS` sets the number of workloads. Each yields a few thousand disk images.
 fn rounds() -> u64 {
     let rounds = std::env::var("DRIFTWOOD_POWER_CUTS").ok();
     rounds.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// Cuts a piece of work of so many steps off at every moment; at some of them in all ways, and on one of
-/// so many disks that are left, again. How many that were.
+/// Simulates a power loss after every disk operation of a workload of `steps` steps. One image in `again_every` gets a
+/// second power loss during or after its recovery. Returns the number of images checked.
 pub(crate) fn cut_at_every_moment(open: Open, steps: u64, again_every: u64) -> u64 {
     let mut images = 0;
     for round in 0..rounds() {
@@ -209,7 +213,7 @@ pub(crate) fn cut_at_every_moment(open: Open, steps: u64, again_every: u64) -> u
         let mut platter = DurableState::default();
         for (at, op) in trace.iter().enumerate() {
             platter.follow(op);
-            // After a sync and before it, in all ways; between, in one.
+            // Try every kind of loss just before and after a sync, and one kind elsewhere.
             let near = |op: Option<&Op>| matches!(op, Some(Op::Sync(_) | Op::SyncNames));
             let losses = if near(Some(op)) || near(trace.get(at + 1)) {
                 LOSSES.to_vec()

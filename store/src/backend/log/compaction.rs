@@ -22,10 +22,10 @@ const FREE_SHARE: u64 = 4;
 /// Relocated records are synced and activated in batches of this size.
 const MOVED_BYTES: usize = 16 << 20;
 
-/// The table and what is in it.
+/// The index table and its metadata.
 pub(super) struct Index {
     table: Box<dyn Table>,
-    /// `None` when all of it is to be written.
+    /// `None` if the whole index must be rewritten.
     pub(super) meta: Option<Meta>,
     /// Set after a failure; the index is then no longer written.
     pub(super) broken: bool,
@@ -64,7 +64,7 @@ impl LogStore {
         let deltas = deltas.map(|piece| &*piece.bytes);
         let count = contents.pieces.len() - compaction.tail(deltas.clone());
         if count <= usize::from(contents.merged) && !compaction.shrinks(contents.pieces.first()) {
-            // It was due by an estimate, and would be so with every append.
+            // The document was due only by an estimate. Store the exact size, or every append would make it due again.
             let mut state = lock(&entry.state);
             if state.head.last == contents.at {
                 state.head.bytes = deltas.map(checkpoint::record_bytes).sum();
@@ -119,7 +119,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Writes all of a document in one record, unless it was purged meanwhile.
+    /// Writes the whole document as one base record. Returns `None` if the document has been purged.
     fn write_base(
         &self,
         entry: &Arc<Entry>,
@@ -140,7 +140,7 @@ impl LogStore {
                 pieces: contents.pieces,
             }),
         };
-        // Nothing of it is written behind the record that it is gone.
+        // Hold the lock while appending, so that no record of the document can follow its purge record.
         let state = lock(&entry.state);
         if state.gone {
             return Ok(None);
@@ -166,7 +166,7 @@ impl LogStore {
             base,
             counted_bytes,
         } = moved;
-        // Readers that began before finish first.
+        // Wait for reads in progress to finish.
         let _switch = entry.gate.write().unwrap_or_else(PoisonError::into_inner);
         let mut state = lock(&entry.state);
         let appended_since = state.head.bytes.saturating_sub(counted_bytes);
@@ -182,7 +182,7 @@ impl LogStore {
 
     /// Compacts mostly dead segments until little space is left to reclaim.
     pub(super) fn compact_segments(&self) -> Result<(), StoreError> {
-        // What cannot be moved, for it cannot be read.
+        // Segments with unreadable records, which cannot be relocated.
         let mut stuck = Vec::new();
         while self.log.is_untidy() {
             let Some(start) = self.log.compaction_candidate(&stuck) else {
@@ -206,7 +206,7 @@ impl LogStore {
         let mut all = true;
         for step in scan(start, &bytes) {
             let ScanItem::Record { place, record, .. } = step else {
-                // Whose it was nobody knows.
+                // These corrupt bytes may belong to any document, so the segment must stay.
                 all = false;
                 continue;
             };
@@ -285,7 +285,7 @@ impl LogStore {
 
     /// Updates the index. It only ever describes durable records.
     pub(super) fn write_index(&self, index: &mut Index) -> Result<(), StoreError> {
-        // The engine would make the folder again.
+        // Otherwise sled would recreate a deleted data folder.
         self.check_place()?;
         let (upto, segments) = self.log.extent();
         if index.broken {

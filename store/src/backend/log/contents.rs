@@ -12,16 +12,16 @@ use crate::base::error::StoreError;
 use crate::base::lock;
 use crate::checkpoint::StoredDelta;
 
-/// A document as it is in the log: what its records hold, and where they are.
+/// A document's stored deltas, and the segments that hold them.
 pub(super) struct Contents {
     pub(super) pieces: Vec<StoredDelta>,
-    /// The first piece is a state that a checkpoint made.
+    /// Whether the first piece is a checkpoint.
     pub(super) merged: bool,
-    /// The last record that it covers.
+    /// The number of the last record included.
     pub(super) at: u64,
     /// The bytes of unmerged deltas that the head counted at that record.
     pub(super) counted_bytes: u64,
-    /// Segments, and how many bytes of it are in each.
+    /// The size of the document's records in each segment, keyed by the segment's start.
     pub(super) places: BTreeMap<u64, u64>,
 }
 
@@ -48,7 +48,7 @@ impl LogStore {
             state.check(&entry.name)?;
             state.head.clone()
         };
-        // Who holds nothing gets all that there is, and upkeep wants it.
+        // An empty version reads every record. Maintenance relies on that.
         let mut wanted = (!version.is_empty()).then(|| ReadRange::new(version, &head.version));
         let mut contents = Contents {
             pieces: Vec::new(),
@@ -70,7 +70,7 @@ impl LogStore {
                 return Err(self.damaged(entry, "a record is missing"));
             }
             if let Some(wanted) = &mut wanted {
-                // One that cannot be read is its reader's trouble.
+                // A delta that does not decode is passed on, and the reader reports the error.
                 let (from, to) = Change::span(&delta.piece.bytes).unwrap_or_default();
                 wanted.read(&from, &to);
             }

@@ -10,22 +10,22 @@ use crate::base::folder::available_bytes;
 /// A directory of files. A change is durable only after the matching sync; a power loss before that leaves it
 /// undefined.
 pub(super) trait Disk: Send + Sync {
-    /// The names of the files that are there.
+    /// Lists the file names.
     fn names(&self) -> io::Result<Vec<String>>;
 
-    /// A file that is there.
+    /// Opens an existing file.
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// A new, empty file; one of that name is replaced.
+    /// Creates an empty file, replacing any file of that name.
     fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>>;
 
-    /// Takes a file away.
+    /// Deletes a file.
     fn remove(&self, name: &str) -> io::Result<()>;
 
-    /// Returns when the names that were made and removed before are durable.
+    /// Makes earlier file creations and deletions durable.
     fn sync_names(&self) -> io::Result<()>;
 
-    /// How many bytes can still be written.
+    /// The free space, in bytes.
     fn available_bytes(&self) -> io::Result<u64>;
 }
 
@@ -33,22 +33,22 @@ pub(super) trait Disk: Send + Sync {
 pub(super) trait DiskFile: Send + Sync {
     fn length(&self) -> io::Result<u64>;
 
-    /// Fills `bytes` from there on; how many there were.
+    /// Reads into `bytes` from offset `at`, and returns the number of bytes read.
     fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize>;
 
     fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()>;
 
     fn truncate(&self, length: u64) -> io::Result<()>;
 
-    /// Returns when everything written before is durable, the length included.
+    /// Makes all earlier writes durable, including the file's length.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A folder.
+/// A [`Disk`] backed by a real directory.
 pub(super) struct Folder {
     path: PathBuf,
-    /// What syncs its names, open from the start: later too many files may be. Only Unix lets a folder be opened;
-    /// elsewhere names are durable by themselves.
+    /// The handle for syncing the directory. It is opened up front, because file descriptors may run out later. Only
+    /// Unix can open a directory; other platforms make directory entries durable without a sync.
     names: Option<File>,
 }
 

@@ -18,7 +18,7 @@ pub(super) struct Documents {
     pub(super) by_number: BTreeMap<u32, Arc<Entry>>,
     /// The versions that corrupt documents had before they were restarted.
     pub(super) before: BTreeMap<DocumentName, VersionVector>,
-    /// The number of the last one.
+    /// The highest document number assigned so far.
     pub(super) last: u32,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Documents {
 pub(super) struct Entry {
     pub(super) number: u32,
     pub(super) name: DocumentName,
-    /// Held shared while the log is read, and exclusively at the moment when a new base takes over.
+    /// Locked for reading while the log is read, and for writing while a new base is activated.
     pub(super) gate: RwLock<()>,
     pub(super) state: Mutex<State>,
 }
@@ -34,11 +34,11 @@ pub(super) struct Entry {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) head: Head,
-    /// Why the document is refused, if it is.
+    /// The reason why the document is corrupt, if it is.
     pub(super) damaged: Option<&'static str>,
     /// The checksum of its entry in the index.
     pub(super) indexed: Option<u32>,
-    /// Whether that is no longer true.
+    /// Whether the index entry is out of date.
     pub(super) changed: bool,
     /// Whether it was purged.
     pub(super) gone: bool,
@@ -57,7 +57,7 @@ impl State {
 }
 
 impl Documents {
-    /// Adds a document, in place of one of that name.
+    /// Adds a document, replacing any earlier entry of that name.
     pub(super) fn add(&mut self, number: u32, name: DocumentName, state: State) -> Arc<Entry> {
         let entry = Arc::new(Entry {
             number,

@@ -24,10 +24,10 @@ use driftwood_sync::{DocumentName, PurgeRecord};
 
 use crate::checkpoint::StoredDelta;
 
-/// What comes before a body.
+/// The size of the magic byte, body length and checksum.
 pub(super) const HEADER_BYTES: usize = 9;
 
-/// Makes it quick to find where records go on after damage.
+/// The magic byte. It speeds up the search for the next record after corrupt bytes.
 const BEGIN: u8 = 0xd7;
 
 const DELTA: u8 = 0;
@@ -35,11 +35,10 @@ const BASE: u8 = 1;
 const OWNER: u8 = 2;
 const MARK: u8 = 3;
 
-/// More than this no record replaces or holds; a base has what a log may have before a checkpoint is
-/// made in any case, and some.
+/// The limit on each list in a record. It is well above the log length that forces a checkpoint, so a base always fits.
 const COUNT_MAX: usize = 1 << 20;
 
-/// A record to be written, or one that was read.
+/// A decoded log record.
 #[derive(Debug)]
 pub(super) struct Record {
     pub(super) document: u32,
@@ -56,10 +55,10 @@ pub(super) enum Payload {
 
 #[derive(Debug)]
 pub(super) struct Delta {
-    /// Only of the first.
+    /// Present only in a document's first record.
     pub(super) name: Option<DocumentName>,
     pub(super) at: u64,
-    /// Where the record before it is.
+    /// The log position of the document's previous record.
     pub(super) before: Option<u64>,
     pub(super) piece: StoredDelta,
 }
@@ -69,7 +68,7 @@ pub(super) struct Base {
     pub(super) name: DocumentName,
     pub(super) at: u64,
     pub(super) merged: bool,
-    /// Segments, and how many bytes of each this record replaces.
+    /// Each segment's start, and the number of its bytes that this record replaces.
     pub(super) replaced: Vec<(u64, u64)>,
     pub(super) pieces: Vec<StoredDelta>,
 }
@@ -85,9 +84,9 @@ pub(super) struct OwnerRecord {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PurgeEntry {
     pub(super) mark: PurgeRecord,
-    /// The numbers it had here, which are not given again.
+    /// The numbers that the document had in this store. They are never reused.
     pub(super) documents: Vec<u32>,
-    /// Nothing of them is in the log any more.
+    /// Whether all records with those numbers have been scrubbed from the log.
     pub(super) clean: bool,
 }
 
@@ -119,7 +118,7 @@ impl PurgeEntry {
 }
 
 impl Record {
-    /// The bytes for this place in the log.
+    /// Encodes the record as a frame for log position `place`.
     pub(super) fn frame(&self, place: u64, synced: u64) -> Vec<u8> {
         let mut out = Writer::new();
         out.raw(&[0; HEADER_BYTES]);
@@ -171,7 +170,7 @@ impl Record {
         frame
     }
 
-    /// Reads a body; also how far the log was synced when it was written.
+    /// Decodes a body. Also returns the log's synced position at the time of the write.
     fn read(place: u64, body: &[u8]) -> Result<(Self, u64), DecodeError> {
         let mut input = Reader::new(body);
         let kind = input.byte()?;
@@ -257,7 +256,7 @@ fn checksum(place: u64, body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// How long the frame is that begins with these bytes, if they can be the beginning of one.
+/// Returns the frame length from a header, or `None` if the bytes cannot start a frame.
 pub(super) fn length(header: &[u8]) -> Option<usize> {
     let [BEGIN, a, b, c, d, ..] = *header else {
         return None;
@@ -265,8 +264,8 @@ pub(super) fn length(header: &[u8]) -> Option<usize> {
     Some(HEADER_BYTES + u32::from_le_bytes([a, b, c, d]) as usize)
 }
 
-/// The record that begins at this place with these bytes, its length, and how far the log was synced
-/// when it was written; `None` where there is no whole record.
+/// Parses the frame at log position `place`. Returns the record, the frame length and the log's synced position at the
+/// time of the write, or `None` if the frame is incomplete or corrupt.
 pub(super) fn parse(place: u64, bytes: &[u8]) -> Option<(Record, usize, u64)> {
     let length = length(bytes)?;
     let frame = bytes.get(..length)?;
@@ -343,22 +342,22 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_as_it_was() {
+    fn records_round_trip() {
         for record in records() {
             let frame = record.frame(1000, 900);
-            let (read, length, synced) = parse(1000, &frame).expect("whole");
+            let (read, length, synced) = parse(1000, &frame).expect("a valid frame");
             assert_eq!((length, synced), (frame.len(), 900));
             assert_eq!(format!("{read:?}"), format!("{record:?}"));
-            assert!(parse(1001, &frame).is_none(), "at another place");
+            assert!(parse(1001, &frame).is_none(), "wrong log position");
         }
     }
 
     #[test]
-    fn every_cut_and_every_flipped_bit_is_noticed() {
+    fn truncation_and_bit_flips_are_detected() {
         for record in records() {
             let frame = record.frame(1000, 0);
             for end in 0..frame.len() {
-                assert!(parse(1000, &frame[..end]).is_none(), "cut at {end}");
+                assert!(parse(1000, &frame[..end]).is_none(), "truncated at {end}");
             }
             for bit in 0..frame.len() * 8 {
                 let mut damaged = frame.clone();

@@ -9,31 +9,31 @@ use driftwood_sync::DocumentName;
 use super::frame::{Base, Delta, PurgeEntry};
 use crate::checkpoint::{forces_checkpoint, is_due, record_bytes};
 
-/// Where the log of a document stands.
+/// The positions, sizes and version of a document's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Head {
     /// The join of everything appended.
     pub(super) version: VersionVector,
-    /// The newest record; 0 before the first.
+    /// The number of the newest record; 0 if there is none.
     pub(super) last: u64,
     pub(super) last_place: u64,
-    /// The records up to this one are in the base; 0 without one.
+    /// The number of the last record in the base; 0 if there is no base.
     pub(super) base: u64,
     pub(super) base_place: u64,
-    /// The length of the state that the base begins with; 0 without one.
+    /// The size of the checkpoint at the start of the base; 0 if there is none.
     pub(super) state_bytes: u64,
-    /// How many deltas of the base are not merged.
+    /// The number of unmerged deltas in the base.
     pub(super) base_deltas: u64,
-    /// The bytes of all deltas that are not merged.
+    /// The size of all unmerged deltas.
     pub(super) bytes: u64,
-    /// The newest record that erases, unless it is merged; else 0.
+    /// The number of the newest unmerged record that erases content; 0 if there is none.
     pub(super) erasing: u64,
-    /// It could not be read; the next start tries again.
+    /// Whether a record was unreadable. The next start tries to read it again.
     pub(super) damaged: bool,
 }
 
 impl Head {
-    /// Adds a record.
+    /// Accounts for an appended record.
     pub(super) fn append(&mut self, place: u64, delta: &Delta) {
         self.last = delta.at;
         self.last_place = place;
@@ -44,7 +44,7 @@ impl Head {
         }
     }
 
-    /// A new base takes over. What came behind it is estimated.
+    /// Switches to a new base. The size of the records after the base is only estimated.
     pub(super) fn rebase(&mut self, place: u64, base: &Base) {
         let behind = self.last.saturating_sub(base.at);
         let before = (self.base_deltas + self.last - self.base).max(1);
@@ -64,7 +64,7 @@ impl Head {
             self.version.merge(&piece.to);
         }
         if self.erasing <= base.at {
-            // After a start this is all that tells of records which were moved.
+            // After a restart, only the base shows whether relocated records erase content.
             let newest_first = (1..=base.at).rev().zip(deltas.iter().rev());
             let mut erasing =
                 newest_first.filter(|(at, piece)| forces_checkpoint(*at, &piece.bytes));
@@ -72,7 +72,7 @@ impl Head {
         }
     }
 
-    /// The records that a checkpoint would merge or keep one by one.
+    /// The number of unmerged deltas, in the base and after it.
     pub(super) fn deltas(&self) -> u64 {
         self.base_deltas + self.last - self.base
     }
@@ -81,7 +81,7 @@ impl Head {
         self.erasing > 0 || is_due(self.deltas(), self.bytes, self.state_bytes)
     }
 
-    /// For the index.
+    /// Encodes the index entry.
     pub(super) fn write(&self, name: &DocumentName) -> Vec<u8> {
         let mut out = Writer::new();
         out.str(name.as_str());

@@ -14,19 +14,19 @@ use driftwood_sync::PurgeId;
 use super::segments::{Segment, Segments};
 use crate::base::files::open_to_sync;
 
-/// Where the table is kept.
+/// The key-value storage of the index.
 pub(super) trait Table: Send + Sync {
-    /// All entries, or nothing where they cannot be read.
+    /// Returns all entries, or `None` if they cannot be read.
     fn read(&mut self) -> Option<BTreeMap<Vec<u8>, Vec<u8>>>;
 
-    /// Changes entries and makes that durable. Takes all others away with `alone`.
+    /// Writes entries durably. If `alone` is set, all other entries are removed.
     fn write(&mut self, entries: Vec<(Vec<u8>, Vec<u8>)>, alone: bool) -> Result<(), String>;
 }
 
-/// The engine lets go of its files within this time.
+/// How long to wait for sled to release its file lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long to wait before it is asked again.
+/// The pause between attempts to take that lock.
 const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const META: u8 = 0;
@@ -53,7 +53,7 @@ pub(super) fn mark_key(id: PurgeId) -> Vec<u8> {
     key
 }
 
-/// What an entry's key says.
+/// A decoded index key.
 pub(super) enum Key {
     Head(u32),
     Owner(u32, u64),
@@ -79,19 +79,20 @@ impl Key {
     }
 }
 
-/// What the table says of itself.
+/// The index's metadata entry, which is used to validate the other entries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Meta {
-    /// The log up to here is in the table, and more of it may be.
+    /// The index covers the log at least up to this position.
     pub(super) upto: u64,
-    /// The segments of the log up to there.
+    /// The log's segments up to `upto`.
     pub(super) segments: Segments,
     entries: u64,
     sum: u64,
 }
 
 impl Meta {
-    /// Counts an entry in, in place of the one with this checksum; its own.
+    /// Adds an entry to the count and the checksum sum, and returns its checksum. `old` is the checksum of the entry
+    /// that it replaces.
     pub(super) fn count(&mut self, key: &[u8], value: &[u8], old: Option<u32>) -> u32 {
         let sum = checksum(key, value);
         self.entries += u64::from(old.is_none());
@@ -100,7 +101,7 @@ impl Meta {
         sum
     }
 
-    /// The entry for this.
+    /// Encodes the metadata as a key and a value.
     pub(super) fn entry(&self) -> (Vec<u8>, Vec<u8>) {
         let mut out = Writer::new();
         for number in [self.upto, self.entries, self.sum] {
@@ -138,7 +139,8 @@ impl Meta {
         Some(meta)
     }
 
-    /// Takes the table's own entry out and sees whether the others are those it tells of.
+    /// Removes the metadata entry from `entries` and decodes it. Returns `None` unless the other entries match its
+    /// count and checksum sum.
     pub(super) fn of(entries: &mut BTreeMap<Vec<u8>, Vec<u8>>) -> Option<Self> {
         let meta = Self::read(&entries.remove(&[META][..])?)?;
         let mut found = Self {
@@ -168,7 +170,7 @@ pub(super) struct SledTable {
 
 struct Engine {
     db: sled::Db,
-    /// Our own handle: on Linux sled's `flush` starts the writing and does not sync the file.
+    /// A separate handle for fsync. On Linux, sled's `flush` starts the writeback but does not sync the file.
     file: File,
 }
 
@@ -189,12 +191,12 @@ impl SledTable {
         Ok(self.engine.as_ref().expect("it was just opened"))
     }
 
-    /// Waits for the engine to let go of its files, should it have been closed just now: it does that on
-    /// threads of its own.
+    /// Opens sled, retrying while its files are locked. A database that was just closed releases them on background
+    /// threads.
     fn open_engine(&self) -> Result<sled::Db, String> {
         let begun = Instant::now();
         loop {
-            // The engine asserts what it finds in its files, so damage can show as a panic.
+            // sled asserts on the contents of its files, so corruption can cause a panic.
             let open = std::panic::AssertUnwindSafe(|| {
                 sled::Config::new()
                     .path(&self.path)
@@ -213,7 +215,7 @@ impl SledTable {
         }
     }
 
-    /// Starts with an empty one.
+    /// Deletes the index, so that the next use creates an empty one.
     fn clear(&mut self) {
         self.engine = None;
         let _ = std::fs::remove_dir_all(&self.path);
@@ -257,12 +259,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_that_was_just_closed_can_be_opened() {
+    fn index_reopens_immediately_after_closing() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("index");
         for round in 0..300_u32 {
             let mut table = SledTable::new(&path);
-            let entries = table.read().expect("nobody else has it open");
+            let entries = table.read().expect("the lock is released");
             assert_eq!(entries.len(), round as usize);
             let entry = (head_key(round), vec![7; 100]);
             table.write(vec![entry], false).expect("written");

@@ -8,7 +8,7 @@ use super::*;
 use crate::testing::fault_disk::{Entries, FaultDisk, Op};
 use crate::testing::power_cut::cut_at_every_moment;
 
-/// So small that every few records something is ended, moved, given back or indexed.
+/// Small enough that rotation, compaction, segment deletion and indexing happen every few records.
 const THRESHOLDS: Thresholds = Thresholds {
     segment_min: 1_500,
     segment_max: 12_000,
@@ -96,7 +96,7 @@ impl Table for FakeTable {
 fn open(world: &FaultDisk) -> Box<dyn Store> {
     let table = Box::new(FakeTable(world.clone()));
     let store = LogStore::on(Box::new(world.clone()), table, THRESHOLDS, 0, None);
-    Box::new(store.expect("it opens, whatever was lost"))
+    Box::new(store.expect("the store opens after any power loss"))
 }
 
 #[test]
@@ -106,10 +106,10 @@ fn a_power_cut_at_any_moment_leaves_the_old_or_the_new_state() {
 }
 
 #[test]
-fn a_disk_that_others_fill_is_noticed_before_a_write_fails() {
+fn externally_filled_disk_is_detected_before_a_write_fails() {
     let world = FaultDisk::default();
     let store = open(&world);
-    let document = DocumentName::new("trip").expect("a good name");
+    let document = DocumentName::new("trip").expect("a valid name");
     let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
     let mut write = || {
         let mut edit = doc.edit(1);
@@ -117,18 +117,18 @@ fn a_disk_that_others_fill_is_noticed_before_a_write_fails() {
         let delta = edit.commit();
         store.append(&document, &delta.encode(), delta.to())
     };
-    write().expect("there is room");
-    store.flush().expect("there is room");
+    write().expect("the disk has space");
+    store.flush().expect("the disk has space");
     world.fill();
     assert!(matches!(write(), Err(StoreError::Full)));
 }
 
 #[cfg(unix)]
 #[test]
-fn the_log_goes_on_while_no_file_can_be_opened() {
+fn appends_continue_without_free_file_descriptors() {
     let world = FaultDisk::default();
     let store = open(&world);
-    let document = DocumentName::new("trip").expect("a good name");
+    let document = DocumentName::new("trip").expect("a valid name");
     let mut doc = driftwood_crdt::Doc::new(ReplicaId::new(1));
     let mut write = |times: usize| {
         for _ in 0..times {
@@ -136,9 +136,9 @@ fn the_log_goes_on_while_no_file_can_be_opened() {
             edit.text("body").insert(0, "boots").expect("fits");
             let delta = edit.commit();
             let appended = store.append(&document, &delta.encode(), delta.to());
-            appended.expect("there is room");
+            appended.expect("the disk has space");
         }
-        store.flush().expect("there is room");
+        store.flush().expect("the disk has space");
     };
     write(100);
     let files = Disk::names(&world).expect("names").len();
@@ -146,7 +146,9 @@ fn the_log_goes_on_while_no_file_can_be_opened() {
     write(100);
     assert_eq!(Disk::names(&world).expect("names").len(), files);
     let nothing = VersionVector::new();
-    let error = store.load_since(&document, &nothing).expect_err("closed");
+    let error = store
+        .load_since(&document, &nothing)
+        .expect_err("no file descriptors");
     assert!(
         error.is_out_of_descriptors() && !error.is_fatal(),
         "{error}"

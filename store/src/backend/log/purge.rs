@@ -18,13 +18,14 @@ use super::{lock, read, Entry, LogStore};
 use crate::base::error::StoreError;
 
 impl LogStore {
-    /// Writes a mark in place of what was known. It may use what is kept free: a purge is to work when
-    /// the disk is full.
+    /// Stores a purge record, replacing any earlier one. It may use the disk reserve, because a purge must work on a
+    /// full disk.
     pub(super) fn add_mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         self.change_mark(mark.id, |marked| marked.mark = mark.clone(), Some(mark))
     }
 
-    /// Changes what is known of a document that was purged, or makes that.
+    /// Applies `change` to a purge entry and appends the result to the log. A missing entry is created from `new`, if
+    /// given.
     fn change_mark(
         &self,
         id: PurgeId,
@@ -58,7 +59,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Writes a mark again, if that is where it is.
+    /// Appends a purge entry again if its current record is the one at `place`.
     pub(super) fn move_mark(&self, place: u64, id: PurgeId) -> Result<(), StoreError> {
         let known = lock(&self.marks).get(&id).map(|known| known.it.place);
         if known == Some(place) {
@@ -121,7 +122,7 @@ impl LogStore {
             if index.broken {
                 return Ok(false);
             }
-            // What was removed does not come back, nor the index as it was.
+            // Make the deletions durable, so that a power loss cannot restore the old segments or the old index.
             self.log.disk().sync_names()?;
             let all_of = |marked: &PurgeEntry| marked.documents.iter().all(|it| gone.contains(it));
             let done: Vec<PurgeId> = {
@@ -136,7 +137,8 @@ impl LogStore {
         }
     }
 
-    /// `false` if some of it cannot be.
+    /// Compacts every segment that may hold records of the documents in `gone`. Returns `false` if a segment had to
+    /// stay.
     fn rewrite(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
         let mut all = true;
         for start in self.log.force_rotation()? {

@@ -12,7 +12,7 @@ pub(super) struct ReadRange<'a> {
 }
 
 impl<'a> ReadRange<'a> {
-    /// Before the first record is read of a log that comes to `all`.
+    /// Starts a read for a reader at version `held`, of a log at version `all`.
     pub(super) fn new(held: &'a VersionVector, all: &'a VersionVector) -> Self {
         let seqs = all.beyond(held).collect();
         Self { held, seqs }
@@ -49,7 +49,7 @@ mod tests {
             .collect()
     }
 
-    /// How many of these records are read, the last one first.
+    /// Returns how many records are read, going from the newest to the oldest.
     fn read(held: Entries<'_>, log: &[(Entries<'_>, Entries<'_>)]) -> usize {
         let held = version(held);
         let all = log.iter().flat_map(|(_, to)| to.iter().copied());
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_read_back_to_what_is_held() {
+    fn reading_stops_at_the_readers_version() {
         let log: &[(&[_], &[_])] = &[
             (&[], &[(1, 1)]),
             (&[(1, 1)], &[(1, 2)]),
@@ -80,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_record_builds_on_is_read_too() {
-        // The last one has all of replica 1 again, but stands behind one that needs the first.
+    fn dependencies_of_a_record_are_read_too() {
+        // The last record completes replica 1, but depends on the second, which depends on the first.
         let log: &[(&[_], &[_])] = &[
             (&[], &[(1, 2)]),
             (&[(1, 2)], &[(2, 1)]),

@@ -17,15 +17,15 @@ use super::segments::{
     file_name, read_all, scan, start_of, subtract_replaced, ScanItem, Segment, Segments,
 };
 
-/// A document, as it was found.
+/// A document's recovered metadata.
 #[derive(Default)]
 pub(super) struct RecoveredDocument {
-    /// `None` where no record that names it is left.
+    /// `None` if all records with its name are lost.
     pub(super) name: Option<DocumentName>,
     pub(super) head: Head,
-    /// The newest record of it that one is missing before.
+    /// The number of the newest record whose predecessor is missing.
     gap: u64,
-    /// The checksum of its entry in the index, if that is still true.
+    /// The checksum of its entry in the index, if there is one.
     pub(super) indexed: Option<u32>,
     pub(super) changed: bool,
 }
@@ -36,17 +36,17 @@ impl RecoveredDocument {
     }
 }
 
-/// Something that the index has one entry of.
+/// A value that has its own entry in the index.
 #[allow(clippy::struct_field_names)]
 pub(super) struct Indexed<T> {
     pub(super) it: T,
     /// The checksum of that entry, if there is one.
     pub(super) indexed: Option<u32>,
-    /// Whether it no longer says what is so.
+    /// Whether that entry is out of date.
     pub(super) changed: bool,
 }
 
-/// Everything that was found.
+/// The result of recovery.
 #[derive(Default)]
 pub(super) struct Recovered {
     pub(super) documents: BTreeMap<u32, RecoveredDocument>,
@@ -54,10 +54,10 @@ pub(super) struct Recovered {
     pub(super) marks: BTreeMap<PurgeId, Indexed<Purged>>,
     /// Documents that were purged.
     pub(super) gone: BTreeSet<u32>,
-    /// What the index says of itself, if it is of any use.
+    /// The index's metadata; `None` if the index is missing or invalid.
     pub(super) meta: Option<Meta>,
     pub(super) segments: Segments,
-    /// The segment to go on in, if the newest is whole.
+    /// The start of the segment to append to. `None` if a new segment is needed, as after a torn write.
     pub(super) active_segment: Option<u64>,
     pub(super) end: u64,
 }
@@ -76,7 +76,7 @@ pub(super) fn recover(disk: &dyn Disk, table: &mut dyn Table) -> io::Result<Reco
         if next.is_none_or(|next| next > upto) {
             found.segment(disk, *start, upto, next.is_none())?;
         } else if !found.segments.contains_key(start) {
-            // It was given back, and came back in a power cut.
+            // Compaction deleted this segment, but it reappeared after a power loss.
             let bytes = disk.open(&file_name(*start))?.length()?;
             found.segments.insert(*start, Segment { bytes, live: 0 });
         }
@@ -91,7 +91,7 @@ pub(super) fn recover(disk: &dyn Disk, table: &mut dyn Table) -> io::Result<Reco
     found
         .owners
         .retain(|(document, _), _| !gone.contains(document));
-    // A place is never used twice, whatever has become of the end.
+    // Never reuse a log position, even if the end of the log is lost.
     if found.end < upto {
         found.end = upto;
         found.active_segment = None;
@@ -142,11 +142,11 @@ fn from_index(table: &mut dyn Table) -> Option<Recovered> {
 }
 
 impl Recovered {
-    /// Reads what the index does not have of a segment.
+    /// Replays the part of a segment that the index does not cover.
     fn segment(&mut self, disk: &dyn Disk, start: u64, upto: u64, newest: bool) -> io::Result<()> {
         let file = disk.open(&file_name(start))?;
         let bytes = read_all(&*file)?;
-        // The index was written when the log was safe up to there, and where it ends a record does.
+        // The index covers only durable records, and `upto` is a record boundary.
         let known = upto.saturating_sub(start).min(bytes.len() as u64);
         let from = start + known;
         let bytes = &bytes[known as usize..];
@@ -207,7 +207,8 @@ impl Recovered {
         let found = self.documents.entry(document).or_default();
         match record.payload {
             Payload::Delta(delta) => {
-                // Without a name its base follows, or is lost.
+                // Only the first record has the name. If that record is gone, a later base has the name, unless it is
+                // lost too.
                 found.name = found.name.take().or(delta.name.clone());
                 if delta.at <= found.head.last {
                     return;
@@ -247,7 +248,7 @@ impl Recovered {
     }
 }
 
-/// How far a segment is sure to have been synced, by what its records say.
+/// The highest synced position that any record in `bytes` reports.
 fn synced_length(start: u64, bytes: &[u8]) -> u64 {
     let synced = scan(start, bytes).map(|step| match step {
         ScanItem::Record { synced, .. } => synced,

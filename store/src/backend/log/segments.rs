@@ -26,7 +26,7 @@ const READ_BYTES: usize = 512;
 /// Thresholds for rotation, compaction and indexing. Tests lower them.
 #[derive(Debug, Clone)]
 pub(super) struct Thresholds {
-    /// A segment is ended when it is as long as this, and a sixteenth of the whole log.
+    /// A segment is rotated once it reaches both this size and a sixteenth of the whole log, or `segment_max`.
     pub(super) segment_min: u64,
     pub(super) segment_max: u64,
     /// Compaction starts when dead bytes exceed both the live bytes and this.
@@ -50,18 +50,18 @@ impl Default for Thresholds {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) bytes: u64,
-    /// What belongs to records that nothing has replaced.
+    /// The size of the records that no base has replaced.
     pub(super) live: u64,
 }
 
-/// Segments, by where they begin.
+/// Segments, keyed by their starting position.
 pub(super) type Segments = BTreeMap<u64, Segment>;
 
 pub(super) fn file_name(start: u64) -> String {
     format!("{start:016x}{SUFFIX}")
 }
 
-/// Where a file of this name begins, if it is one of the log's.
+/// Parses a segment's starting position from its file name. Returns `None` for other files.
 pub(super) fn start_of(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(SUFFIX)?;
     let start = u64::from_str_radix(digits, 16).ok()?;
@@ -74,22 +74,22 @@ pub(super) struct Log {
     tail: Mutex<Tail>,
     open: Mutex<VecDeque<(u64, Arc<dyn DiskFile>)>>,
     synced: AtomicU64,
-    /// A write or a sync failed: what is on disk is unknown, and trying again would not tell.
+    /// Set after a failed write or sync. The state on disk is then unknown, and a retry could falsely report success.
     failed: AtomicBool,
 }
 
 struct Tail {
     segments: Segments,
-    /// All of them together.
+    /// The totals over all segments.
     sum: Segment,
-    /// Where the newest segment begins.
+    /// The starting position of the newest segment.
     start: u64,
     file: Arc<dyn DiskFile>,
-    /// Up to here the log is in files.
+    /// The position up to which the log has been written to files.
     written: u64,
-    /// And this follows.
+    /// The bytes after `written`.
     buffer: Vec<u8>,
-    /// The newest segment goes on at least up to here.
+    /// After a failed rotation, the next attempt waits until the log reaches this position.
     goes_on_to: u64,
 }
 
@@ -112,7 +112,7 @@ impl Tail {
 }
 
 impl Log {
-    /// Goes on behind what was found. All of it is on disk when this returns.
+    /// Opens the log for appending after the recovered records, and makes those records durable.
     pub(super) fn open(
         disk: Box<dyn Disk>,
         sizes: Thresholds,
@@ -162,17 +162,17 @@ impl Log {
         &*self.disk
     }
 
-    /// Adds a record; where it is, and how long.
+    /// Appends a record, and returns its position and length.
     pub(super) fn append(&self, record: &Record) -> io::Result<(u64, u64)> {
         self.poison_on_error(self.add(record))
     }
 
-    /// Returns once everything added before is on disk.
+    /// Makes all earlier appends durable.
     pub(super) fn flush(&self) -> io::Result<()> {
         self.poison_on_error(self.sync())
     }
 
-    /// After a failure, nothing succeeds any more, unless it was that too many files are open.
+    /// Makes every call fail after the first error. Running out of file descriptors is exempt.
     fn poison_on_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         if result
             .as_ref()
@@ -208,7 +208,7 @@ impl Log {
         Ok((place, length))
     }
 
-    /// Begins the next segment if this one is long enough.
+    /// Starts a new segment if the current one is large enough.
     fn rotate_if_full(&self, tail: &mut Tail) -> io::Result<()> {
         let length = tail.end() - tail.start;
         if length < self.sizes.segment_min {
@@ -266,7 +266,7 @@ impl Log {
         Ok(())
     }
 
-    /// The record at this place, and its length; `None` if there is none that is whole.
+    /// Returns the record at a position and its length, or `None` if there is no valid record.
     pub(super) fn read(&self, place: u64) -> io::Result<Option<(Record, u64)>> {
         let (start, end) = {
             let tail = self.tail();
@@ -318,25 +318,25 @@ impl Log {
         Ok(file)
     }
 
-    /// The segment that a place is in.
+    /// The start of the segment that contains a position.
     pub(super) fn segment_of(&self, place: u64) -> u64 {
         let tail = self.tail();
         let found = tail.segments.range(..=place).next_back();
         found.map_or(tail.start, |(start, _)| *start)
     }
 
-    /// How far the log goes.
+    /// The log's end position, including buffered records.
     pub(super) fn end(&self) -> u64 {
         self.tail().end()
     }
 
-    /// How far the log goes, and its segments at that moment.
+    /// A consistent snapshot of the log's end position and its segments.
     pub(super) fn extent(&self) -> (u64, Segments) {
         let tail = self.tail();
         (tail.end(), tail.segments.clone())
     }
 
-    /// Whether more is dead than may be.
+    /// Whether there are enough dead bytes to start compaction.
     pub(super) fn is_untidy(&self) -> bool {
         let sum = self.tail().sum;
         sum.bytes - sum.live > sum.live + self.sizes.slack
@@ -401,11 +401,11 @@ pub(super) enum ScanItem {
         synced: u64,
         record: Record,
     },
-    /// Bytes that are no record, up to the next that is one.
+    /// Invalid bytes, up to the next valid record or the end of the segment.
     Hole { place: u64, length: u64 },
 }
 
-/// Reads a segment through.
+/// Iterates over the records and holes in `bytes`, which begin at log position `start`.
 pub(super) fn scan(start: u64, bytes: &[u8]) -> impl Iterator<Item = ScanItem> + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {

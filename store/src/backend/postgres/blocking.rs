@@ -19,7 +19,7 @@ use crate::store::{Owner, Store, Stored};
 /// The number of documents in one statement.
 const PAGE: usize = 1_000;
 
-/// A record ends at this size.
+/// A new record is started once the current one reaches this size.
 const RECORD_BYTES: usize = 1 << 20;
 
 /// A [`Store`] on a [`Database`]. Its methods block, so they must not run on an async task.
@@ -97,7 +97,8 @@ impl PostgresStore {
         self.runtime.block_on(query)
     }
 
-    /// Appends the oldest record of up to [`PAGE`] documents. One that meets a concurrent write stays queued.
+    /// Appends the oldest record of up to [`PAGE`] documents. A record that conflicts with a concurrent write stays
+    /// queued.
     async fn write_page(
         &self,
         unflushed: &mut BTreeMap<DocumentName, VecDeque<Record>>,

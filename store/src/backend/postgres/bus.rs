@@ -20,11 +20,11 @@ use super::connection::{Connection, Endpoint};
 use super::problem::describe;
 use super::{Database, Param, Result, StoreError, SHORT};
 
-/// The least time between two batches.
+/// The minimum interval between two batches.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An idle relay notifies this often. One that hears nothing, not even itself, for three times as long
-/// reconnects.
+/// An idle relay notifies at this interval. A relay reconnects if it receives no notification, not even its own, for
+/// three intervals.
 const HEARTBEAT: Duration = Duration::from_secs(5);
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);

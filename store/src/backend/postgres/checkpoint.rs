@@ -101,7 +101,7 @@ fn merge(document: &DocumentName, rows: &[Row], how: Compaction) -> Result<Optio
     let records = rows.iter().map(|row| unpack(document, row.get("deltas")));
     let mut records = records.collect::<Result<Vec<_>>>()?;
     let bases = usize::from(rows.first().is_some_and(|row| row.get("is_base")));
-    // The tail stays in whole records.
+    // The unmerged tail consists of whole records; a record is never split.
     let mut tail = how.tail(records[bases..].iter().flatten().copied());
     let mut tail_bytes = 0;
     while records.len() > bases && records.last().is_some_and(|it| it.len() <= tail) {

@@ -33,7 +33,7 @@ pub(super) struct Endpoint {
     verify: Verify,
 }
 
-/// Why no host gave a connection.
+/// The reason why connecting failed for every host.
 #[derive(Debug, thiserror::Error)]
 #[error("{problem}")]
 pub(super) struct ConnectFailure {

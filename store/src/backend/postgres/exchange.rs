@@ -42,7 +42,7 @@ impl Database {
         sorted.sort_unstable_by_key(|&(id, ..)| id);
         let ids: Vec<&[u8]> = sorted.iter().map(|(id, ..)| &id.0[..]).collect();
         let exchanges: Vec<&Exchange> = sorted.iter().map(|&(.., it)| it).collect();
-        // No document has a negative purge count, so a missing cursor resets.
+        // A missing cursor is sent as -1. That matches no purge count, so it causes a reset.
         let field = |get: fn(Cursor) -> u64| -> Vec<i64> {
             let cursors = exchanges.iter().map(|it| it.cursor);
             cursors

@@ -16,7 +16,8 @@ pub struct PurgeResult {
     pub existed: bool,
 }
 
-/// The database keeps only the count, which follows the clock. No relay has to confirm it.
+/// Builds a purge record from the count, which is all that the database stores. The count is derived from the clock, so
+/// it also gives the time. No relay has to confirm the purge.
 fn record(id: PurgeId, count: u64) -> Option<PurgeRecord> {
     (count > 0).then(|| PurgeRecord {
         id,

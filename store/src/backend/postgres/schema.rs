@@ -23,8 +23,8 @@ const REVISION_MIN: usize = 1;
 /// The first revision whose `durably` can accept `fsync = off`.
 const REVISION_WITHOUT_FSYNC: usize = 2;
 
-/// The revision follows this in the comment of `meta`. A new column or table would stop logical
-/// replication until each subscriber had it too.
+/// The SQL comment on `meta` holds this prefix and the revision. A new column or table would stop logical replication
+/// until each subscriber had it too.
 const REVISION_PREFIX: &str = "Driftwood schema revision ";
 
 /// A migration that waits for a lock, as during a dump, blocks every statement that queues behind it.
@@ -36,7 +36,7 @@ const LOCK: &str = "select pg_advisory_xact_lock(x'6472696674776f6f'::bigint)";
 /// `plan_cache_mode` needs PostgreSQL 12.
 const SERVER_VERSION_MIN: i32 = 120_000;
 
-/// What a database holds.
+/// The state of a database's schema.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SchemaState {
     /// No schema, or one that is too old to use. [`Database::migrate`] changes that.
@@ -77,7 +77,7 @@ impl Database {
                  or pass --database-ignore-fsync if its storage makes commits durable in another way",
             ));
         }
-        // At a stricter level, every append that meets another relay's would fail.
+        // At a stricter level, every append that is concurrent with another relay's would fail.
         if matches!(row.get(2), "repeatable read" | "serializable") {
             return Err(self.unusable(
                 "the isolation level must be `read committed`; run \
@@ -240,7 +240,7 @@ impl Database {
     }
 }
 
-/// What a database has. Both numbers are 0 without a schema.
+/// The installed schema. Both numbers are 0 if there is none.
 struct Installed {
     version: usize,
     revision: usize,

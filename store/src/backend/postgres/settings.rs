@@ -1,4 +1,4 @@
-//! What an operator can say about a database besides its URL.
+//! Database settings that are not part of the URL.
 
 /// The connections of a [`Bus`](super::Bus), which are not in the pool.
 const BUS_CONNECTIONS: u16 = 2;

@@ -32,7 +32,7 @@ pub(super) enum Verify {
     IssuerAndName,
 }
 
-/// What a URL says about TLS.
+/// The TLS settings from a URL.
 #[derive(Default)]
 pub(super) struct TlsSettings {
     pub(super) verify: Verify,

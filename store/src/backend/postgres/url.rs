@@ -163,7 +163,7 @@ fn for_each_host(
     Ok(configs.collect())
 }
 
-/// A URL's query, sorted by who implements each parameter.
+/// A URL's query parameters, grouped by the code that handles them.
 struct Parameters {
     /// Pairs for tokio-postgres, of which the last wins.
     passed: Vec<String>,
@@ -183,7 +183,7 @@ impl Parameters {
         };
         for pair in query.split('&').filter(|it| !it.is_empty()) {
             let (name, value) = pair.split_once('=').ok_or("a parameter has no `=`")?;
-            // tokio-postgres takes any `@` for the end of the user's name.
+            // tokio-postgres treats any `@` as the end of the user name.
             this.add(&decode(name), &value.replace('@', "%40"))?;
         }
         if this.mode == SslMode::Disable {
@@ -329,7 +329,7 @@ mod tests {
     }
 
     #[test]
-    fn a_protection_that_the_relay_lacks_is_refused_by_name() {
+    fn unsupported_security_parameters_are_refused_by_name() {
         for query in [
             "gssencmode=require",
             "min_protocol_version=3.2",
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unescaped_password_is_not_quoted() {
+    fn errors_do_not_leak_an_unescaped_password() {
         for password in ["1?hunter2=x", "a?hunter2=x", "a?hunter2", "a@hunter2"] {
             let url = format!("postgres://ada:{password}@localhost/app");
             let problem = DatabaseUrl::parse(&url).err().expect(password);

@@ -48,10 +48,10 @@ fn tables(world: &FaultDisk, file: usize) -> Tables {
     let mut builder = Builder::new();
     builder.set_cache_size(1 << 20);
     let database = builder.create_with_backend(FakeFile(world.clone(), file));
-    Tables::of(database.expect("it opens, whatever was lost")).expect("it opens")
+    Tables::of(database.expect("redb opens after any power loss")).expect("it opens")
 }
 
-/// As [`Tables::open`] does it.
+/// Creates the database under a temporary name and renames it, as [`Tables::open`] does.
 fn open(world: &FaultDisk) -> Box<dyn Store> {
     let file = world.find(FILE).unwrap_or_else(|| {
         let file = world.create("new");

@@ -23,28 +23,28 @@ const STATES: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("states");
 const RECORDS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("records");
 const OWNERS: TableDefinition<'_, (u32, u64), &[u8]> = TableDefinition::new("owners");
 const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
-/// Documents that were purged since the file was last written anew.
+/// The documents purged since the file was last rewritten.
 const GONE: TableDefinition<'_, u32, ()> = TableDefinition::new("gone");
 
-/// Page cache of the engine; its own default is a gigabyte.
+/// The size of redb's page cache. Its default is a gigabyte.
 const CACHE_BYTES: usize = 64 << 20;
 
-/// What the log of a document comes to.
+/// The positions, sizes and version of a document's log.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Head {
     pub(super) version: VersionVector,
-    /// The newest record; 0 before the first.
+    /// The number of the newest record; 0 if there is none.
     pub(super) last: u64,
-    /// The records up to here are in the checkpoint; 0 without one.
+    /// The number of the last record in the checkpoint; 0 if there is no checkpoint.
     pub(super) state: u64,
     pub(super) state_bytes: u64,
-    /// Of the records behind it.
+    /// The size of the records after the checkpoint.
     pub(super) bytes: u64,
-    /// The newest record that erases; 0 without one.
+    /// The number of the newest record that erases content; 0 if there is none.
     pub(super) erasing: u64,
 }
 
-/// A checkpoint, and what it replaces.
+/// A checkpoint, and the range of records that it replaces.
 pub(super) struct Merged {
     pub(super) old: u64,
     pub(super) upto: u64,
@@ -82,7 +82,7 @@ impl Head {
     }
 }
 
-/// A checksum covers this too, so that what turns up under another key is noticed.
+/// The key that a value's checksum covers, so that a value under the wrong key is detected.
 fn key(table: u8, document: u32, number: u64) -> [u8; 13] {
     let mut key = [table; 13];
     key[1..5].copy_from_slice(&document.to_be_bytes());
@@ -109,7 +109,7 @@ fn read_piece(key: &[u8], value: &[u8]) -> Result<StoredDelta, &'static str> {
     read(&mut input).map_err(|_| "a record's header does not decode")
 }
 
-/// What the engine says when it cannot go on.
+/// Converts a redb error.
 fn engine(error: impl Into<redb::Error>) -> StoreError {
     match error.into() {
         redb::Error::Io(error) => StoreError::Io(error),
@@ -117,7 +117,7 @@ fn engine(error: impl Into<redb::Error>) -> StoreError {
     }
 }
 
-/// Puts a table into another database.
+/// Copies a table to another database.
 fn copy<K: redb::Key + 'static>(
     from: &redb::ReadTransaction,
     to: &WriteTransaction,
@@ -142,7 +142,8 @@ impl Tables {
         let mut builder = Builder::new();
         builder.set_cache_size(CACHE_BYTES);
         if !path.exists() {
-            // A database that was being made when the power went cannot be opened.
+            // Create the file under a temporary name. A power loss during creation leaves a database that cannot be
+            // opened.
             let new = path.with_extension("new");
             let _ = std::fs::remove_file(&new);
             drop(Self::of(builder.create(&new).map_err(engine)?)?);
@@ -176,14 +177,14 @@ impl Tables {
         Ok(tables)
     }
 
-    /// Whether something was purged since the file was last written anew.
+    /// Whether a document has been purged since the file was last rewritten.
     pub(super) fn needs_rewrite(&self) -> Result<bool, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let gone = view.open_table(GONE).map_err(engine)?;
         Ok(!gone.is_empty().map_err(engine)?)
     }
 
-    /// All marks that are whole. One that is damaged comes back from other relays.
+    /// Returns all valid purge records. Corrupt ones are skipped; other relays send them again.
     pub(super) fn marks(&self) -> Result<BTreeMap<PurgeId, PurgeRecord>, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let mut marks = BTreeMap::new();
@@ -213,7 +214,7 @@ impl Tables {
         Ok(Self { database })
     }
 
-    /// All documents; without a head where it is damaged.
+    /// Returns all documents. The head is `None` if it is corrupt.
     pub(super) fn documents(&self) -> Result<Vec<(u32, DocumentName, Option<Head>)>, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let heads = view.open_table(HEADS).map_err(engine)?;
@@ -259,7 +260,7 @@ impl Tables {
             let principal = unseal(&key(4, document, replica), value.value()).ok();
             let principal = principal.and_then(|it| std::str::from_utf8(it).ok());
             let (Some(principal), Some(name)) = (principal, names.get(&document)) else {
-                // An id without an owner belongs to whom it writes for next.
+                // The replica ID is now unowned, and is bound to the next user who writes under it.
                 tracing::warn!("dropped a damaged replica ownership record");
                 continue;
             };
@@ -272,8 +273,8 @@ impl Tables {
         Ok(owners)
     }
 
-    /// The checkpoint of a document, if there is one, and the records behind it up to `last`. The inner
-    /// error is damage.
+    /// Returns a document's checkpoint, if any, and the records after it up to `last`. The inner error means
+    /// corruption.
     #[allow(clippy::type_complexity)]
     pub(super) fn pieces(
         &self,
@@ -296,7 +297,7 @@ impl Tables {
         }
         let records = view.open_table(RECORDS).map_err(engine)?;
         let first = at + 1;
-        // A newer checkpoint may have come in between.
+        // A checkpoint written since the caller read `last` may extend beyond it.
         let last = last.max(at);
         for pair in (records.range((document, first)..=(document, last))).map_err(engine)? {
             let (place, value) = pair.map_err(engine)?;
@@ -321,7 +322,7 @@ impl Tables {
     }
 }
 
-/// A transaction, which is on disk when it was committed.
+/// A write transaction. It is durable once committed.
 pub(super) struct Transaction(WriteTransaction);
 
 impl Transaction {
@@ -354,7 +355,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// A checkpoint takes the place of what it was made of.
+    /// Stores a checkpoint and deletes the records that it replaces.
     pub(super) fn state(&mut self, document: u32, merged: &Merged) -> Result<(), StoreError> {
         let mut states = self.0.open_table(STATES).map_err(engine)?;
         let mut value = merged.upto.to_be_bytes().to_vec();
@@ -383,7 +384,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Takes everything of a document out.
+    /// Deletes a document from every table, and marks the file for a rewrite.
     pub(super) fn purge(&mut self, document: u32) -> Result<(), StoreError> {
         let mut names = self.0.open_table(NAMES).map_err(engine)?;
         names.remove(document).map_err(engine)?;

@@ -17,13 +17,12 @@ use crate::store::check_intact;
 /// One document of the store.
 pub(super) struct Entry {
     pub(super) number: u32,
-    /// Held shared while the log is read, and exclusively at the moment when a new checkpoint takes
-    /// over.
+    /// Locked for reading while the log is read, and for writing while a new checkpoint is activated.
     pub(super) gate: RwLock<()>,
     pub(super) state: Mutex<State>,
 }
 
-/// Where the log of a document stands.
+/// The positions, sizes and version of a document's log.
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
     /// The join of everything appended.
@@ -34,18 +33,18 @@ pub(super) struct State {
     pub(super) head: u64,
     /// The key of that head.
     pub(super) head_key: Option<[u8; 20]>,
-    /// The bytes of the records behind the checkpoint.
+    /// The size of the records after the checkpoint.
     pub(super) bytes: u64,
     /// The position up to which the checkpoint merges the log; 0 without one.
     pub(super) checkpoint: u64,
     /// The length of the checkpoint.
     pub(super) checkpoint_bytes: u64,
-    /// Why the document is refused, if it is.
+    /// The reason why the document is corrupt, if it is.
     pub(super) damaged: Option<&'static str>,
 }
 
 impl State {
-    /// Heads are never overwritten: their key says what they cover.
+    /// The key includes the positions that the head covers, so a head is never overwritten.
     pub(super) fn next_head_key(&self, number: u32) -> [u8; 20] {
         let mut key = [0; 20];
         key[..4].copy_from_slice(&number.to_be_bytes());
@@ -97,7 +96,7 @@ impl State {
 }
 
 impl Entry {
-    /// A document without a record.
+    /// Creates the entry of an empty document.
     pub(super) fn new(number: u32) -> Self {
         Self {
             number,
@@ -106,8 +105,8 @@ impl Entry {
         }
     }
 
-    /// Finds out where a document's log stands: from its newest head and the records behind it, or,
-    /// without a head that can be read, from the whole log.
+    /// Recovers a document's metadata from its newest head and the records after it. Without a readable head, it reads
+    /// the whole log.
     pub(super) fn read(number: u32, heads: &sled::Tree, log: &Log) -> Result<Self, StoreError> {
         let head = heads.scan_prefix(number.to_be_bytes()).next_back();
         let head = head.transpose().map_err(engine_error)?;
@@ -129,7 +128,7 @@ impl Entry {
     }
 }
 
-/// The state at the newest whole checkpoint of the log.
+/// Returns the metadata as of the log's newest valid checkpoint.
 fn from_checkpoint(document: u32, log: &Log) -> Result<State, StoreError> {
     let mut found = State::default();
     for record in log.raw(at(document, 0), at(document, u64::MAX)) {
@@ -144,13 +143,13 @@ fn from_checkpoint(document: u32, log: &Log) -> Result<State, StoreError> {
     Ok(found)
 }
 
-/// Adds the records behind `state.last`. A record at the very end that is not whole was being
-/// written when the process stopped: nobody was told that it is safe, so it goes.
+/// Applies the records after `state.last`. An incomplete last record is a torn write. It was never acknowledged, so it
+/// is removed.
 fn follow(document: u32, log: &Log, state: &mut State) -> Result<(), StoreError> {
     let mut torn: Option<RecordKey> = None;
     for record in log.raw(at(document, state.last + 1), at(document, u64::MAX)) {
         match record? {
-            // What an interrupted checkpoint left behind.
+            // Skip the leftovers of an interrupted checkpoint.
             Ok(Record { place, .. }) | Err((place, _)) if place.checkpoint => {}
             Ok(record) if torn.is_none() && record.place.position == state.last + 1 => {
                 state.last += 1;

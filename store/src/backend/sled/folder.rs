@@ -14,24 +14,23 @@ use crate::base::seal::{seal, unseal};
 const ENGINE: &str = "log";
 const TIDE: &str = "TIDE";
 
-/// Page cache of the engine; its own default is a gigabyte.
+/// The size of sled's page cache. Its default is a gigabyte.
 const CACHE_BYTES: u64 = 64 << 20;
 
-/// A data folder whose engine is open in this process.
+/// A data folder with an open sled database.
 pub(super) struct Folder {
     pub(super) engine: sled::Db,
     path: PathBuf,
-    /// Our own handle of the engine's file: on Linux sled's `flush` starts the writing but does not
-    /// sync the file.
+    /// A separate handle for fsync. On Linux, sled's `flush` starts the writeback but does not sync the file.
     file: File,
-    /// Holds how many records were safe at the last sync. Written after each, and not synced
-    /// itself: so it never promises too much, and tells when the engine comes up with less. (sled
-    /// drops what follows a damaged byte of its log, and says nothing.)
+    /// Holds the number of records that were durable at the last sync. It is written after each sync and never synced
+    /// itself, so it is a lower bound. It detects lost records: sled silently drops everything after a corrupt byte in
+    /// its log.
     watermark: File,
 }
 
 impl Folder {
-    /// Checks the folder's format, makes it if there is none, and opens the engine.
+    /// Checks the folder's format, initializes an empty or missing folder, and opens sled.
     pub(super) fn open(path: &Path, lock_wait: Duration) -> Result<Self, StoreError> {
         folder::make_or_check(path, Kind::Sled)?;
         let engine_path = path.join(ENGINE);
@@ -54,14 +53,14 @@ impl Folder {
         })
     }
 
-    /// Returns once everything written to the engine before is on disk.
+    /// Makes all earlier writes durable.
     pub(super) fn sync(&self) -> Result<(), StoreError> {
         self.engine.flush().map_err(engine_error)?;
         self.file.sync_all()?;
         Ok(())
     }
 
-    /// Remembers how many records are safe.
+    /// Records the number of durable records.
     pub(super) fn set_watermark(&self, records: u64) -> Result<(), StoreError> {
         let mut watermark = &self.watermark;
         watermark.rewind()?;
@@ -69,7 +68,7 @@ impl Folder {
         Ok(())
     }
 
-    /// How many records are safe at least.
+    /// Returns a lower bound on the number of durable records.
     pub(super) fn watermark(&self) -> Result<u64, StoreError> {
         let mut bytes = Vec::new();
         let mut watermark = &self.watermark;
@@ -85,7 +84,7 @@ impl Folder {
         Ok(records.unwrap_or(0))
     }
 
-    /// An error that names the folder.
+    /// Builds a [`StoreError::Damaged`] for this folder.
     pub(super) fn damaged(&self, reason: String) -> StoreError {
         StoreError::Damaged {
             path: self.path.clone(),
@@ -93,13 +92,13 @@ impl Folder {
         }
     }
 
-    /// How many bytes the disk has left.
+    /// The free disk space, in bytes.
     pub(super) fn available_bytes(&self) -> Result<u64, StoreError> {
         Ok(fs4::available_space(&self.path)?)
     }
 }
 
-/// What the engine says when it cannot go on.
+/// Converts a sled error.
 pub(super) fn engine_error(error: sled::Error) -> StoreError {
     match error {
         sled::Error::Io(error) => StoreError::Io(error),
@@ -114,7 +113,7 @@ fn open_engine(
 ) -> Result<sled::Db, StoreError> {
     let give_up = Instant::now() + lock_wait;
     loop {
-        // The engine asserts what it finds in its files, so damage can show as a panic.
+        // sled asserts on the contents of its files, so corruption can cause a panic.
         let opened = std::panic::catch_unwind(|| {
             sled::Config::new()
                 .path(engine_path)
@@ -143,7 +142,7 @@ fn open_engine(
     }
 }
 
-/// sled wraps the lock's failure in an error of kind `Other`; only the text tells.
+/// sled reports a lock failure as an error of kind `Other`, so only the message identifies it.
 fn is_lock_error(error: &io::Error) -> bool {
     error.kind() == ErrorKind::WouldBlock || error.to_string().contains("could not acquire lock")
 }

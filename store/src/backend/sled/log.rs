@@ -17,7 +17,7 @@ impl Log {
         Self { tree }
     }
 
-    /// Keeps a record; all of it or none.
+    /// Writes a record atomically.
     pub(super) fn write(
         &self,
         place: RecordKey,
@@ -37,7 +37,7 @@ impl Log {
         self.tree.apply_batch(batch).map_err(engine_error)
     }
 
-    /// What is stored from `first` on and before `end`, whatever it is worth.
+    /// Iterates over the records in `first..end`, including torn and corrupt ones.
     pub(super) fn raw(
         &self,
         first: RecordKey,
@@ -45,7 +45,7 @@ impl Log {
     ) -> impl Iterator<Item = Result<Result<Record, (RecordKey, Fault)>, StoreError>> {
         let range = self.tree.range(first.key(0)..end.key(0));
         Records::new(range).map(move |record| match record {
-            // A page that the engine cannot read is the trouble of this document, not of all.
+            // An unreadable page affects only this document, not the whole store.
             Err(sled::Error::Corruption { .. }) => Ok(Err((
                 first,
                 Fault::Damaged("a page of the engine is damaged"),
@@ -54,8 +54,8 @@ impl Log {
         })
     }
 
-    /// What a document's log says from the checkpoint at this position (0 is none) up to `last`, in
-    /// order and without a hole; the inner error is damage.
+    /// Iterates over a document's records from the checkpoint at position `checkpoint` (0 for none) up to `last`. The
+    /// inner error reports a corrupt or missing record.
     pub(super) fn read(
         &self,
         document: u32,
@@ -81,7 +81,7 @@ impl Log {
                 }
             };
             return Some(Ok(match record {
-                // What a checkpoint left behind that was interrupted stands for nothing.
+                // Skip the leftovers of an interrupted checkpoint.
                 Ok(Record { place, .. }) | Err((place, _))
                     if place.checkpoint && place.position != checkpoint =>
                 {
@@ -98,7 +98,7 @@ impl Log {
         })
     }
 
-    /// Drops everything from `first` on and before `end`.
+    /// Removes the records in `first..end`.
     pub(super) fn remove(&self, first: RecordKey, end: RecordKey) -> Result<(), StoreError> {
         for key in self.tree.range(first.key(0)..end.key(0)).keys() {
             let key = key.map_err(engine_error)?;

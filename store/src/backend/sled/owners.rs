@@ -10,7 +10,7 @@ use crate::base::error::StoreError;
 use crate::base::seal::{seal, unseal};
 use crate::store::Owner;
 
-/// Remembers an owner, unless there is one.
+/// Binds a replica ID to a user, unless it is bound already.
 pub(super) fn bind(
     tree: &sled::Tree,
     number: u32,
@@ -34,7 +34,7 @@ pub(super) fn all(
     for pair in tree {
         let (key, value) = pair.map_err(engine_error)?;
         let owner = owner_of(&key, &value, names);
-        // An id without an owner belongs to whom it writes for next.
+        // The replica ID of a dropped record is unowned, and is bound to the next user who writes under it.
         if owner.is_none() {
             tracing::warn!("dropped a damaged replica ownership record");
         }

@@ -17,8 +17,8 @@ pub(crate) struct RecordKey {
     pub(crate) document: u32,
     /// Counts the appended records from 1.
     pub(crate) position: u64,
-    /// Whether it is a checkpoint, which merges everything up to and including `position`. It sorts
-    /// behind what it replaces and before what follows.
+    /// Whether this is a checkpoint, which merges everything up to and including `position`. It sorts after the records
+    /// that it replaces and before later ones.
     pub(crate) checkpoint: bool,
 }
 
@@ -32,7 +32,7 @@ impl RecordKey {
         key
     }
 
-    /// The place and the chunk number of a key.
+    /// Decodes a key into the record's position and the chunk number.
     pub(crate) fn of(key: &[u8]) -> Option<(Self, u16)> {
         let (document, rest) = key.split_first_chunk()?;
         let (position, rest) = rest.split_first_chunk()?;
@@ -48,7 +48,7 @@ impl RecordKey {
     }
 }
 
-/// A record as it was read back.
+/// A record read from the log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) place: RecordKey,
@@ -64,7 +64,7 @@ impl Record {
         &self.bytes[self.delta_at..]
     }
 
-    /// Seals a record and cuts it into the values to be kept under [`RecordKey::key`] 0, 1, ….
+    /// Seals a record and splits it into chunks. Chunk `n` is stored under [`RecordKey::key`] with argument `n`.
     pub(crate) fn chunks(place: RecordKey, to: &VersionVector, delta: &[u8]) -> Vec<Vec<u8>> {
         let mut body = Writer::new();
         to.write(&mut body);
@@ -88,7 +88,7 @@ impl Record {
     }
 }
 
-/// Puts the chunks of a range of keys together again.
+/// Reassembles records from the chunks in a key range.
 pub(crate) struct Records<I> {
     chunks: I,
     next: Option<(RecordKey, u16, Vec<u8>)>,
@@ -110,7 +110,7 @@ where
     I: Iterator<Item = Result<(V, V), E>>,
     V: AsRef<[u8]>,
 {
-    /// A record, or the place of one that is not whole; the outer error is the engine's.
+    /// A record, or the position and fault of an invalid one. The outer error comes from sled.
     type Item = Result<Result<Record, (RecordKey, Fault)>, E>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -197,12 +197,12 @@ mod tests {
 
     fn read(pairs: Pairs) -> Vec<Result<Record, (RecordKey, Fault)>> {
         Records::new(pairs.into_iter())
-            .map(|record| record.expect("no engine"))
+            .map(|record| record.expect("no storage error"))
             .collect()
     }
 
     #[test]
-    fn keys_sort_as_places_do_and_read_back() {
+    fn keys_sort_by_position_and_round_trip() {
         let later = RecordKey {
             position: PLACE.position + 1,
             checkpoint: false,
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_comes_back_whole_whatever_its_length() {
+    fn records_of_any_length_round_trip() {
         for length in [0, 1, CHUNK_BYTES - 40, CHUNK_BYTES, 3 * CHUNK_BYTES + 1] {
             let delta: Vec<u8> = (0..length).map(|at| at as u8).collect();
             let mut all = pairs(PLACE, &delta);
@@ -227,25 +227,28 @@ mod tests {
             ));
             let records = read(all);
             assert_eq!(records.len(), 2);
-            let first = records[0].as_ref().expect("whole");
+            let first = records[0].as_ref().expect("a valid record");
             assert_eq!((first.delta(), first.place), (&delta[..], PLACE));
-            assert_eq!(records[1].as_ref().expect("whole").delta(), b"next");
+            assert_eq!(
+                records[1].as_ref().expect("a valid record").delta(),
+                b"next"
+            );
         }
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn bit_flips_are_detected() {
         let whole = pairs(PLACE, b"some delta");
-        let length = whole[0].as_ref().expect("one").1.len();
+        let length = whole[0].as_ref().expect("a chunk").1.len();
         for bit in 0..length * 8 {
             let mut damaged = whole.clone();
-            damaged[0].as_mut().expect("one").1[bit / 8] ^= 1 << (bit % 8);
+            damaged[0].as_mut().expect("a chunk").1[bit / 8] ^= 1 << (bit % 8);
             assert!(read(damaged)[0].is_err(), "bit {bit}");
         }
     }
 
     #[test]
-    fn a_missing_end_is_torn_and_a_missing_middle_is_damage() {
+    fn missing_last_chunks_are_torn_and_a_missing_middle_chunk_is_corrupt() {
         let whole = pairs(PLACE, &[1; 3 * CHUNK_BYTES]);
         let torn = whole[..2].to_vec();
         assert_eq!(read(torn), [Err((PLACE, Fault::Torn))]);
@@ -255,9 +258,9 @@ mod tests {
     }
 
     #[test]
-    fn a_value_under_another_key_is_damage() {
+    fn value_under_the_wrong_key_is_corrupt() {
         let mut moved = pairs(PLACE, b"x");
-        moved[0].as_mut().expect("one").0 = RecordKey {
+        moved[0].as_mut().expect("a chunk").0 = RecordKey {
             document: 8,
             ..PLACE
         }

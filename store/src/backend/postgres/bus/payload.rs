@@ -29,7 +29,7 @@ const DROPPED: u8 = 4;
 /// A payload must be shorter than 8,000 characters.
 const PAYLOAD_BYTES_MAX: usize = 5_990;
 
-/// The most broadcasts that wait while the bus is slow or down.
+/// The maximum number of broadcasts queued while the bus is slow or down.
 const WAITING_MAX: usize = 1 << 14;
 
 /// The broadcasts that wait to be sent. A later one replaces an earlier one about the same subject.
@@ -61,7 +61,8 @@ impl Outgoing {
         self.latest.insert(key, message);
     }
 
-    /// Takes back a batch that could not be sent. Receivers can recover everything but its notices.
+    /// Requeues the notices of a batch that could not be sent. Its other broadcasts are reported as dropped, because
+    /// receivers can recover those.
     pub(super) fn restore(&mut self, mut failed: Self) {
         failed.notices.append(&mut self.notices);
         self.notices = failed.notices;
