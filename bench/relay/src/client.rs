@@ -1,4 +1,4 @@
-//! A client of a server, and a crowd of them that is watched.
+//! A benchmark client, and a group of clients whose deliveries are recorded.
 
 use crate::dialect::{Dialect, Heard, Saved, Update};
 use crate::document::{readable, Copy};
@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use crate::contender::Contender;
 use crate::socket::{connect, Incoming, Outgoing};
 
-/// How long a client may take to come in.
+/// The time limit for joining a document.
 const JOIN_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// One client with one document.
@@ -24,14 +24,14 @@ pub struct Client {
     dialect: Box<dyn Dialect>,
     incoming: Incoming,
     outgoing: Outgoing,
-    /// What the server lacks and is to be given when it asks.
+    /// Changes that the server lacks, to be sent when it asks for them.
     offer: Option<Bytes>,
-    /// How many bytes of changes came.
+    /// The bytes of changes received.
     pub bytes: u64,
 }
 
 impl Client {
-    /// Knocks, as somebody who holds this much of the document and may have more than the server.
+    /// Connects and opens a document at the encoded version `held`. `offer` holds changes that the server may lack.
     pub async fn open(
         server: &Server,
         room: &str,
@@ -54,7 +54,7 @@ impl Client {
         })
     }
 
-    /// Comes in with nothing in hand, and waits until that is through. What came meanwhile.
+    /// Joins with an empty document and waits for the initial sync. Also returns the changes received until then.
     pub async fn join(server: &Server, room: &str, replica: u64) -> Result<(Self, Vec<Bytes>)> {
         let held = Copy::nothing_held(server.contender());
         let mut client = Self::open(server, room, replica, &held, None).await?;
@@ -74,7 +74,7 @@ impl Client {
         Ok((client, changes))
     }
 
-    /// The next message, answered; none when the server has closed.
+    /// Receives the next message and sends any replies. Returns `None` once the server has closed the connection.
     pub async fn hear(&mut self) -> Result<Option<Heard>> {
         let Some(message) = self.incoming.next().await? else {
             return Ok(None);
@@ -91,12 +91,12 @@ impl Client {
         Ok(Some(heard))
     }
 
-    /// When the last message came.
+    /// The arrival time of the last message.
     pub fn arrived(&self) -> Instant {
         self.incoming.arrived
     }
 
-    /// The messages that bring these updates.
+    /// Encodes updates as protocol messages.
     pub fn messages(&self, updates: &[Update]) -> Vec<Vec<u8>> {
         let message = |update: &Update| self.dialect.change(&update.bytes);
         updates.iter().map(message).collect()
@@ -108,39 +108,39 @@ impl Client {
         message.context("this protocol has no presence")
     }
 
-    /// Where its messages go.
+    /// Returns a handle for sending on this connection.
     pub fn outgoing(&self) -> Outgoing {
         self.outgoing.clone()
     }
 }
 
-/// What is seen of a crowd.
+/// The measurements that the clients of a [`Crowd`] share.
 #[derive(Default)]
 pub struct Seen {
-    /// When each marked update was to be sent.
+    /// The scheduled send time of each update, indexed by marker.
     pub due: Vec<Instant>,
-    /// How long after that it was seen, in microseconds: one for each reader.
+    /// The time from the scheduled send to each delivery, in microseconds.
     pub latencies: Vec<u32>,
-    /// The same for when its author heard that it is saved.
+    /// The time from the scheduled send to each acknowledgement, in microseconds.
     pub save_latencies: Vec<u32>,
-    /// When the last one was seen.
+    /// The time of the last delivery.
     pub last: Option<Instant>,
     /// Deliveries of this marker and higher ones are counted in `finals`.
     pub final_from: Option<u32>,
     pub finals: usize,
-    /// How many updates the authors were told are saved.
+    /// The number of acknowledged updates.
     pub saved: u64,
-    /// Bytes of changes that came.
+    /// The bytes of changes received.
     pub bytes: u64,
-    /// What went wrong first.
+    /// The first error.
     pub broken: Option<String>,
-    /// What readers that are checked to the letter got.
+    /// The changes received by each reader whose text is verified.
     pub kept: HashMap<usize, Vec<Bytes>>,
-    /// Compressed changes that were looked at before.
+    /// A cache of the markers in large changes, so that each is decompressed only once.
     known: HashMap<Bytes, Rc<[u32]>>,
 }
 
-/// Clients that listen, each in a task.
+/// A group of clients, each receiving in its own task.
 pub struct Crowd {
     contender: Contender,
     seen: Rc<RefCell<Seen>>,
@@ -162,13 +162,13 @@ impl Crowd {
         }
     }
 
-    /// What is seen; not to be held over an `await`.
+    /// Borrows the measurements. Do not hold the result across an `await`.
     pub fn seen(&self) -> std::cell::RefMut<'_, Seen> {
         self.seen.borrow_mut()
     }
 
-    /// Lets a reader listen. What it got so far, and what comes, is kept if it is to be checked. What
-    /// it made itself (these markers) is no delivery, although some servers send it back.
+    /// Starts a reader's task. To verify its text later, pass the changes received so far as `check`. The markers in
+    /// `own` are the reader's own updates. Some servers echo those, and they do not count as deliveries.
     pub fn add_reader(
         &mut self,
         client: Client,
@@ -187,7 +187,7 @@ impl Crowd {
         self.spawn(async move { read(client, number, contender, mine, &seen).await });
     }
 
-    /// Lets an author listen whose updates lead to these counts; for each, its marker.
+    /// Starts a task that records a writer's acknowledgements. `upto` has each update's [`Update::upto`] and marker.
     pub fn add_author(&mut self, client: Client, upto: Vec<(u64, u32)>) {
         let seen = Rc::clone(&self.seen);
         self.spawn(async move { hear_saved(client, upto, &seen).await });
@@ -202,7 +202,7 @@ impl Crowd {
         }));
     }
 
-    /// Waits until so many deliveries were seen, and so many updates were said to be saved.
+    /// Waits for the given numbers of deliveries and acknowledged updates.
     pub async fn wait(&self, deliveries: u64, saved: u64, at_most: Duration) -> Result<()> {
         let begun = Instant::now();
         loop {
@@ -227,7 +227,7 @@ impl Crowd {
         }
     }
 
-    /// Checks that those who kept everything see the text that they should.
+    /// Checks that each verified reader has `text`, after merging `base` and the changes that it received.
     pub fn check(&self, text: &str, base: &[Bytes]) -> Result<()> {
         for changes in self.seen.borrow().kept.values() {
             check(self.contender, base.iter().chain(changes), text)?;
@@ -236,7 +236,7 @@ impl Crowd {
     }
 }
 
-/// Checks that these changes make this text.
+/// Checks that merging `changes` produces `text`.
 pub fn check<'a>(
     contender: Contender,
     changes: impl Iterator<Item = &'a Bytes>,

@@ -1,4 +1,4 @@
-//! The servers that take turns.
+//! The servers under test.
 
 use crate::dialect::{Dialect, Driftwood, Raw, Yjs, YjsFlavour};
 use crate::Site;
@@ -16,7 +16,7 @@ pub enum Contender {
     YSweet,
 }
 
-/// Everybody, ours first; then those with which ratios are made.
+/// All servers: Driftwood, then the baselines for ratios, then third-party servers.
 pub const ALL: [Contender; 6] = [
     Contender::Driftwood,
     Contender::RawLog,
@@ -27,7 +27,7 @@ pub const ALL: [Contender; 6] = [
 ];
 
 impl Contender {
-    /// How it is called.
+    /// The name in reports and on the command line.
     pub fn name(self) -> &'static str {
         match self {
             Self::Driftwood => "driftwood",
@@ -39,17 +39,17 @@ impl Contender {
         }
     }
 
-    /// Whether somebody else made it.
+    /// Whether it is a third-party server.
     pub fn is_peer(self) -> bool {
         matches!(self, Self::YWebsocket | Self::Hocuspocus | Self::YSweet)
     }
 
-    /// Whether it keeps what it is sent.
+    /// Whether it stores changes.
     pub fn keeps(self) -> bool {
         self != Self::Raw
     }
 
-    /// Whether it says what is saved.
+    /// Whether it acknowledges changes.
     pub fn acknowledges(self) -> bool {
         matches!(self, Self::Driftwood | Self::RawLog | Self::Hocuspocus)
     }
@@ -59,7 +59,7 @@ impl Contender {
         matches!(self, Self::Driftwood | Self::Hocuspocus)
     }
 
-    /// Whether it can be started here.
+    /// Whether it is installed.
     pub fn is_here(self, site: &Site) -> bool {
         match self {
             Self::Driftwood => site.relay.is_file(),
@@ -70,7 +70,7 @@ impl Contender {
         }
     }
 
-    /// How it is started: to listen on a port of this machine, and to keep what it keeps in a folder.
+    /// The command that starts it on a loopback port, with its data in `folder`.
     pub fn command(self, site: &Site, port: u16, folder: &Path) -> Command {
         let listen = format!("127.0.0.1:{port}");
         let mut command = match self {
@@ -117,7 +117,7 @@ impl Contender {
         command
     }
 
-    /// What its clients say.
+    /// Creates the client side of its protocol.
     pub fn dialect(self, room: &str, replica: u64) -> Box<dyn Dialect> {
         match self {
             Self::Driftwood => Box::new(Driftwood::new(room, replica)),

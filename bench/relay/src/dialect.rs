@@ -1,4 +1,4 @@
-//! What a client says to each kind of server, and what it understands.
+//! The client side of each server's protocol.
 
 mod driftwood;
 mod raw;
@@ -11,53 +11,54 @@ pub use driftwood::Driftwood;
 pub use raw::{Raw, CHANGE as RAW_CHANGE, JOINED as RAW_JOINED, SAVED as RAW_SAVED};
 pub use yjs::{Flavour as YjsFlavour, Yjs};
 
-/// A change as it travels.
+/// An encoded change.
 #[derive(Clone)]
 pub struct Update {
-    /// Its bytes, in the format of the document.
+    /// The change in the CRDT library's encoding.
     pub bytes: Bytes,
-    /// How many changes of its author there are with it, as the document counts them.
+    /// The author's sequence number after this change.
     pub upto: u64,
 }
 
-/// What a message of a server means.
+/// A decoded server message.
 #[derive(Default)]
 pub struct Heard {
-    /// Something changed in the document.
+    /// A change to the document.
     pub change: Option<Bytes>,
     /// A message that carries presence states.
     pub presence: Option<Bytes>,
-    /// So much of what this client sent is saved.
+    /// An acknowledgement of this client's updates.
     pub saved: Option<Saved>,
-    /// The server wants what it lacks.
+    /// Whether the server asks for the changes that it lacks.
     pub asks: bool,
-    /// What the document held when this client came has come.
+    /// Whether the initial sync is complete.
     pub joined: bool,
-    /// What to answer.
+    /// The replies to send.
     pub answers: Vec<Vec<u8>>,
 }
 
-/// How a server says what is saved.
+/// A cumulative acknowledgement.
 #[derive(Clone, Copy)]
 pub enum Saved {
-    /// All messages up to this one.
+    /// Acknowledges this many messages.
     Messages(u64),
-    /// All changes up to this one: [`Update::upto`].
+    /// Acknowledges all changes up to this [`Update::upto`].
     Upto(u64),
 }
 
 /// One client's side of a protocol.
 pub trait Dialect {
-    /// Where the document is.
+    /// The URL path of the WebSocket.
     fn path(&self) -> String;
 
-    /// What a client says first that holds this much of the document.
+    /// The opening messages of a client at the encoded version `held`.
     fn join(&self, held: &[u8]) -> Vec<Vec<u8>>;
 
-    /// The message that brings a change.
+    /// Encodes a change as a message.
     fn change(&self, update: &[u8]) -> Vec<u8>;
 
-    /// The message that brings what the server asked for, if it waits for one; `None` is nothing.
+    /// The reply when the server asks for the changes that it lacks, if a reply is needed. `update` is `None` if there
+    /// are no such changes.
     fn offer(&mut self, update: Option<&[u8]>) -> Option<Vec<u8>>;
 
     /// The message that sets this client's presence to the JSON `state`, if the protocol has one. `count` must increase.
@@ -65,6 +66,6 @@ pub trait Dialect {
         None
     }
 
-    /// What came.
+    /// Decodes a server message.
     fn hear(&mut self, message: Bytes) -> Result<Heard>;
 }

@@ -1,5 +1,5 @@
-//! Copies of the document, real ones: Driftwood's, or Yjs' as yrs has it. The raw servers carry
-//! Driftwood's.
+//! The clients' replicas: Driftwood documents, or yrs documents for the Yjs servers. The baseline servers carry
+//! Driftwood deltas.
 
 use crate::contender::Contender;
 use crate::dialect::Update;
@@ -10,8 +10,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 const TEXT: &str = "body";
 
-/// A copy, and the replica that writes on it.
-// There are few of them, and they stay where they are.
+/// A replica of the document.
+// There are few replicas and they rarely move, so the size difference does not matter.
 #[allow(clippy::large_enum_variant)]
 pub enum Copy {
     Driftwood {
@@ -24,7 +24,7 @@ pub enum Copy {
 }
 
 impl Copy {
-    /// An empty document, as the clients of this server have it.
+    /// Creates an empty document of the kind that this server's clients use.
     pub fn new(contender: Contender, replica: u64) -> Self {
         #[cfg(feature = "peers")]
         if contender.is_peer() {
@@ -40,7 +40,7 @@ impl Copy {
         }
     }
 
-    /// Types; the texts here are ASCII.
+    /// Inserts ASCII text.
     pub fn insert(&mut self, at: usize, text: &str) -> Result<Update> {
         match self {
             Self::Driftwood {
@@ -57,7 +57,7 @@ impl Copy {
         }
     }
 
-    /// Deletes so many characters.
+    /// Deletes `length` characters.
     pub fn delete(&mut self, at: usize, length: usize) -> Result<Update> {
         match self {
             Self::Driftwood {
@@ -74,7 +74,7 @@ impl Copy {
         }
     }
 
-    /// Takes what came.
+    /// Merges an encoded change.
     pub fn merge(&mut self, bytes: &[u8]) -> Result<()> {
         match self {
             Self::Driftwood { doc, .. } => {
@@ -86,7 +86,7 @@ impl Copy {
         }
     }
 
-    /// What a reader sees.
+    /// The current text.
     pub fn text(&self) -> String {
         match self {
             Self::Driftwood { doc, .. } => doc.text(TEXT).to_string(),
@@ -95,7 +95,7 @@ impl Copy {
         }
     }
 
-    /// How much of the document this is, in the words of its protocol.
+    /// The encoded version vector.
     pub fn held(&self) -> Vec<u8> {
         match self {
             Self::Driftwood { doc, .. } => doc.version().encode(),
@@ -104,7 +104,7 @@ impl Copy {
         }
     }
 
-    /// What is new since then, in one.
+    /// Returns all changes since the encoded version `held`, as one update.
     pub fn since(&self, held: &[u8]) -> Result<Update> {
         match self {
             Self::Driftwood { doc, replica, .. } => {
@@ -116,7 +116,7 @@ impl Copy {
         }
     }
 
-    /// What is held of an empty document.
+    /// The encoded version vector of an empty document.
     pub fn nothing_held(contender: Contender) -> Vec<u8> {
         if contender.is_peer() {
             vec![0]
@@ -133,10 +133,9 @@ fn update_of(delta: &Delta, replica: ReplicaId) -> Update {
     }
 }
 
-/// The bytes of a change as they were before they were compressed, so that one can look for something in
-/// its text.
+/// Decompresses a change if necessary, so that its text can be searched for markers.
 pub fn readable(contender: Contender, change: &Bytes) -> Result<Bytes> {
-    /// What a compressed delta begins with, as docs/reference/encoding.md has it.
+    /// The first byte of a compressed delta. See docs/reference/encoding.md.
     const COMPRESSED: u8 = 0x11;
     if contender.is_peer() || change.first() != Some(&COMPRESSED) {
         return Ok(change.clone());

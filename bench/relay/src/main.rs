@@ -1,8 +1,8 @@
-//! A load generator for sync servers: Driftwood's relay beside others, and beside raw servers of our own.
+//! A load generator that compares Driftwood's relay with third-party sync servers and two baseline servers.
 //!
-//! The server runs on core 0, this program on core 1, over loopback; contenders take turns within a
-//! round, and medians count. Every client speaks its server's protocol and carries real changes; every
-//! row checks that its readers got all of it, and one of them to the letter.
+//! The server runs on core 0 and this program on core 1, over loopback. Servers alternate within a round, and the
+//! report shows medians. Each client uses its server's protocol and sends real changes. Each scenario (a *row*) checks
+//! that its readers received every update, and verifies one reader's text.
 //!
 //! The rows of `--cluster` run several relays on PostgreSQL instead, and all their processes share all cores.
 
@@ -106,7 +106,7 @@ enum Command {
     },
 }
 
-/// Where everything is.
+/// The paths of programs and working folders.
 pub struct Site {
     pub relay: PathBuf,
     pub y_sweet: PathBuf,
@@ -118,13 +118,13 @@ pub struct Site {
 }
 
 impl Site {
-    /// A package beside this one.
+    /// The folder of an installed npm package.
     pub fn npm(&self, name: &str) -> PathBuf {
         self.npm.join("node_modules").join(name)
     }
 }
 
-/// How much of everything.
+/// The sizes and durations of the scenarios.
 pub struct Scale {
     pub fan_out: &'static [usize],
     pub seconds: usize,
@@ -139,7 +139,7 @@ pub struct Scale {
     pub cluster: Load,
 }
 
-/// A server that takes longer for a row has stalled.
+/// A server that takes longer than this for one row counts as stalled.
 const ROW_TIME_MAX: Duration = Duration::from_secs(180);
 
 fn main() -> Result<()> {
@@ -178,7 +178,7 @@ async fn run(args: &Args) -> Result<()> {
         for &row in &rows {
             for &contender in contenders.iter().filter(|one| row.takes(**one)) {
                 if report.has_failed(row, contender) {
-                    continue; // once is enough
+                    continue; // Do not repeat a failed measurement.
                 }
                 cores::pin(Cores::Generator)?;
                 let measuring = row.measure(&site, contender, &scale);

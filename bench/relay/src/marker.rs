@@ -1,6 +1,6 @@
-//! Words in the text by which a reader knows which update it has before it.
+//! Markers: numbered words in the text, by which a reader identifies each update.
 
-/// How long one is.
+/// The length of a marker, in bytes.
 pub const LENGTH: usize = 8;
 
 /// The number of distinct markers.
@@ -8,12 +8,12 @@ pub const COUNT: usize = 10_000_000;
 
 const SIGN: u8 = b'~';
 
-/// The word of an update.
+/// Formats the marker with this number.
 pub fn word(number: u32) -> String {
     format!("{}{number:07}", char::from(SIGN))
 }
 
-/// Those in these bytes.
+/// Iterates over the numbers of the markers in `bytes`.
 pub fn find(bytes: &[u8]) -> impl Iterator<Item = u32> + '_ {
     let mut rest = bytes;
     std::iter::from_fn(move || loop {
@@ -31,14 +31,14 @@ pub fn find(bytes: &[u8]) -> impl Iterator<Item = u32> + '_ {
     })
 }
 
-/// Which ones a reader has.
+/// A bit set of the markers that a reader has received.
 #[derive(Default)]
 pub struct Bits {
     words: Vec<u64>,
 }
 
 impl Bits {
-    /// Whether this one is new.
+    /// Adds a marker, and returns whether it was new.
     pub fn insert(&mut self, number: u32) -> bool {
         let (word, bit) = (number as usize / 64, 1 << (number % 64));
         if self.words.len() <= word {
@@ -55,14 +55,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_found_where_they_are() {
+    fn find_returns_only_complete_markers() {
         let text = format!("~~x{}{}~12{}~", word(7), word(1_234_567), word(0));
         let found: Vec<u32> = find(text.as_bytes()).collect();
         assert_eq!(found, [7, 1_234_567, 0]);
     }
 
     #[test]
-    fn each_is_new_once() {
+    fn insert_returns_false_for_duplicates() {
         let mut bits = Bits::default();
         assert!(bits.insert(200) && bits.insert(3));
         assert!(!bits.insert(200) && !bits.insert(3));

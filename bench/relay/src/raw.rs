@@ -1,8 +1,8 @@
-//! The raw servers: rooms in which everybody gets what the others send, and nothing is understood.
+//! The baseline servers, which forward opaque messages to the other members of a room.
 //!
-//! They are the line that ratios are made with: tokio-tungstenite, frames shared by reference, writes
-//! gathered. With a log (`raw-log`), what comes in is appended, synced in groups and acknowledged then,
-//! and whoever comes late gets all of it: the promise that Driftwood's relay makes, and no more.
+//! They use tokio-tungstenite, share frames by reference and batch writes. `raw-log` also appends each message to a
+//! log, acknowledges it after a group commit, and sends the history to clients that join later. That is the same
+//! guarantee as Driftwood's relay gives, and nothing more.
 
 mod log;
 
@@ -23,7 +23,7 @@ use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::Message;
 
-/// As Driftwood's relay has them.
+/// The same values as in Driftwood's relay.
 const READ_BUFFER_BYTES: usize = 8 << 10;
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
 const GATHER_FRAMES: usize = 64;
@@ -33,7 +33,7 @@ type Queue = mpsc::UnboundedSender<Message>;
 #[derive(Default)]
 struct Room {
     members: HashMap<u64, Queue>,
-    /// What came, if it is kept.
+    /// All messages so far. Empty without a log.
     history: Vec<Bytes>,
 }
 
@@ -62,7 +62,7 @@ pub fn serve(listen: &str, log: Option<&Path>) -> Result<()> {
             let (stream, _) = listener.accept().await?;
             let rooms = Rc::clone(&rooms);
             spawn_local(async move {
-                // Whoever breaks the connection has gone.
+                // A connection error only means that the client has left.
                 let _ = serve_one(&rooms, number, stream).await;
             });
         }
@@ -135,11 +135,11 @@ async fn serve_one(rooms: &Rooms, number: u64, stream: TcpStream) -> Result<()> 
     Ok(())
 }
 
-/// Tells the author of a message that this one and all before are on disk.
+/// Acknowledges the author's first `count` messages as durable.
 fn saved(queue: &Queue, count: u64) {
     let mut message = BytesMut::with_capacity(9);
     message.extend_from_slice(&[RAW_SAVED]);
     message.extend_from_slice(&count.to_le_bytes());
-    // Who has gone need not know.
+    // Sending fails only if the client has disconnected.
     let _ = queue.send(Message::Binary(message.freeze()));
 }

@@ -1,4 +1,4 @@
-//! The tables, and what they say of the goals.
+//! Collects the measurements, and formats them and the goals as Markdown.
 
 mod goals;
 mod machine;
@@ -9,7 +9,7 @@ use crate::{Scale, Site};
 use goals::Goals;
 use std::fmt::Write as _;
 
-/// What was measured of one server in one row: a number for each round and column.
+/// One server's results in one row: a value for each round and column.
 struct Cell {
     row: Row,
     contender: Contender,
@@ -35,7 +35,7 @@ impl Report {
         }
     }
 
-    /// Takes what came of a turn.
+    /// Records the result of one measurement.
     pub fn add(&mut self, row: Row, contender: Contender, measured: Result<Values, String>) {
         if !self.rows.contains(&row) {
             self.rows.push(row);
@@ -56,7 +56,7 @@ impl Report {
         }
     }
 
-    /// Whether a server could not do a row.
+    /// Whether a server has failed in a row.
     pub fn has_failed(&self, row: Row, contender: Contender) -> bool {
         self.cell(row, contender)
             .is_some_and(|cell| cell.failed.is_some())
@@ -87,7 +87,7 @@ impl Report {
         })
     }
 
-    /// All of it.
+    /// Formats the whole report.
     pub fn markdown(&self, site: &Site, scale: &Scale, rounds: usize) -> String {
         let machine = machine::about(&self.began, rounds);
         let mut out = if self.rows.iter().all(|row| row.is_cluster()) {
@@ -139,7 +139,7 @@ impl Report {
     }
 }
 
-/// A number with three digits that count.
+/// Formats a number with three significant digits, or from 100 up as a whole number with thousands separators.
 fn shown(value: f64) -> String {
     let whole = value.abs().log10().floor();
     if value >= 100.0 {
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_are_as_long_as_they_are_exact() {
+    fn numbers_are_rounded_and_grouped() {
         let cases = [
             (1_234_567.8, "1,234,568"),
             (123.4, "123"),
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_median_of_the_rounds_counts_and_a_failure_stays() {
+    fn table_shows_medians_and_failures() {
         let row = Row::Burst;
         let mut report = Report::new(&[Contender::Raw, Contender::YSweet]);
         for value in [9.0, 1.0, 2.0] {

@@ -1,4 +1,4 @@
-//! What is measured: each row on a server of its own.
+//! The benchmark's scenarios, called rows. Each runs on a new server process.
 
 mod burst;
 mod cluster;
@@ -22,13 +22,13 @@ pub use cluster::{Load, Traffic};
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
-/// What came of a row, with the names of the columns.
+/// The results of a row, as column names and values.
 pub type Values = Vec<(&'static str, f64)>;
 
 /// How long the last deliveries of a row may take.
 const LATE_MAX: Duration = Duration::from_secs(20);
 
-/// The names of columns that goals speak of.
+/// The names of the columns that the goals refer to.
 pub const CPU: &str = "CPU s per 100,000";
 pub const P50: &str = "p50 ms";
 pub const P99: &str = "p99 ms";
@@ -43,7 +43,7 @@ pub const EACH_OWN: &str = "KiB each, a document each";
 pub const JOIN: &str = "join after restart ms";
 pub const WHOLE: &str = "all synced ms";
 
-/// A row.
+/// A scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Row {
     FanOut(usize),
@@ -58,7 +58,7 @@ pub enum Row {
 }
 
 impl Row {
-    /// How it is called.
+    /// The name in reports and for `--only`.
     pub fn name(self) -> String {
         match self {
             Self::FanOut(readers) => format!("fan-out to {readers}"),
@@ -75,7 +75,7 @@ impl Row {
         }
     }
 
-    /// What happens in it.
+    /// The description in the report.
     pub fn about(self, scale: &Scale) -> String {
         match self {
             Self::FanOut(_) => format!("one writer, 20 updates/s for {} s", scale.seconds),
@@ -109,7 +109,7 @@ impl Row {
         }
     }
 
-    /// Whether a server is measured in it.
+    /// Whether the row applies to a server.
     pub fn takes(self, contender: Contender) -> bool {
         match self {
             Self::Ingest | Self::Rejoin => contender.keeps(),
@@ -140,7 +140,7 @@ impl Row {
     }
 }
 
-/// A writer that types marked words at the end of its text.
+/// A writer that appends markers to its text.
 struct Author {
     copy: Copy,
     length: usize,
@@ -166,7 +166,8 @@ impl Author {
     }
 }
 
-/// Sends messages in turn, each when it is due; those of a millisecond together.
+/// Sends each message at its scheduled time, round-robin over the connections. With one connection, all messages that
+/// are due share a write.
 async fn send_when_due(outgoing: &[Outgoing], messages: &[Vec<u8>], due: &[Instant]) -> Result<()> {
     let mut next = 0;
     while next < messages.len() {
@@ -188,14 +189,14 @@ async fn send_when_due(outgoing: &[Outgoing], messages: &[Vec<u8>], due: &[Insta
     Ok(())
 }
 
-/// Moments from a little later on, so many a second.
+/// Returns `count` evenly spaced send times, starting 20 ms from now.
 fn moments(count: usize, per_second: f64) -> Vec<Instant> {
     let first = Instant::now() + Duration::from_millis(20);
     let at = |number| first + Duration::from_secs_f64(f64::from(number) / per_second);
     (0..count as u32).map(at).collect()
 }
 
-/// The part of sorted numbers below which so many of a hundred lie, in milliseconds.
+/// Sorts latencies in microseconds, and returns a percentile in milliseconds.
 fn percentile(micros: &mut [u32], percent: usize) -> f64 {
     if micros.is_empty() {
         return f64::NAN;
@@ -208,7 +209,7 @@ fn per_100k(cpu: Duration, deliveries: usize) -> f64 {
     cpu.as_secs_f64() / deliveries as f64 * 100_000.0
 }
 
-/// Lets readers in, the first of whom is checked to the letter.
+/// Connects `count` readers. The first one's text is verified.
 async fn add_readers(crowd: &mut Crowd, server: &Server, room: &str, count: usize) -> Result<()> {
     for number in 0..count {
         let (client, changes) = Client::join(server, room, 1000 + number as u64).await?;

@@ -1,4 +1,4 @@
-//! A server under test: a process of its own.
+//! Runs a server under test as a child process.
 
 use crate::contender::Contender;
 use crate::cores::{pin, Cores};
@@ -14,22 +14,22 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// How long a server may take to listen, and to end.
+/// The time limits for a server's start-up and shutdown.
 const START_TIME_MAX: Duration = Duration::from_secs(20);
 const END_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// A server that runs; it ends with this.
+/// A running server. Dropping it kills the process.
 pub struct Server {
     child: Child,
     clock: ClockId,
     address: SocketAddr,
     contender: Contender,
-    /// What it keeps is in here.
+    /// The server's data folder.
     folder: tempfile::TempDir,
 }
 
 impl Server {
-    /// Starts one with nothing stored.
+    /// Starts a server with an empty data folder.
     pub async fn start(site: &Site, contender: Contender) -> Result<Self> {
         let folder = tempfile::tempdir_in(&site.work)?;
         Self::start_in(site, contender, folder).await
@@ -88,12 +88,12 @@ impl Server {
             ensure!(!late, "{} does not listen", self.contender.name());
             sleep(Duration::from_millis(5)).await;
         }
-        // What comes after the port is open, comes now.
+        // Wait for any start-up work that continues after the port opens.
         self.quiet().await;
         Ok(())
     }
 
-    /// Ends it in order, and starts it again on what it kept. What is kept, in bytes.
+    /// Stops the server gracefully and restarts it on the same data. Also returns the size of that data in bytes.
     pub async fn restart(mut self, site: &Site) -> Result<(Self, u64)> {
         self.end()?;
         let kept = folder_bytes(self.folder.path())?;
@@ -116,28 +116,28 @@ impl Server {
         Ok(())
     }
 
-    /// Where it listens.
+    /// The address that it listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Whose it is.
+    /// The server implementation.
     pub fn contender(&self) -> Contender {
         self.contender
     }
 
-    /// The CPU time it took until now: all threads, user and system.
+    /// The user and system CPU time of all its threads so far.
     pub fn cpu(&self) -> Duration {
-        // One that has ended takes no more.
+        // Reading the clock fails once the process has exited.
         self.clock.now().map_or(Duration::ZERO, Duration::from)
     }
 
-    /// What it took since then.
+    /// The CPU time used since the reading `before`.
     pub fn cpu_since(&self, before: Duration) -> Duration {
         self.cpu().saturating_sub(before)
     }
 
-    /// Waits until it does nothing any more, at most two seconds.
+    /// Waits until the server is idle, for at most two seconds.
     pub async fn quiet(&self) {
         let mut before = self.cpu();
         for _ in 0..20 {
@@ -150,7 +150,7 @@ impl Server {
         }
     }
 
-    /// What it has in memory, in KiB: now, and at most until now.
+    /// Returns the current and the peak resident memory, in KiB.
     pub fn memory(&self) -> Result<(f64, f64)> {
         let file = format!("/proc/{}/status", self.child.id());
         let status = fs::read_to_string(file).context("the server is gone")?;

@@ -1,4 +1,4 @@
-//! A long session of one writer: a recorded one, or one that is made up.
+//! A long editing session of one writer, either recorded or generated.
 
 use anyhow::{ensure, Context, Result};
 use flate2::read::GzDecoder;
@@ -8,7 +8,7 @@ use std::io::BufReader;
 use std::path::Path;
 use std::rc::Rc;
 
-/// The recorded session that is taken of a folder.
+/// The file to read from the folder of traces.
 const RECORDED: &str = "automerge-paper.json.gz";
 
 /// One edit, in characters.
@@ -18,7 +18,7 @@ pub struct Stroke {
     pub typed: String,
 }
 
-/// All edits, and what they come to.
+/// A session's edits and its final text.
 #[derive(Clone)]
 pub struct Session {
     pub name: String,
@@ -39,7 +39,7 @@ struct Transaction {
 }
 
 impl Session {
-    /// The recorded one of this folder, its first `most` edits if that is less.
+    /// Reads the recorded session from `folder`, limited to the first `most` edits.
     pub fn read(folder: &Path, most: Option<usize>) -> Result<Self> {
         let path = folder.join(RECORDED);
         let file = File::open(&path).with_context(|| format!("no {}", path.display()))?;
@@ -57,7 +57,7 @@ impl Session {
         Ok(Self::new("automerge-paper", strokes, end))
     }
 
-    /// Words that are typed, here and there, with a slip of the finger now and then.
+    /// Generates typing, with occasional cursor jumps and backspaces.
     pub fn made_up(count: usize) -> Self {
         let mut state = 42_u64;
         let mut below = |end: usize| {
@@ -103,7 +103,7 @@ impl Session {
     }
 }
 
-/// What a plain string becomes; the sessions here are ASCII.
+/// Applies the edits to a plain string. All sessions are ASCII.
 fn replay(strokes: &[Stroke]) -> String {
     let mut text: Vec<u8> = Vec::new();
     for Stroke { at, deleted, typed } in strokes {
@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_made_up_is_as_long_as_asked_for_and_always_the_same() {
+    fn generated_session_is_deterministic_and_has_the_requested_length() {
         let (one, two) = (Session::made_up(3_000), Session::made_up(3_000));
         assert_eq!(one.strokes.len(), 3_000);
         assert_eq!(one.end, two.end);

@@ -1,6 +1,6 @@
-//! A WebSocket client that does as little as possible: the generator must not be what is measured.
+//! A minimal WebSocket client, so that the load generator does not become the bottleneck.
 //!
-//! It takes what the servers here send: unfragmented frames without extensions (RFC 6455 §5).
+//! It supports only what these servers send: unfragmented frames without extensions (RFC 6455 §5).
 
 use anyhow::{bail, ensure, Context, Result};
 use base64::prelude::{Engine as _, BASE64_STANDARD};
@@ -13,13 +13,13 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 
-/// As much is read at one time.
+/// The buffer space reserved for each read.
 const READ_BYTES: usize = 64 << 10;
 
-/// As much is gathered for one write.
+/// Frames are batched into writes of about this size.
 const WRITE_BYTES: usize = 64 << 10;
 
-/// The bit beside the length that says that a mask follows.
+/// The mask flag in a frame's length byte.
 const MASKED: u8 = 0x80;
 
 const BINARY: u8 = 0x2;
@@ -27,16 +27,16 @@ const CLOSE: u8 = 0x8;
 const PING: u8 = 0x9;
 const PONG: u8 = 0xa;
 
-/// What comes from the server.
+/// The receiving half of a connection.
 pub struct Incoming {
     half: OwnedReadHalf,
     buffer: BytesMut,
     outgoing: Outgoing,
-    /// When the bytes came that are being taken apart.
+    /// The arrival time of the bytes being parsed.
     pub arrived: Instant,
 }
 
-/// What goes to it; clones write to the same socket.
+/// The sending half of a connection. Clones write to the same socket.
 #[derive(Clone)]
 pub struct Outgoing {
     half: Rc<Mutex<OwnedWriteHalf>>,
@@ -80,7 +80,7 @@ pub async fn connect(address: SocketAddr, path: &str) -> Result<(Incoming, Outgo
 }
 
 impl Incoming {
-    /// The next message; none when the server said goodbye.
+    /// Returns the next binary message, or `None` once the server has closed the connection.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             while let Some((kind, payload)) = self.frame()? {
@@ -112,7 +112,7 @@ impl Incoming {
     }
 }
 
-/// What a frame is, how long its header is, and how long what follows; none if that is not here yet.
+/// Returns a frame's opcode, header length and payload length, or `None` if the header is incomplete.
 fn frame_header(bytes: &[u8]) -> Result<Option<(u8, usize, usize)>> {
     let [first, second, rest @ ..] = bytes else {
         return Ok(None);
@@ -138,7 +138,7 @@ fn frame_header(bytes: &[u8]) -> Result<Option<(u8, usize, usize)>> {
 }
 
 impl Outgoing {
-    /// Sends messages, in as few writes as they take.
+    /// Sends messages, batched into few writes.
     pub async fn send<M: AsRef<[u8]>>(&self, messages: &[M]) -> Result<()> {
         let frames: Vec<(u8, &[u8])> = messages.iter().map(|one| (BINARY, one.as_ref())).collect();
         self.write(&frames).await
@@ -160,7 +160,7 @@ impl Outgoing {
                     out.extend_from_slice(&(long as u64).to_be_bytes());
                 }
             }
-            // The mask is nought: what is masked with it is what it was.
+            // A zero mask leaves the payload unchanged.
             out.extend_from_slice(&[0; 4]);
             out.extend_from_slice(payload);
             if out.len() > WRITE_BYTES {
@@ -187,6 +187,6 @@ mod tests {
         assert_eq!(header(&long[..9]), None);
         assert_eq!(header(&[0x89]), None);
         assert!(frame_header(&[0x82, 0x85]).is_err(), "masked");
-        assert!(frame_header(&[0x02, 5]).is_err(), "in pieces");
+        assert!(frame_header(&[0x02, 5]).is_err(), "fragmented");
     }
 }

@@ -1,4 +1,4 @@
-//! Driftwood's protocol, by the words of `driftwood-sync`.
+//! Driftwood's protocol, using the message types of `driftwood-sync`.
 
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
@@ -8,10 +8,10 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Hello, Level, Message, NodeId, Role, PROTOCOL_VERSIONS};
 use std::cell::Cell;
 
-/// The client's number of its document.
+/// The channel number of the client's only document.
 const CHANNEL: u64 = 1;
 
-/// The tags of a delta, and of one without its signature, as docs/reference/protocol.md has them: most messages are one of these.
+/// The tags of the two most frequent messages: a delta, and a delta without its header. See docs/reference/protocol.md.
 const DELTA: u8 = 0x04;
 const NEXT: u8 = 0x15;
 
@@ -19,11 +19,12 @@ const NEXT: u8 = 0x15;
 pub struct Driftwood {
     document: DocumentName,
     replica: u64,
-    /// What came of a large delta.
+    /// The parts of a large delta received so far.
     parts: Vec<u8>,
-    /// That of the delta which was sent last.
+    /// The header of the last delta sent.
     sent: Cell<Option<Signature>>,
-    /// That of the last step of each writer. Here those of one document are told apart by the lowest bytes of their ids.
+    /// The header of each writer's last compact delta. In this benchmark, the writers of a document differ in the low
+    /// bytes of their IDs.
     heard: Vec<Signature>,
 }
 
@@ -38,7 +39,7 @@ impl Driftwood {
         }
     }
 
-    /// Remembers whose a delta is.
+    /// Remembers a delta's header, for later deltas that omit it.
     fn note(&mut self, delta: &[u8]) {
         if let Some((signature, _)) = Signature::of(delta) {
             self.heard.retain(|old| !old.has_initial_of(signature));
@@ -46,7 +47,7 @@ impl Driftwood {
         }
     }
 
-    /// The step that came without its signature.
+    /// Restores the header of a compact delta that arrived without one.
     fn sign(&self, step: &[u8]) -> Option<Vec<u8>> {
         let seen = Reader::new(step.get(2..)?).varint().ok()?;
         let mut writers = self.heard.iter();
@@ -78,7 +79,7 @@ impl Dialect for Driftwood {
     }
 
     fn change(&self, update: &[u8]) -> Vec<u8> {
-        // Updates are sent in their order, and none is left out.
+        // Omitting a repeated header is safe, because updates are sent in order and without gaps.
         let signature = Signature::of(update).map(|(signature, _)| signature);
         let goes_on = self.sent.replace(signature) == signature;
         match Signature::leave_out(update).filter(|_| goes_on) {

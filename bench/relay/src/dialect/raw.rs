@@ -1,14 +1,14 @@
-//! The raw servers' protocol: a byte that says what comes, and bytes.
+//! The baseline servers' protocol: a tag byte, followed by the payload.
 
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
 use bytes::{Buf as _, Bytes};
 
-/// A change, either way.
+/// A change, in either direction.
 pub const CHANGE: u8 = 0;
-/// From the server: all messages of yours up to this number (u64, least first) are on disk.
+/// From the server: the client's messages up to this number (`u64`, little endian) are durable.
 pub const SAVED: u8 = 1;
-/// From the server: everything that was here when you came has been sent.
+/// From the server: the room's history has been sent.
 pub const JOINED: u8 = 2;
 
 /// A client of a room.

@@ -1,5 +1,4 @@
-//! The Yjs sync protocol: as it is, with the document's name before each message (Hocuspocus), and with
-//! y-sweet's paths.
+//! The Yjs sync protocol, in the variants of y-websocket, Hocuspocus and y-sweet.
 
 use super::{Dialect, Heard, Saved};
 use anyhow::{bail, ensure, Context, Result};
@@ -14,18 +13,18 @@ const STEP_1: u64 = 0;
 const STEP_2: u64 = 1;
 const UPDATE: u64 = 2;
 
-/// The state vector of an empty document, and an update that says nothing.
+/// The state vector of an empty document, and an empty update.
 const EMPTY: &[u8] = &[0];
 const NOTHING: &[u8] = &[0, 0];
 
-/// Whose server it is.
+/// A variant of the protocol.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Flavour {
-    /// y-websocket's.
+    /// y-websocket: the unmodified protocol.
     Plain,
-    /// Hocuspocus'.
+    /// Hocuspocus: each message starts with the document's name.
     Named,
-    /// y-sweet's.
+    /// y-sweet: uses its own URL paths.
     Sweet,
 }
 
@@ -33,7 +32,7 @@ pub enum Flavour {
 pub struct Yjs {
     flavour: Flavour,
     room: String,
-    /// How often it was said that something is saved, and how often that was not about an update.
+    /// The number of acknowledgements, and the number of sync step 2 replies, which are acknowledged like updates.
     saved: u64,
     offered: u64,
 }
@@ -165,13 +164,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_is_understood() {
+    fn messages_round_trip_in_every_flavour() {
         for flavour in [Flavour::Plain, Flavour::Named, Flavour::Sweet] {
             let mut yjs = Yjs::new(flavour, "room");
             let update = vec![7; 300];
             let heard = yjs.hear(yjs.change(&update).into()).expect("well-formed");
             assert_eq!(heard.change.as_deref(), Some(&update[..]));
-            let first = yjs.join(&[]).pop().expect("it asks");
+            let first = yjs.join(&[]).pop().expect("a sync request");
             assert!(yjs.hear(first.into()).expect("well-formed").asks);
             assert!(yjs.hear(vec![0x80].into()).is_err());
         }

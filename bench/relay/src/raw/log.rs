@@ -1,4 +1,4 @@
-//! The log of `raw-log`: one file, one thread, everything that came during a sync in the next one.
+//! The log of `raw-log`: one file and one writer thread. Messages that arrive during a sync share the next sync.
 
 use super::{saved, Queue};
 use anyhow::{Context, Result};
@@ -21,7 +21,7 @@ struct Append {
     author: Queue,
 }
 
-/// The way to the thread.
+/// A handle to the writer thread.
 pub(super) struct Log {
     appends: mpsc::Sender<Append>,
 }
@@ -34,7 +34,7 @@ impl Log {
         Ok(Self { appends })
     }
 
-    /// Keeps a message, then tells its author.
+    /// Queues a message. Its author is acknowledged once the message is durable.
     pub(super) fn append(&self, room: &str, message: Bytes, count: u64, author: Queue) {
         let room = room.to_owned();
         let entry = Entry { room, message };
@@ -64,7 +64,7 @@ fn append(mut file: File, appends: &mpsc::Receiver<Append>) -> Result<()> {
         file.write_all(&bytes)?;
         file.sync_data()?;
         bytes.clear();
-        // One word for all that an author sent in a row.
+        // Send one acknowledgement for consecutive messages from the same author.
         authors.dedup_by(|later, kept| {
             let same = later.0.same_channel(&kept.0);
             if same {
@@ -79,7 +79,7 @@ fn append(mut file: File, appends: &mpsc::Receiver<Append>) -> Result<()> {
     Ok(())
 }
 
-/// What the log holds.
+/// Reads all entries of the log.
 pub(super) fn read(path: &Path) -> Result<Vec<Entry>> {
     if !path.exists() {
         return Ok(Vec::new());

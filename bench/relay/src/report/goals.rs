@@ -1,4 +1,4 @@
-//! What was to be reached, and whether it was.
+//! The performance goals, and whether a run meets them.
 
 use super::{shown, Report};
 use crate::contender::{Contender, ALL};
@@ -8,14 +8,14 @@ use crate::rows::{
 };
 use std::fmt;
 
-/// What a number is held against.
+/// The limit that a figure must meet.
 #[derive(Clone, Copy)]
 enum Limit {
-    /// At most so many times that of `raw-log`.
+    /// At most this multiple of `raw-log`'s figure.
     TimesRawLog(f64),
-    /// At least so many times that of `raw`.
+    /// At least this multiple of `raw`'s figure.
     OfRaw(f64),
-    /// At most this.
+    /// At most this absolute value.
     AtMost(f64),
     BelowHocuspocus,
     /// At most this multiple of Driftwood's figure in a cluster of one relay.
@@ -63,7 +63,7 @@ const GOALS: [Goal; 20] = [
     goal(CLUSTERS[2], ROWS_WRITTEN, Limit::TimesOneRelay(1.05)),
 ];
 
-/// The columns in which the peers that keep their data are to be behind.
+/// The rows and columns in which Driftwood should beat the third-party servers with persistent storage.
 const COMPARED: [(&[Row], &str); 9] = [
     (
         &[

@@ -1,4 +1,5 @@
-//! What it ran on, and when. Neither names nor paths: they say nothing to others.
+//! Describes the machine and the date of a run. Host names and paths are left out, because they mean nothing to
+//! readers.
 
 use crate::Site;
 use std::fs;
@@ -45,7 +46,7 @@ Driftwood compacts a document after about 1,000 changes. Only the compaction row
 merging and deleting the stored changes. No row runs long enough to include the steady cost of autovacuum.
 ";
 
-/// When it began, and how busy the machine was.
+/// The start time of a run, and the load average at that time.
 pub(super) struct Moment {
     at: Instant,
     load: String,

@@ -12,18 +12,18 @@ use std::time::Duration;
 
 const READERS: usize = 100;
 
-/// Updates a second of the first step.
+/// Updates per second in the first step.
 const FIRST: usize = 100;
 
-/// Updates a second of the last: a connection may bring 10,000 messages a second to Driftwood's relay in
-/// the long run, and five times as much at once.
+/// Updates per second in the last step. Driftwood's relay allows a connection 10,000 messages per second sustained, and
+/// bursts of five times that.
 const LAST: usize = 12_800;
 
-/// Who delivers later than this after the end of a step has fallen behind.
+/// A server has fallen behind if its last delivery is this long after the end of a step.
 const LATE_MAX: Duration = Duration::from_millis(500);
 const P99_MAX_MS: f64 = 100.0;
 
-/// What is late comes yet, or was lost.
+/// An update that has not arrived after this time counts as lost.
 const LOST: Duration = Duration::from_secs(20);
 
 pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result<Values> {

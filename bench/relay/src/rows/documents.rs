@@ -1,4 +1,4 @@
-//! Many documents, each of one writer and one reader.
+//! Many documents, each with one writer and one reader.
 
 use super::{
     moments, per_100k, percentile, saves, send_when_due, Author, Values, ACK_P99, CPU, LATE_MAX,
@@ -10,7 +10,7 @@ use crate::server::Server;
 use crate::{Scale, Site};
 use anyhow::Result;
 
-/// Updates a second, of all together.
+/// Updates per second, over all documents.
 const PER_SECOND: usize = 500;
 
 pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result<Values> {

@@ -1,4 +1,4 @@
-//! Connections on which nothing happens.
+//! The memory and CPU cost of idle connections.
 
 use super::{Values, BASE, EACH, EACH_OWN};
 use crate::client::{Client, Crowd};
@@ -20,8 +20,8 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
     ])
 }
 
-/// What a server has in memory at first, in MB; what a connection adds, in KiB; what all of them cost, in
-/// per cent of a core.
+/// Opens the connections. Returns the server's initial memory in MB, the memory per connection in KiB, and the idle CPU
+/// load in per cent of a core.
 async fn fill(
     site: &Site,
     contender: Contender,

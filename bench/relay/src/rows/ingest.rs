@@ -1,4 +1,4 @@
-//! A long history, keystroke by keystroke; then a cold join.
+//! Uploads a long history keystroke by keystroke, then measures a join after a server restart.
 
 use super::{Values, CPU_S, JOIN};
 use crate::client::{check, Client, Crowd};
@@ -12,24 +12,24 @@ use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// A connection may bring 10,000 messages a second to Driftwood's relay.
+/// Just below the limit of Driftwood's relay, which is 10,000 messages per second and connection.
 const PER_SECOND: f64 = 9_500.0;
 
-/// So many are under way at most, where the server says what is saved.
+/// The maximum number of unacknowledged updates, for servers that acknowledge.
 const WINDOW: usize = 1_000;
 
-/// So many go in one write at most.
+/// The maximum number of updates per socket write.
 const BATCH: usize = 100;
 
-/// When nothing more comes for so long, it may be all.
+/// After this long without a message, the client checks whether it has the whole text.
 const SILENCE: Duration = Duration::from_millis(300);
 
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Those who store later than they say, or say nothing, have stored by then.
+/// Third-party servers acknowledge before storing, or not at all. They have stored everything after this time.
 const PEER_STORES_WITHIN: Duration = Duration::from_secs(12);
 
-/// The server is ended and joined so often; the median counts.
+/// The number of restarts, each followed by a join. The median is reported.
 const JOINS: usize = 3;
 
 pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result<Values> {
@@ -39,7 +39,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
     let before = server.cpu();
     let crowd = ingest(&server, &updates, scale.ingest_time).await?;
     until_whole(&server, &text).await?;
-    // Only now: a socket that is closed before it has read what came back may take along what it sent.
+    // Disconnect only now: closing a socket with unread input can discard data that it has sent.
     drop(crowd);
     let whole = begun.elapsed();
     server.quiet().await;
@@ -68,7 +68,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
     ])
 }
 
-/// The history as changes, and the text at its end.
+/// Returns the session's updates and its final text.
 fn updates(contender: Contender, scale: &Scale) -> Result<(Vec<Update>, String)> {
     let mut copy = Copy::new(contender, 1);
     let mut updates = Vec::new();
@@ -117,7 +117,7 @@ async fn ingest(server: &Server, updates: &[Update], at_most: Duration) -> Resul
         };
         written?;
         sent = upto;
-        // What comes back is heard in between.
+        // Let the writer's task read acknowledgements.
         tokio::task::yield_now().await;
     }
     let saved = if contender.acknowledges() { sent } else { 0 };
@@ -125,7 +125,7 @@ async fn ingest(server: &Server, updates: &[Update], at_most: Duration) -> Resul
     Ok(crowd)
 }
 
-/// Waits until somebody who joins sees the whole text.
+/// Waits until a newly joined client receives the whole text.
 async fn until_whole(server: &Server, text: &str) -> Result<()> {
     let begun = Instant::now();
     loop {

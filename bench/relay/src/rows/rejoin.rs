@@ -1,4 +1,4 @@
-//! Many clients that were away come back at once, each with what it did meanwhile.
+//! Many clients reconnect at once, each with offline edits.
 
 use super::{Values, CPU_S, LATE_MAX, WHOLE};
 use crate::client::{Client, Crowd};
@@ -12,10 +12,10 @@ use bytes::Bytes;
 use std::time::Instant;
 use tokio::task::spawn_local;
 
-/// What each of them did.
+/// The number of offline edits per client.
 const EDITS: u32 = 50;
 
-/// The text that all of them had.
+/// The number of words in the shared initial text.
 const BASE_WORDS: usize = 500;
 
 struct Returning {
@@ -77,7 +77,7 @@ fn edited(contender: Contender, number: u32, base: &[u8]) -> Result<Returning> {
     let mut copy = Copy::new(contender, 100 + u64::from(number));
     copy.merge(base)?;
     let held = copy.held();
-    // All over the text, from behind so that no word is torn, and elsewhere for each of them.
+    // Spread the edits over the text, at a different offset for each client. Going backwards avoids splitting a marker.
     let apart = (BASE_WORDS * 6) as u32 / EDITS;
     for edit in (0..EDITS).rev() {
         let place = edit * apart + number * 7 % apart;

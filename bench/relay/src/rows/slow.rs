@@ -1,4 +1,4 @@
-//! A reader that stops reading, beside others that go on.
+//! One reader stops reading while the others continue.
 
 use super::{
     add_readers, moments, percentile, saves, send_when_due, Author, Values, LATE_MAX, P50, P99,
@@ -12,7 +12,7 @@ use anyhow::Result;
 const GOOD: usize = 10;
 const PER_SECOND: f64 = 1_000.0;
 
-/// What an update is filled up with.
+/// The size of the padding in each update.
 const FILLER_BYTES: usize = 2_048;
 
 pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result<Values> {
@@ -47,7 +47,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
         let latencies = &mut seen.latencies;
         (percentile(latencies, 50), percentile(latencies, 99))
     };
-    // Now it reads on, and must miss nothing.
+    // The slow reader resumes, and must receive every update.
     crowd.add_reader(slow, Some(so_far), 0..0);
     crowd
         .wait(deliveries + count as u64, saves(contender, count), LATE_MAX)
@@ -61,7 +61,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
     ])
 }
 
-/// Letters that do not get shorter by compression.
+/// Generates pseudo-random characters that compress poorly.
 fn filler(seed: u32) -> String {
     let mut state = u64::from(seed) + 1;
     let letters = (0..FILLER_BYTES).map(|_| {
