@@ -1,4 +1,4 @@
-//! What is measured: one contract, and an implementation for each engine.
+//! The interface that the benchmark measures, and its implementation for each engine.
 
 #[cfg(feature = "peers")]
 mod automerge;
@@ -17,35 +17,35 @@ mod yrs;
 use crate::measure::Cap;
 use crate::op::{Add, BlockOp, ListOp, Patch, Put, Shown};
 
-/// The name of our own engine.
+/// Driftwood's name in the tables.
 pub const OURS: &str = "driftwood";
 
-/// Something that can be edited, saved and read: a plain structure, or a copy of a document.
+/// A plain data structure or a CRDT replica that can be edited, saved and read.
 pub trait Structure<O> {
-    /// One local edit, a transaction of its own.
+    /// Applies one local edit in its own transaction.
     fn apply(&mut self, op: &O);
 
-    /// The whole of it as bytes, as one keeps it in a file.
+    /// Serializes the whole structure, as for a file.
     fn save(&mut self) -> Vec<u8>;
 
-    /// What a reader sees.
+    /// Returns the current content.
     fn read(&mut self) -> Shown;
 
-    /// Edits one by one until the time is over; how many were made.
+    /// Applies edits one by one until the time runs out. Returns the number applied.
     fn apply_each(&mut self, ops: &[O], cap: &Cap) -> usize {
         cap.each(ops, |op| self.apply(op))
     }
 }
 
-/// A copy of a document that others have copies of too.
+/// A replica of a shared document.
 pub trait Replica<O>: Structure<O> {
-    /// One local edit, and the bytes that tell others of it.
+    /// Applies one local edit and returns its encoded update.
     fn apply_encoded(&mut self, op: &O) -> Vec<u8>;
 
-    /// Takes in what another copy said.
+    /// Merges an update from another replica.
     fn merge(&mut self, update: &[u8]);
 
-    /// Makes edits while nobody listens, then encodes what is to be told of them. Nothing when the time is over.
+    /// Applies edits offline, then encodes the updates for other replicas. Returns `None` if the time runs out.
     fn apply_offline(&mut self, ops: &[O], cap: &Cap) -> Option<Vec<Vec<u8>>>;
 
     /// Makes edits in one transaction and encodes them. Returns `None` if the time runs out.
@@ -53,32 +53,33 @@ pub trait Replica<O>: Structure<O> {
         self.apply_offline(ops, cap)
     }
 
-    /// Everything, for a copy that has nothing. An engine that only has single updates gives nothing.
+    /// Encodes the full history for an empty replica. Returns `None` if the engine has only single updates.
     fn full(&mut self) -> Option<Vec<u8>>;
 
-    /// All edits in one transaction until the time is over; how many were made. Nothing without transactions.
+    /// Applies edits in one transaction until the time runs out. Returns the number applied, or `None` if the engine
+    /// has no transactions.
     fn apply_together(&mut self, _ops: &[O], _cap: &Cap) -> Option<usize> {
         None
     }
 
-    /// The document in bytes without its past, where there is a choice.
+    /// Saves the document without its history, if the engine supports that.
     fn save_without_history(&mut self) -> Option<Vec<u8>> {
         None
     }
 
-    /// Takes in updates in the way that is quickest when there are many.
+    /// Merges updates with the engine's fastest bulk method. Returns the number merged.
     fn merge_together(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
         self.merge_each(updates, cap)
     }
 
-    /// Edits one by one, each encoded, until the time is over.
+    /// Applies and encodes edits one by one until the time runs out.
     fn apply_each_encoded(&mut self, ops: &[O], cap: &Cap) -> Vec<Vec<u8>> {
         let mut updates = Vec::with_capacity(ops.len());
         cap.each(ops, |op| updates.push(self.apply_encoded(op)));
         updates
     }
 
-    /// Takes in updates one by one until the time is over; how many were.
+    /// Merges updates one by one until the time runs out. Returns the number merged.
     fn merge_each(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
         cap.each(updates, |update| self.merge(update))
     }
@@ -89,12 +90,12 @@ pub trait Replica<O>: Structure<O> {
     }
 }
 
-/// How a contender is made, and what it is.
+/// An engine or plain structure under test, with its constructors.
 pub struct Contender<O> {
     /// Its name in the tables.
     pub name: &'static str,
     make: Make<O>,
-    /// Whether its local edits are those of the contender before it, and are not measured again.
+    /// Whether its local edits are identical to the previous contender's, and so are not measured again.
     pub edits_like_another: bool,
 }
 
@@ -134,12 +135,12 @@ impl<O: 'static> Contender<O> {
         }
     }
 
-    /// Whether this is no CRDT, but the limit of what any can do.
+    /// Whether this is a plain data structure, which serves as a lower bound for the CRDTs.
     pub fn is_plain(&self) -> bool {
         matches!(self.make, Make::Plain { .. })
     }
 
-    /// An empty one, the `number`th of its kind.
+    /// Creates an empty structure. `number` determines a replica's ID.
     pub fn structure(&self, number: u64) -> Box<dyn Structure<O>> {
         match self.make {
             Make::Plain { new, .. } => new(),
@@ -147,7 +148,7 @@ impl<O: 'static> Contender<O> {
         }
     }
 
-    /// One with what was saved.
+    /// Loads a saved structure.
     pub fn load_structure(&self, number: u64, saved: &[u8]) -> Box<dyn Structure<O>> {
         match self.make {
             Make::Plain { load, .. } => load(saved),
@@ -155,7 +156,7 @@ impl<O: 'static> Contender<O> {
         }
     }
 
-    /// An empty replica.
+    /// Creates an empty replica. Returns `None` for a plain structure.
     pub fn new_replica(&self, number: u64) -> Option<Box<dyn Replica<O>>> {
         match self.make {
             Make::Plain { .. } => None,
@@ -163,7 +164,7 @@ impl<O: 'static> Contender<O> {
         }
     }
 
-    /// A replica with what was saved.
+    /// Loads a saved replica. Returns `None` for a plain structure.
     pub fn load_replica(&self, number: u64, saved: &[u8]) -> Option<Box<dyn Replica<O>>> {
         match self.make {
             Make::Plain { .. } => None,
@@ -172,31 +173,31 @@ impl<O: 'static> Contender<O> {
     }
 }
 
-/// A plain structure that can be made.
+/// The constructors of a plain structure.
 trait Plain<O>: Structure<O> + Default {
     fn load(saved: &[u8]) -> Self;
 }
 
-/// A replica that can be made.
+/// The constructors of a replica.
 trait Open<O>: Replica<O> + Sized {
     fn new(id: u64) -> Self;
     fn load(id: u64, saved: &[u8]) -> Self;
 }
 
-/// An id as large as a random one, and in the order of the numbers: some engines place concurrent insertions by it.
-/// It has 53 bits, which is what all can take; who has 64 uses [`wide`].
+/// Returns a replica ID as large as a random one. IDs increase with `number`, because some engines order concurrent
+/// insertions by ID. It has 53 bits, which every engine accepts; engines with 64-bit IDs apply [`wide`].
 fn id(number: u64) -> u64 {
     (1 << 52) + number * 0x1_9e37_79b9 + 0x3_51a7_c0de
 }
 
-/// The same with 64 bits.
+/// Extends a 53-bit ID to 64 bits, preserving the order.
 fn wide(id: u64) -> u64 {
     (id << 11) | (id & 0x7ff)
 }
 
-/// A kind of edit, with those who can make it.
+/// A kind of edit.
 pub trait Op: Clone + Sized + 'static {
-    /// Everyone who can, the plain structures first.
+    /// The contenders that support this kind of edit, plain structures first.
     fn contenders() -> Vec<Contender<Self>>;
 }
 
@@ -272,7 +273,7 @@ impl Op for Add {
     }
 }
 
-/// The peers that have documents of several kinds.
+/// The third-party engines that support several container types.
 #[cfg(feature = "peers")]
 fn documents<O: Op + loro::Write + yrs::Write + automerge::Write>() -> Vec<Contender<O>> {
     let mut yrs_v2 = Contender::replica::<yrs::Yrs<O, true>>("yrs-v2");

@@ -1,7 +1,7 @@
-//! Driftwood beside its peers, measured in one process: everyone takes turns at every row.
+//! Compares Driftwood with other CRDT engines, called peers. All run in one process, and alternate in each row.
 //!
-//! Times are CPU time of the process, medians; memory is counted by the allocator. What each contender shows is
-//! compared with what is expected, so nobody is quick at something else.
+//! Times are medians of process CPU time, and the allocator counts memory. Each contender's content is checked against
+//! the expected result, so that all do the same work.
 
 mod contender;
 mod measure;

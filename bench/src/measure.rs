@@ -1,4 +1,4 @@
-//! Time as the process spends it, and memory as it asks for it.
+//! Measures process CPU time and heap allocation.
 
 use cpu_time::ProcessTime;
 use peak_alloc::PeakAlloc;
@@ -7,14 +7,14 @@ use std::time::Duration;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Milliseconds of CPU that something took, and what came of it. What comes of it is dropped outside of the time.
+/// Returns the CPU time of `work` in milliseconds, and its result. Dropping the result is not timed.
 pub fn timed<T>(work: impl FnOnce() -> T) -> (f64, T) {
     let started = clock();
     let made = work();
     (clock().duration_since(started).as_secs_f64() * 1e3, made)
 }
 
-/// The name of what is called before and after all that is [`timed`], for who watches from outside.
+/// The symbol of the function that [`timed`] calls before and after the work. callgrind dumps its counts there.
 pub const CLOCK: &str = concat!(module_path!(), "::clock");
 
 #[inline(never)]
@@ -22,7 +22,7 @@ fn clock() -> ProcessTime {
     ProcessTime::now()
 }
 
-/// How long a contender may take over one sample.
+/// The CPU time limit for one sample.
 #[derive(Clone, Copy)]
 pub struct Cap {
     started: ProcessTime,
@@ -30,7 +30,7 @@ pub struct Cap {
 }
 
 impl Cap {
-    /// From now on.
+    /// Starts the time limit now.
     pub fn of(limit: Duration) -> Self {
         Self {
             started: ProcessTime::now(),
@@ -38,14 +38,14 @@ impl Cap {
         }
     }
 
-    /// Whether the time is over. Asking is a system call, so it is asked now and then only.
+    /// Whether the time has run out. This makes a system call, so call it sparingly.
     pub fn is_over(&self) -> bool {
         self.started.elapsed() > self.limit
     }
 
-    /// Does `step` with each item until the time is over; how many it came to.
+    /// Calls `step` for each item until the time runs out. Returns the number of items processed.
     pub fn each<T>(&self, items: &[T], mut step: impl FnMut(&T)) -> usize {
-        // Some engines take milliseconds a step, some nanoseconds.
+        // A compromise: a step takes milliseconds in some engines, and nanoseconds in others.
         const BETWEEN_LOOKS: usize = 128;
         for (number, chunk) in items.chunks(BETWEEN_LOOKS).enumerate() {
             if number > 0 && self.is_over() {
@@ -57,16 +57,16 @@ impl Cap {
     }
 }
 
-/// Bytes that something still holds when it is done, and the most that it held on the way.
+/// The heap usage of an operation, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Memory {
-    /// Held at the end.
+    /// The bytes still allocated at the end.
     pub held: usize,
-    /// Held at most.
+    /// The peak allocation.
     pub peak: usize,
 }
 
-/// The memory that `work` takes, counted while what it gives is alive.
+/// Measures the heap usage of `work`, including its result.
 pub fn memory<T>(work: impl FnOnce() -> T) -> (Memory, T) {
     MEMORY.reset_peak_usage();
     let before = MEMORY.current_usage();

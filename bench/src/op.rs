@@ -1,26 +1,27 @@
-//! What the workloads do to a document, in terms that every contender understands.
+//! The engine-independent operations that workloads consist of.
 
 use smol_str::SmolStr;
 use std::fmt;
 
-/// A change of a text: delete, then insert, at one place. Counted both in characters and in bytes, since engines differ.
+/// A text edit: a deletion, then an insertion at the same position. It has both character and byte offsets, because
+/// engines differ.
 #[derive(Clone, Debug, Default)]
 pub struct Patch {
-    /// Where, in characters.
+    /// The position, in characters.
     pub at: usize,
-    /// How many characters go.
+    /// The number of characters to delete.
     pub deleted: usize,
-    /// Where, in bytes.
+    /// The position, in bytes.
     pub at_byte: usize,
-    /// How many bytes go.
+    /// The number of bytes to delete.
     pub deleted_bytes: usize,
-    /// What comes. A letter lies right here, as in a program whose user just typed it: else what waits for it in memory
-    /// would be measured with the engine.
+    /// The text to insert. Short text is stored inline, so that it is in the CPU cache like a key that was just typed.
+    /// Otherwise the measurement would include a cache miss.
     pub inserted: SmolStr,
 }
 
 impl Patch {
-    /// A patch of a text in which every character is a byte.
+    /// Creates a patch for ASCII text, where characters and bytes coincide.
     pub fn ascii(at: usize, deleted: usize, inserted: impl Into<SmolStr>) -> Self {
         Self {
             at,
@@ -44,27 +45,27 @@ pub struct Put {
 /// Changes a list.
 #[derive(Clone, Debug)]
 pub enum ListOp {
-    /// Puts a number before the element that is at this index.
+    /// Inserts a number at an index.
     Insert(usize, i64),
-    /// Takes the element at this index away.
+    /// Deletes the element at an index.
     Delete(usize),
 }
 
 /// Changes a page of blocks, each of which is a map with a level, a kind and a text of its own.
 #[derive(Clone, Debug)]
 pub enum BlockOp {
-    /// Puts a block with this text before the one that is at this index.
+    /// Inserts a block with this text at an index.
     Insert(usize, String),
-    /// Writes letters into the text of the block at this index, at this offset. All letters are of one byte.
+    /// Inserts ASCII text into the block at an index, at an offset.
     Type(usize, usize, SmolStr),
-    /// Gives the block at this index another level.
+    /// Sets the level of the block at an index.
     Level(usize, i64),
 }
 
 impl BlockOp {
-    /// What all blocks are.
+    /// The kind of every block.
     pub const KIND: &'static str = "paragraph";
-    /// The level of a block that nobody gave another one.
+    /// The initial level of a block.
     pub const LEVEL: i64 = 1;
 }
 
@@ -72,22 +73,22 @@ impl BlockOp {
 #[derive(Clone, Debug)]
 pub struct Add(pub i64);
 
-/// What a reader sees: the text itself, or numbers, of which a sum tells documents apart well enough.
+/// A document's content, for comparison: the full text, or a checksum of its numbers.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Shown {
     /// A text.
     Text(String),
-    /// How many numbers, and what they come to.
+    /// A summary of a map, list or counter.
     Numbers {
-        /// How many there are.
+        /// The number of values.
         count: usize,
-        /// A sum over all of them.
+        /// A checksum of the values.
         sum: u64,
     },
 }
 
 impl Shown {
-    /// Of a list, whose order counts.
+    /// Summarizes a list. The checksum depends on the order.
     pub fn list(values: impl Iterator<Item = i64>) -> Self {
         let (mut count, mut sum) = (0, 0_u64);
         for value in values {
@@ -97,7 +98,7 @@ impl Shown {
         Self::Numbers { count, sum }
     }
 
-    /// Of a map, whose order is each engine's own.
+    /// Summarizes a map. The checksum ignores the order, which differs between engines.
     pub fn map<K: AsRef<str>>(entries: impl Iterator<Item = (K, i64)>) -> Self {
         let (mut count, mut sum) = (0, 0_u64);
         for (key, value) in entries {
@@ -114,7 +115,7 @@ impl Shown {
         Self::Numbers { count, sum }
     }
 
-    /// Whether both are texts of the same letters, in whatever order.
+    /// Whether both are texts with the same characters, in any order.
     pub fn has_letters_of(&self, other: &Self) -> bool {
         let sorted = |text: &str| {
             let mut letters: Vec<char> = text.chars().collect();
@@ -127,13 +128,13 @@ impl Shown {
         }
     }
 
-    /// Of blocks with their levels and texts.
+    /// Renders blocks as text, with one line for each block's level and text.
     pub fn blocks<T: AsRef<str>>(blocks: impl Iterator<Item = (i64, T)>) -> Self {
         let lines = blocks.map(|(level, text)| format!("{level} {}\n", text.as_ref()));
         Self::Text(lines.collect())
     }
 
-    /// Of a counter.
+    /// Summarizes a counter.
     pub fn counter(value: i64) -> Self {
         Self::list(std::iter::once(value))
     }

@@ -1,4 +1,4 @@
-//! The closing words, and the file with the results.
+//! The final summary, and the results file.
 
 use crate::table::Table;
 use crate::Args;
@@ -8,14 +8,14 @@ use std::process::Command;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use std::{fs, thread};
 
-/// When it began, and how busy the machine was.
+/// The start time of a run, and the load average at that time.
 pub struct Started {
     at: Instant,
     load: Option<String>,
 }
 
 impl Started {
-    /// Now.
+    /// Records the current time and load.
     pub fn now() -> Self {
         Self {
             at: Instant::now(),
@@ -47,7 +47,7 @@ In the rows *with change events*, Driftwood calls `Doc::merge_encoded` and build
 *Save after one more edit* is the cost in an editor. In that row yrs writes four to seven times as many bytes for a text.
 ";
 
-/// Prints what is to be said of all tables, and writes the file if all was measured.
+/// Prints the summary of all tables. After a complete run, also writes the results file.
 pub fn finish(args: &Args, started: &Started, tables: &[Table], growth: &str) -> Result<()> {
     let summary = summary(tables);
     print!("{summary}");
@@ -68,7 +68,7 @@ pub fn finish(args: &Args, started: &Started, tables: &[Table], growth: &str) ->
     Ok(())
 }
 
-/// How many rows Driftwood is ahead in, and which it is not.
+/// Counts the rows in which Driftwood is ahead, and lists the others.
 fn summary(tables: &[Table]) -> String {
     let compared: usize = tables.iter().map(Table::compared).sum();
     let behind: Vec<_> = tables.iter().map(|table| (table, table.behind())).collect();
@@ -92,7 +92,7 @@ fn summary(tables: &[Table]) -> String {
     out
 }
 
-/// What it ran on. Neither names nor paths: they say nothing to others.
+/// Describes the machine. Host names and paths are left out, because they mean nothing to readers.
 fn machine(started: &Started) -> String {
     let cores = thread::available_parallelism().map_or(0, usize::from);
     let model = field("/proc/cpuinfo", "model name", ':');
@@ -126,7 +126,7 @@ fn load() -> Option<String> {
     text.split_whitespace().next().map(str::to_owned)
 }
 
-/// The peers and the ropes, as our lock file has them.
+/// The versions of the other engines and the ropes, from the lock file.
 fn versions() -> String {
     const NAMES: [&str; 7] = [
         "automerge",

@@ -1,4 +1,4 @@
-//! What is measured of a workload, and the taking of turns.
+//! The measurements (rows) of each workload, and the loop that alternates between contenders.
 
 pub mod branches;
 pub mod crowd;
@@ -13,14 +13,14 @@ use anyhow::Result;
 use std::panic::{self, AssertUnwindSafe};
 use std::time::Duration;
 
-/// How much time there is.
+/// The time limits of a run.
 #[derive(Clone, Copy)]
 pub struct Budget {
-    /// How often everyone has a turn.
+    /// The number of turns that each contender gets in each row.
     pub rounds: usize,
-    /// Milliseconds that one contender may use up over one row before it gets no further turn.
+    /// A contender gets no further turn in a row once it has used this many milliseconds.
     pub row_ms: f64,
-    /// What one sample may take.
+    /// The time limit for one sample.
     pub cap: Duration,
 }
 
@@ -28,17 +28,17 @@ pub struct Budget {
 pub enum Sample {
     /// Milliseconds.
     Took(f64),
-    /// A number that is the same each time.
+    /// A deterministic value, which needs only one sample.
     Exact(f64),
-    /// The time was over: how many steps were done, of how many.
+    /// The time ran out: the steps done, and the total steps.
     Unfinished(usize, usize),
-    /// No number, and why.
+    /// A text to show instead of a number.
     Because(&'static str),
-    /// Has no such thing.
+    /// The row does not apply to this contender.
     Absent,
 }
 
-/// A sample of `work`, which says how many of `of` steps it has done and what came of it.
+/// Times `work`, which returns the number of steps that it completed, out of `of`, and its result.
 pub fn sample<T>(of: usize, limit: Duration, work: impl FnOnce(&Cap) -> (usize, T)) -> (Sample, T) {
     let cap = Cap::of(limit);
     let (ms, (done, made)) = timed(|| work(&cap));
@@ -50,7 +50,7 @@ pub fn sample<T>(of: usize, limit: Duration, work: impl FnOnce(&Cap) -> (usize, 
     (sample, made)
 }
 
-/// What one contender has done in one row.
+/// One contender's samples in one row.
 #[derive(Default)]
 struct Turns {
     times: Vec<f64>,
@@ -59,7 +59,7 @@ struct Turns {
 }
 
 impl Turns {
-    /// Samples for one turn: several, where one is over before the clock has moved.
+    /// Takes the samples of one turn. Short measurements are repeated, because a single one is too imprecise.
     fn take(&mut self, budget: &Budget, mut measure: impl FnMut() -> Result<Sample>) -> Result<()> {
         const A_TURN_MS: f64 = 20.0;
         const SAMPLES_MAX: usize = 20;
@@ -94,7 +94,8 @@ impl Turns {
     }
 }
 
-/// Does `work` for a contender. A peer that panics or shows something wrong says so in its cell; Driftwood ends the run.
+/// Runs `work` for a contender. A peer's panic or wrong result is reported in its cell, whereas Driftwood's ends the
+/// run.
 pub fn guarded(name: &str, work: impl FnOnce() -> Result<Sample>) -> Result<Sample> {
     if name == OURS {
         return work();
@@ -109,7 +110,7 @@ pub fn guarded(name: &str, work: impl FnOnce() -> Result<Sample>) -> Result<Samp
     }
 }
 
-/// Prepares a contender, or says of a peer that it cannot be.
+/// Runs a contender's setup. Returns `None` if a peer's setup fails.
 pub fn prepared<T>(name: &str, work: impl FnOnce() -> Result<Option<T>>) -> Result<Option<T>> {
     let mut made = None;
     guarded(name, || {
@@ -129,7 +130,7 @@ fn median(times: &mut [f64]) -> Option<f64> {
     }
 }
 
-/// Fills a table: in each round each row, in each row each contender.
+/// Fills a table. Each round measures every row, and each row measures every contender in turn.
 pub fn take_turns(
     title: String,
     columns: Vec<Column>,
@@ -161,7 +162,7 @@ pub fn take_turns(
         columns,
         rows: rows.collect(),
     };
-    // A row that nobody has is not about this workload.
+    // Drop the rows that apply to no contender in this workload.
     table
         .rows
         .retain(|(_, _, cells)| cells.iter().any(|cell| *cell != Cell::Empty));
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn median_of_odd_even_and_empty_samples() {
         assert_eq!(median(&mut [3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&mut [4.0, 1.0, 2.0, 3.0]), Some(2.5));
         assert_eq!(median(&mut []), None);

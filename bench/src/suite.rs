@@ -1,4 +1,4 @@
-//! All workloads, one after the other.
+//! Runs all workloads in sequence.
 
 use crate::contender::{Contender, Op, OURS};
 use crate::op::Patch;
@@ -10,7 +10,7 @@ use anyhow::{ensure, Result};
 use std::panic;
 use std::time::Duration;
 
-/// How much of everything.
+/// The sizes of the workloads.
 #[derive(Clone, Copy)]
 struct Scale {
     operations: usize,
@@ -46,24 +46,24 @@ const SMOKE: Scale = Scale {
     growth: 200,
 };
 
-/// What is measured, and what came of it so far.
+/// A run's settings, and its tables so far.
 struct Run<'a> {
     args: &'a Args,
     budget: Budget,
-    /// The parts of `--only` that no contender has in its name.
+    /// The `--only` values that match no contender's name.
     filters: Vec<&'a str>,
     tables: Vec<Table>,
 }
 
-/// Measures everything that was asked for, and prints it.
+/// Runs the selected benchmarks and prints the results.
 ///
 /// # Errors
-/// When a contender shows something else than it should.
+/// If Driftwood produces a wrong result, or `--only` matches nothing.
 pub fn run(args: &Args) -> Result<()> {
     if let [name, edits] = &args.be_counted[..] {
         return growth::counted::be_counted(name, edits.parse()?);
     }
-    // A peer's panic ends up in its cell; one line of it is enough.
+    // A peer's panic is reported in its cell, so one line of output is enough.
     panic::set_hook(Box::new(|info| {
         eprintln!("{}", info.to_string().replace('\n', ": "));
     }));
@@ -140,7 +140,7 @@ fn budget(args: &Args) -> Budget {
     }
 }
 
-/// The recorded traces, or made-up typing where there are none.
+/// Returns the recorded traces, or generated typing if there are none.
 fn texts(args: &Args) -> Result<Vec<History<Patch>>> {
     let mut traces = match &args.traces {
         Some(folder) if !args.smoke => workload::read_folder(folder)?,
@@ -155,14 +155,14 @@ fn texts(args: &Args) -> Result<Vec<History<Patch>>> {
         return Ok(vec![workload::typed("typing", edits, 4)]);
     }
     if args.quick && args.only.is_empty() {
-        // The shortest one that everyone gets through.
+        // Use the shortest sequential trace, which every engine can finish.
         traces.sort_by_key(|trace| (trace.session.is_some(), trace.patches.len()));
         traces.truncate(1);
     }
     Ok(traces.into_iter().map(from_trace).collect())
 }
 
-/// Whether this is a part of the name of a row, and of no workload.
+/// Whether a `--only` value matches a row's name. Other values filter workloads.
 fn is_row(part: &str) -> bool {
     let names = history::names()
         .into_iter()
@@ -186,7 +186,7 @@ impl Run<'_> {
         named.peek().is_none() || named.any(|part| name.contains(part.as_str()))
     }
 
-    /// Whether a row of a workload is asked for: by its own name, its workload's, or both.
+    /// Whether a row of a workload passes both the row filters and the workload filters.
     fn wants(&self, workload: &str, row: &str) -> bool {
         let (rows, workloads): (Vec<&str>, Vec<&str>) =
             self.filters.iter().partition(|part| is_row(part));

@@ -1,48 +1,48 @@
-//! What was measured, as Markdown: a column for each contender, the best peer, and how Driftwood compares to it.
+//! Formats results as Markdown, with a column for each contender, the best peer, and Driftwood's ratio to it.
 
 use crate::contender::OURS;
 use std::fmt::Write;
 
-/// What a number counts. The less the better, always.
+/// The unit of a result. Lower is always better.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unit {
     /// Milliseconds of CPU.
     Ms,
     /// Bytes.
     Bytes,
-    /// Bytes for each edit.
+    /// Bytes per edit.
     BytesEach,
 }
 
-/// What stands in a cell.
+/// The content of a table cell.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Cell {
     /// A number.
     Number(f64),
-    /// The time was over: seconds, and which part was done.
+    /// The time ran out: the limit in seconds, and the fraction completed.
     Unfinished(f64, f64),
-    /// No number, and why.
+    /// A text to show instead of a number.
     Because(&'static str),
-    /// Has no such thing.
+    /// The row does not apply to this contender.
     Empty,
 }
 
-/// Columns.
+/// A contender's column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Column {
-    /// Its name.
+    /// The contender's name.
     pub name: &'static str,
-    /// Whether it is a plain structure, which holds no record.
+    /// Whether it is a plain structure, which never counts as the best peer.
     pub is_plain: bool,
 }
 
 /// A table of one workload.
 pub struct Table {
-    /// What was done.
+    /// The workload's name and description.
     pub title: String,
-    /// Who did it.
+    /// The contenders.
     pub columns: Vec<Column>,
-    /// What was measured.
+    /// Each row's name, unit and cells.
     pub rows: Vec<(&'static str, Unit, Vec<Cell>)>,
 }
 
@@ -74,7 +74,7 @@ impl Table {
         numbers.min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
-    /// Driftwood's number through that of the best peer.
+    /// Driftwood's result divided by the best peer's.
     fn ratio(&self, cells: &[Cell]) -> Option<f64> {
         let ours = self.columns.iter().position(|column| column.name == OURS)?;
         match (&cells[ours], self.record(cells)) {
@@ -83,7 +83,7 @@ impl Table {
         }
     }
 
-    /// Rows in which a peer is ahead: what is measured, who, and by how much.
+    /// The rows in which a peer is ahead: the row's name, the peer and the ratio.
     pub fn behind(&self) -> Vec<(&'static str, &'static str, f64)> {
         let rows = self.counted().filter_map(|(name, _, cells)| {
             let (holder, _) = self.record(cells)?;
@@ -129,7 +129,7 @@ fn ratio_shown(ratio: f64) -> String {
         ratio if ratio >= 10.0 => format!("{ratio:.1}x"),
         ratio => format!("{ratio:.2}x"),
     };
-    // What is to be looked at stands out.
+    // Show losses in bold.
     if ratio < 1.0 {
         figures
     } else {
@@ -148,7 +148,7 @@ fn shown(cell: &Cell, unit: Unit) -> String {
     }
 }
 
-/// A number with as many figures as mean something.
+/// Formats a number with a precision that suits its unit and magnitude.
 pub fn number_shown(number: f64, unit: Unit) -> String {
     match unit {
         Unit::Bytes => thousands(number as u64),
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_structures_hold_no_record() {
+    fn plain_structure_is_never_the_best_peer() {
         let cells = [1.0, 4.0, 8.0, 2.0].map(Cell::Number).to_vec();
         let table = table(cells);
         assert_eq!(table.behind(), [("row", "b", 2.0)]);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn who_gave_up_holds_no_record_either() {
+    fn unfinished_contender_is_never_the_best_peer() {
         let cells = vec![
             Cell::Empty,
             Cell::Number(3.0),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_are_short() {
+    fn numbers_are_rounded_and_grouped() {
         assert_eq!(number_shown(1_234_567.0, Unit::Bytes), "1,234,567");
         assert_eq!(number_shown(999.0, Unit::Bytes), "999");
         assert_eq!(number_shown(0.01234, Unit::Ms), "0.012");

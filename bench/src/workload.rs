@@ -1,4 +1,4 @@
-//! What is done to a document: a recorded or made-up history, or many people at once.
+//! The workloads: recorded or generated editing histories, with one author or several.
 
 mod editing;
 mod random;
@@ -15,44 +15,44 @@ use std::ops::Range;
 pub use trace::{read_folder, Trace};
 pub use typing::type_text;
 
-/// A history of edits, one after the other, or of several people.
+/// A sequential or concurrent editing history.
 pub struct History<O> {
-    /// Its name.
+    /// The name of the workload.
     pub name: String,
-    /// What it is, in some words.
+    /// A short description.
     pub about: String,
     /// All edits.
     pub ops: Vec<O>,
-    /// Who made which edit and had seen what, where several did.
+    /// The authors and causal order of the edits, if the history is concurrent.
     pub session: Option<Session>,
-    /// What a reader sees at the end.
+    /// The expected final content.
     pub end: Shown,
-    /// Two more edits, one for another replica and one for this.
+    /// Two further edits: the first for a remote replica, the second for the local one.
     pub extra: [O; 2],
-    /// What a reader sees after both.
+    /// The expected content after both `extra` edits.
     pub after_extra: Shown,
 }
 
-/// Several people at work.
+/// The schedule of a concurrent history.
 pub struct Session {
-    /// How many.
+    /// The number of authors.
     pub agents: usize,
-    /// What happens, in an order that is possible.
+    /// The turns, in causal order.
     pub turns: Vec<Turn>,
 }
 
-/// Somebody merges, then edits.
+/// One author merges remote edits, then makes local ones.
 pub struct Turn {
-    /// Who.
+    /// The author's index.
     pub agent: usize,
-    /// The edits of others that are merged first.
+    /// The indexes of the remote edits to merge first.
     pub merges: Vec<usize>,
-    /// The edits that are made then.
+    /// The indexes of the author's own edits.
     pub edits: Range<usize>,
 }
 
 impl<O: Op> History<O> {
-    /// A history of one writer, of which plain structures say how it ends.
+    /// Creates a single-writer history. A plain structure computes the expected content.
     pub fn alone(name: &str, about: String, ops: Vec<O>, extra: impl Fn(&Shown) -> [O; 2]) -> Self {
         let end = shown_by_plain(ops.iter());
         let extra = extra(&end);
@@ -69,7 +69,7 @@ impl<O: Op> History<O> {
     }
 }
 
-/// What a plain structure shows after these edits.
+/// Applies edits to a plain structure and returns its content.
 pub fn shown_by_plain<'a, O: Op>(ops: impl Iterator<Item = &'a O>) -> Shown {
     let contenders = O::contenders();
     let plain = contenders.iter().find(|contender| contender.is_plain());
@@ -78,7 +78,7 @@ pub fn shown_by_plain<'a, O: Op>(ops: impl Iterator<Item = &'a O>) -> Shown {
     plain.read()
 }
 
-/// The histories of maps, lists and counters, `scale` operations each.
+/// Sets random keys of a map `ops` times, out of `keys` distinct keys.
 pub fn sets_over_keys(ops: usize, keys: usize) -> History<Put> {
     let mut random = Random::new(1);
     let puts = (0..ops).map(|_| Put {
@@ -107,7 +107,7 @@ fn two_puts() -> [Put; 2] {
     })
 }
 
-/// Numbers at the end of a list.
+/// Appends numbers to a list.
 pub fn pushes(ops: usize) -> History<ListOp> {
     let mut random = Random::new(3);
     let pushes = (0..ops).map(|index| ListOp::Insert(index, random.number()));
@@ -118,8 +118,8 @@ pub fn pushes(ops: usize) -> History<ListOp> {
     })
 }
 
-/// A page of blocks, as an editor of notes keeps it: of five edits one makes a block of a sentence anywhere, one gives it another
-/// level, and three type on in it.
+/// Edits a page of blocks, as a note editor does. Of every five edits, one inserts a block with a sentence at a random
+/// position, one changes that block's level, and three append a character to it.
 pub fn blocks(ops: usize) -> History<BlockOp> {
     let mut random = Random::new(5);
     let (mut at, mut len) = (0, 0);
@@ -142,7 +142,7 @@ pub fn blocks(ops: usize) -> History<BlockOp> {
     })
 }
 
-/// One after the other.
+/// Increments a counter by one, `ops` times.
 pub fn increments(ops: usize) -> History<Add> {
     let name = format!("counter: {ops} increments");
     History::alone(&name, String::new(), vec![Add(1); ops], |_| {
@@ -150,7 +150,7 @@ pub fn increments(ops: usize) -> History<Add> {
     })
 }
 
-/// A recorded trace.
+/// Converts a recorded trace into a history.
 pub fn from_trace(trace: Trace) -> History<Patch> {
     let about = trace.about();
     let extra = two_patches(&trace.end);
@@ -170,7 +170,7 @@ pub fn from_trace(trace: Trace) -> History<Patch> {
     }
 }
 
-/// A made-up history of typing.
+/// A generated history of typing.
 pub fn typed(name: &str, ops: usize, seed: u64) -> History<Patch> {
     generated_text(name, type_text(ops, &mut Random::new(seed)))
 }
@@ -207,7 +207,8 @@ fn two_patches(text: &str) -> [Patch; 2] {
     })
 }
 
-/// Turns of agents from who saw what: `parents` are indexes of earlier transactions.
+/// Converts transactions into turns. Each transaction has an agent, the indexes of its parent transactions, and a range
+/// of edits.
 pub fn session(transactions: &[(usize, Vec<usize>, Range<usize>)]) -> Session {
     let agents = transactions
         .iter()

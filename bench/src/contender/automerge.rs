@@ -1,5 +1,5 @@
-//! automerge. What it saves is compressed with DEFLATE. Copies start from one that has the container already, since
-//! containers that two copies make are two.
+//! The automerge adapter. Saved documents are compressed with DEFLATE. All replicas start from the same initial change
+//! that creates the container, because containers created concurrently would be distinct.
 
 use super::{Open, Replica, Structure};
 use crate::measure::Cap;
@@ -13,7 +13,7 @@ use std::marker::PhantomData;
 const OWN: &str = "what was written here can be read";
 const FITS: &str = "the edit fits the document";
 
-/// What an operation is in automerge.
+/// Maps an operation to automerge's API.
 pub trait Write {
     fn create(doc: &mut AutoCommit);
     fn find(doc: &AutoCommit) -> ObjId;
@@ -39,7 +39,7 @@ impl<O: Write> Automerge<O> {
     }
 }
 
-/// 16 bytes, as its own random ones have.
+/// Returns a 16-byte actor ID, the size of automerge's random ones.
 fn actor(id: u64) -> ActorId {
     let low = id.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     ActorId::from(((u128::from(id) << 64) | u128::from(low)).to_be_bytes())
@@ -140,7 +140,7 @@ impl Write for Patch {
 }
 
 impl Write for Put {
-    /// The top of a document is a map.
+    /// The document's root is already a map.
     fn create(_doc: &mut AutoCommit) {}
 
     fn find(_doc: &AutoCommit) -> ObjId {

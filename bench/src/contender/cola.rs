@@ -1,4 +1,5 @@
-//! cola, which knows positions only, with crop for the text. What it sends is serialised with bincode, as its authors do.
+//! The cola adapter. cola tracks only positions, so a crop rope holds the text. Updates are serialised with bincode, as
+//! cola's authors do.
 
 use super::{Open, Replica, Structure};
 use crate::measure::Cap;
@@ -97,7 +98,7 @@ impl Replica<Patch> for Cola {
         }
     }
 
-    /// It cannot say what another lacks: what it said at each edit has to be kept.
+    /// cola cannot compute a delta between versions, so the update of every edit is kept.
     fn apply_offline(&mut self, ops: &[Patch], cap: &Cap) -> Option<Vec<Vec<u8>>> {
         let updates = self.apply_each_encoded(ops, cap);
         (updates.len() == ops.len()).then_some(updates)
@@ -111,7 +112,7 @@ impl Replica<Patch> for Cola {
 impl Open<Patch> for Cola {
     fn new(id: u64) -> Self {
         Self {
-            // The empty text is an insertion of its own, which all copies must have from one and the same replica.
+            // The initial empty text counts as an insertion, which must have the same author in all replicas.
             positions: cola::Replica::new(1, 0).fork(id),
             text: crop::Rope::new(),
         }

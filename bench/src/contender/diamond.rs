@@ -1,4 +1,5 @@
-//! diamond-types, as released: an operation log beside a rope; inserted text is compressed with LZ4 in what it writes.
+//! The adapter for the released diamond-types: an operation log and a rope. Its encoding compresses inserted text with
+//! LZ4.
 
 use super::{Open, Replica, Structure};
 use crate::measure::Cap;

@@ -1,4 +1,5 @@
-//! Driftwood, by its public API: an edit takes effect by itself, and its delta is what a commit gives.
+//! The Driftwood adapter, which uses only the public API. An edit takes effect immediately, and a commit returns its
+//! delta.
 
 use super::{wide, Open, Replica, Structure};
 use crate::measure::Cap;
@@ -7,15 +8,15 @@ use driftwood_crdt::{Doc, Edit, Item, ReplicaId, VersionVector};
 use std::hint::black_box;
 use std::marker::PhantomData;
 
-/// The clock of somebody who works at a steady pace.
+/// A simulated clock, which advances by a fixed step per edit.
 const START_MS: u64 = 1_700_000_000_000;
 const STEP_MS: u64 = 200;
 
-/// What an operation is in Driftwood.
+/// Maps an operation to Driftwood's API.
 pub trait Write {
-    /// Writes it.
+    /// Applies the operation.
     fn write(&self, edit: &mut Edit<'_>);
-    /// What it is written into.
+    /// Reads the container that the operation changes.
     fn shown(doc: &Doc) -> Shown;
 }
 
@@ -42,7 +43,7 @@ impl<O> Driftwood<O> {
 
 impl<O: Write> Structure<O> for Driftwood<O> {
     fn apply(&mut self, op: &O) {
-        // Nobody asks for its delta: as with the others, that is made when it is to be sent.
+        // No delta is encoded. As with the other engines, that happens only for sending.
         op.write(&mut self.edit());
     }
 
@@ -63,7 +64,7 @@ impl<O: Write> Replica<O> for Driftwood<O> {
     }
 
     fn merge(&mut self, update: &[u8]) {
-        // Nobody asks what changed: as with the others, that is told to who listens.
+        // No change events are built, because the other engines run without subscribers too.
         let merged = self.doc.merge_without_events(update);
         merged.expect("deltas of our own can be read, and come in their order");
     }
@@ -96,8 +97,9 @@ impl<O: Write> Replica<O> for Driftwood<O> {
         Some(cap.each(ops, |op| op.write(&mut edit)))
     }
 
-    /// What is deleted is gone, and no past is kept; but the names of deleted elements, for a grace. Who was away that long has to be
-    /// asked for them, as Loro cannot take what was made before the start of its shallow snapshot.
+    /// Driftwood keeps neither history nor deleted content, only tombstones for a grace period. This collects them. A
+    /// replica that was offline for longer must then supply them, much as Loro cannot merge changes from before the
+    /// start of a shallow snapshot.
     fn save_without_history(&mut self) -> Option<Vec<u8>> {
         let mut doc = self.doc.clone();
         doc.collect_garbage(self.now_ms, 0, &[]);
@@ -133,7 +135,7 @@ impl Write for Patch {
     }
 }
 
-/// All that is written beside texts.
+/// Reads an integer value.
 fn number(item: &Item) -> i64 {
     item.as_int().expect("only whole numbers were written")
 }

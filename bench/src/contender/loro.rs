@@ -1,4 +1,4 @@
-//! Loro. Its history can be left out of a snapshot; columns are compressed with LZ4 in what it saves.
+//! The Loro adapter. A snapshot can omit the history, and its columns are compressed with LZ4.
 
 use super::{wide, Open, Replica, Structure};
 use crate::measure::Cap;
@@ -11,7 +11,7 @@ use loro::{
 const OWN: &str = "what was written here can be read";
 const FITS: &str = "the edit fits the document";
 
-/// What an operation is in Loro.
+/// Maps an operation to Loro's API.
 pub trait Write {
     type Root;
     fn root(doc: &LoroDoc) -> Self::Root;

@@ -1,11 +1,11 @@
-//! What the standard library has, saved as varints: what a map, a list or a counter costs at the least.
+//! Standard library structures, saved as varints. They are the lower bound for the cost of a map, list or counter.
 
 use super::{Plain, Structure};
 use crate::op::{Add, BlockOp, ListOp, Put, Shown};
 use driftwood_crdt::codec::{Reader, Writer};
 use std::collections::HashMap;
 
-/// Why reading what we wrote ourselves goes well.
+/// The panic message for decoding the benchmark's own output.
 const OWN: &str = "what was saved can be read";
 
 #[derive(Default)]
@@ -14,7 +14,7 @@ pub struct Map(HashMap<String, i64>);
 #[derive(Default)]
 pub struct List(Vec<i64>);
 
-/// Levels and texts.
+/// The level and text of each block.
 #[derive(Default)]
 pub struct Blocks(Vec<(i64, String)>);
 
@@ -122,7 +122,7 @@ impl Plain<BlockOp> for Blocks {
 
 impl Structure<Add> for Counter {
     fn apply(&mut self, op: &Add) {
-        // Without this the compiler adds all of them up before the clock is even read.
+        // Without `black_box`, the compiler folds all additions before the timer starts.
         self.0 = std::hint::black_box(self.0) + op.0;
     }
 

@@ -1,4 +1,4 @@
-//! Plain ropes: a text, and nothing of who wrote it. No text CRDT can be faster than the best of them.
+//! Plain ropes, without CRDT metadata. No text CRDT can be faster than the best of them.
 
 use super::{Plain, Structure};
 use crate::op::{Patch, Shown};

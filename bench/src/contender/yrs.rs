@@ -1,4 +1,4 @@
-//! yrs, with Yjs' first encoding and its second one. Neither is compressed; deleted text is dropped.
+//! The yrs adapter, for Yjs encodings v1 and v2. Neither is compressed, and deleted text is dropped.
 
 use super::{Open, Replica, Structure};
 use crate::measure::Cap;
@@ -13,10 +13,10 @@ use yrs::{Transact, TransactionMut, Update};
 
 const OWN: &str = "what was written here can be read";
 
-/// What an operation is in yrs.
+/// Maps an operation to the yrs API.
 pub trait Write {
-    /// As many are done in one transaction, no more: of list items yrs takes memory by their number squared, and for
-    /// 100,000 more than 24 GB. The row then says that it is not finished.
+    /// The maximum number of operations per transaction. For list items, yrs needs quadratic memory: over 24 GB for
+    /// 100,000. A row that exceeds the limit is reported as not finished.
     const TOGETHER_MAX: usize = usize::MAX;
     type Root;
     fn root(doc: &Doc) -> Self::Root;
@@ -24,7 +24,7 @@ pub trait Write {
     fn shown(root: &Self::Root, doc: &Doc) -> Shown;
 }
 
-/// A document that speaks version 2 or 1.
+/// A yrs document that uses encoding v2 or v1.
 pub struct Yrs<O: Write, const V2: bool> {
     doc: Doc,
     root: O::Root,

@@ -27,7 +27,7 @@ pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that are wanted.
+/// Measures the rows that `wanted` selects.
 pub fn run(
     repository: &Repository,
     contenders: &[Contender<Patch>],

@@ -1,4 +1,4 @@
-//! A thousand peers, each with one edit, at one place; one replica merges them all.
+//! Many replicas each make one edit at the same position, and one replica merges them all.
 
 use super::{prepared, sample, take_turns, Budget, Sample};
 use crate::contender::{Contender, Op};
@@ -9,16 +9,16 @@ use crate::workload::Random;
 use anyhow::{ensure, Context, Result};
 use std::time::Duration;
 
-/// What each peer does to an empty document.
+/// A workload with one edit per replica, each on an empty document.
 pub struct Crowd<O> {
-    /// Its name.
+    /// The name of the workload.
     pub name: String,
     edits: Vec<O>,
 }
 
 struct Kept {
     updates: Vec<Vec<u8>>,
-    /// What a replica saves that has merged them, and shows.
+    /// The saved document after merging all updates. Empty if the merge timed out.
     merged: Vec<u8>,
     end: Shown,
 }
@@ -36,7 +36,7 @@ pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that are wanted.
+/// Measures the rows that `wanted` selects.
 pub fn run<O: Op>(
     crowd: &Crowd<O>,
     contenders: &[Contender<O>],
@@ -89,7 +89,7 @@ fn keep<O: Op>(crowd: &Crowd<O>, contender: &Contender<O>, limit: Duration) -> R
     });
     let updates = edited.collect::<Result<Vec<_>>>()?;
     let mut all = contender.new_replica(5_000).context("it has replicas")?;
-    // Who is slow at this has no more than the cap for it, and a half for what follows.
+    // Limit the merge time. If an engine runs out of time, the rows that need its saved document are skipped.
     let cap = crate::measure::Cap::of(limit);
     let done = all.merge_together(&updates, &cap);
     let end = all.read();
@@ -139,7 +139,7 @@ fn load<O: Op>(contender: &Contender<O>, kept: &Kept) -> Result<Sample> {
     Ok(Sample::Took(ms))
 }
 
-/// Each writes a word at the start.
+/// Each replica inserts a word at the start of a text.
 pub fn words(peers: usize) -> Crowd<Patch> {
     let mut random = Random::new(21);
     Crowd {
@@ -150,7 +150,7 @@ pub fn words(peers: usize) -> Crowd<Patch> {
     }
 }
 
-/// Each sets one and the same key.
+/// Each replica sets the same key of a map.
 pub fn keys(peers: usize) -> Crowd<Put> {
     let mut random = Random::new(22);
     let mut put = || Put {
@@ -163,7 +163,7 @@ pub fn keys(peers: usize) -> Crowd<Put> {
     }
 }
 
-/// Each puts a number first.
+/// Each replica inserts a number at the start of a list.
 pub fn items(peers: usize) -> Crowd<ListOp> {
     let mut random = Random::new(23);
     Crowd {

@@ -1,6 +1,6 @@
-//! How Driftwood's cost grows: each measure at ten times the size, through that at the size itself. A step that is
-//! O(log n) gives a little over 10, as long as the caches hold what it looks at; beyond them plain structures cost more too, and
-//! stand beside it.
+//! Measures how Driftwood's cost scales: the cost at ten times the size, divided by the cost at the base size.
+//! Operations that are O(log n) give a little over 10 while the data fits in the CPU caches. Beyond that, plain
+//! structures slow down too, so they are shown for comparison.
 
 pub mod counted;
 mod documents;
@@ -13,16 +13,17 @@ use crate::workload::Random;
 use std::fmt::Write;
 use std::time::Duration;
 
-/// What ten times the size may cost at most.
+/// The highest acceptable cost ratio for ten times the size.
 const TIMES_MAX: f64 = 12.0;
 
-/// What one measurement may take. What is quadratic would not end at a million.
+/// The time limit for one measurement. Quadratic behaviour would never finish at a million edits.
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// How often both sizes are measured, in turn: the first time takes longer, and other things get in the way.
+/// The number of measurements at each size. The minimum counts, because the first run is slower and other processes add
+/// noise.
 const ROUNDS: usize = 3;
 
-/// A measure at both sizes; nothing, when the time was over.
+/// One measure at both sizes. `None` means that the time ran out.
 struct Growth {
     name: String,
     unit: Unit,
@@ -30,7 +31,8 @@ struct Growth {
     large: Option<f64>,
 }
 
-/// Measures what `wanted` takes, up to ten times `size`, and gives a table. `session` is what somebody typed.
+/// Runs the cases that `wanted` selects at `size` and at ten times `size`, and returns a Markdown table. `session` is a
+/// typing trace.
 pub fn run(size: usize, session: &[Patch], wanted: &dyn Fn(&str) -> bool) -> String {
     let mut grown = Vec::new();
     let ten = session_ten_times(session);
@@ -82,7 +84,7 @@ const KINDS_OF_TEXT: [(&str, MakeText); 4] = [
     ("text, written and deleted at random", written_and_deleted),
 ];
 
-/// The session, then the session again in front of what is there.
+/// Repeats the session ten times. Each repetition edits in front of the existing text.
 fn session_ten_times(session: &[Patch]) -> Vec<Patch> {
     (0..10).flat_map(|_| session.iter().cloned()).collect()
 }
@@ -141,7 +143,7 @@ fn compare<O: Op>(
     if !wanted(name) {
         return;
     }
-    // What is too slow already at the size is not tried at ten times of it.
+    // Skip the larger size if the smaller one already times out.
     let mut kept = [costs(both[0], LIMIT), Vec::new()];
     let finished = kept[0].iter().all(|(.., number)| number.is_some());
     for _ in 0..if finished { ROUNDS } else { 0 } {
@@ -177,7 +179,7 @@ fn compare<O: Op>(
     }
 }
 
-/// Keeps of each measure the lesser number.
+/// Keeps the minimum of each measure.
 fn keep_least(least: &mut Vec<Cost>, next: Vec<Cost>) {
     if least.is_empty() {
         *least = next;
@@ -189,7 +191,7 @@ fn keep_least(least: &mut Vec<Cost>, next: Vec<Cost>) {
     }
 }
 
-/// What, in which unit, and how much: nothing, when the time was over.
+/// A measure's name, unit and value. The value is `None` if the time ran out.
 type Cost = (&'static str, Unit, Option<f64>);
 
 fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
@@ -206,7 +208,8 @@ fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
         !all || doc.read() == other.read(),
         "who has merged all shows the same"
     );
-    // Before anything is written of it, which would be remembered; and before much is freed, which the allocator tidies up later.
+    // Time the save before any other full encoding, which would fill the cache. It also precedes the large drops, whose
+    // cleanup the allocator defers.
     let (save, saved) = timed(|| doc.save());
     drop((other, updates));
     let full = doc.full().expect("Driftwood gives all at once");
@@ -215,7 +218,7 @@ fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
     drop(third);
     let (load, _) = timed(|| ours.load_structure(4, &saved));
     let (used, _loaded) = memory(|| ours.load_structure(4, &saved));
-    // In the order in which they were timed, by which they are counted.
+    // Keep these in the order in which they were timed: `counted` matches instruction counts to them by position.
     vec![
         ("edit, encode", Unit::Ms, Some(edit)),
         ("merge one by one", Unit::Ms, all.then_some(merge)),
@@ -227,13 +230,13 @@ fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
     ]
 }
 
-/// The least of some rounds; nothing, when the time was over in one.
+/// Returns the minimum over [`ROUNDS`] runs, or `None` if any of them timed out.
 fn least(cost: impl Fn() -> Option<f64>) -> Option<f64> {
     let rounds: Option<Vec<f64>> = (0..ROUNDS).map(|_| cost()).collect();
     rounds?.into_iter().reduce(f64::min)
 }
 
-/// Measures at both sizes what is one number: nothing, when the time was over.
+/// Measures a case with a single result at both sizes.
 fn compare_one(
     name: &str,
     size: usize,
@@ -268,7 +271,7 @@ fn crowd(peers: usize, limit: Duration) -> Option<f64> {
     (merged == peers).then_some(ms)
 }
 
-/// Two people who write a character in turn, each after that of the other: a tree that leans right, of runs of one.
+/// Two replicas take turns appending a character. This builds a right-leaning tree of one-character runs.
 fn in_turn(size: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
     let mut peers = [1, 2].map(|number| ours.new_replica(number).expect("Driftwood has replicas"));

@@ -1,4 +1,4 @@
-//! The rows of a history: making it, sending it, merging it, saving and loading it.
+//! The rows for an editing history: replaying, encoding, merging, saving and loading it.
 
 mod measures;
 
@@ -12,15 +12,15 @@ use anyhow::{ensure, Result};
 use measures::Merge;
 use std::time::Duration;
 
-/// What one contender made of the history, for the rows after the editing.
+/// A contender's results of replaying the history, which the later rows use as input.
 struct Kept<O> {
     /// Small updates, one for each edit.
     updates: Vec<Vec<u8>>,
     saved: Vec<u8>,
-    /// What a reader sees at the end.
+    /// The final content.
     end: Shown,
     full: Option<Vec<u8>>,
-    /// What another replica says of its edit.
+    /// An update with one more edit from another replica.
     extra: Vec<u8>,
     done: Done<O>,
 }
@@ -30,7 +30,7 @@ enum Done<O> {
     Replica(Box<dyn Replica<O>>),
 }
 
-/// What a row is measured with.
+/// The inputs of one measurement.
 struct Case<'a, O> {
     history: &'a History<O>,
     contender: &'a Contender<O>,
@@ -40,7 +40,7 @@ struct Case<'a, O> {
 
 type Measure<O> = fn(&mut Case<'_, O>) -> Result<Sample>;
 
-/// A row: its name, what it counts, how it is measured, and whether what was kept is needed for that.
+/// One row of the table. `needs_kept` means that it needs the contender's [`Kept`].
 struct Row<O> {
     name: &'static str,
     unit: Unit,
@@ -52,7 +52,7 @@ const AS_RECORDED: &str = "g3 text as recorded";
 const TOO_SLOW: &str = "replay takes too long";
 const NOT_KEPT: &str = "replay takes too long, or fails";
 
-/// Measures the rows whose names `wanted` takes.
+/// Measures the rows that `wanted` selects.
 pub fn run<O: Op>(
     history: &History<O>,
     contenders: &[Contender<O>],
@@ -66,7 +66,7 @@ pub fn run<O: Op>(
     let mut kept = Vec::new();
     for contender in contenders {
         let needed = rows.iter().any(|row| row.needs_kept);
-        // More time than for a row: without this there is nothing in any that follows.
+        // Allow more time than for a sample, because all later rows depend on this replay.
         let keep = || keep(history, contender, 3 * budget.cap);
         kept.push(if needed {
             prepared(contender.name, keep)?
@@ -88,7 +88,8 @@ pub fn run<O: Op>(
         let row = &rows[row];
         let kept = kept[column].as_mut();
         if row.needs_kept && kept.is_none() {
-            // What is no CRDT cannot take part where several write; and of one writer's text nobody asks how it was merged.
+            // Plain structures cannot replay a concurrent session, and the "as recorded" row does not apply to a single
+            // writer.
             let is_asked = match history.session {
                 Some(_) => !contenders[column].is_plain(),
                 None => row.name != AS_RECORDED,
@@ -224,7 +225,7 @@ impl<O> Case<'_, O> {
         self.kept.as_mut().expect("the row says that it needs it")
     }
 
-    /// The end is what it was when it was made, or what was recorded.
+    /// Checks `shown` against the contender's own replay if there is one, or else against the recorded result.
     fn check_end(&self, shown: &Shown) -> Result<()> {
         let recorded = &self.history.end;
         let fits = match &self.kept {
@@ -239,7 +240,8 @@ impl<O> Case<'_, O> {
         Ok(())
     }
 
-    /// Whether local edits are made by one writer, and measured with this contender.
+    /// Whether the local-edit rows apply: the history has one writer, and this contender's edits are not measured
+    /// elsewhere.
     fn edits(&self) -> bool {
         self.history.session.is_none() && !self.contender.edits_like_another
     }
@@ -249,13 +251,14 @@ fn bytes(len: usize) -> Sample {
     Sample::Exact(len as f64)
 }
 
-/// Whether this is shown rightly. Of a session, engines may put insertions that were made beside deleted text in one order
-/// or another; that all copies agree is seen elsewhere.
+/// Whether `shown` matches `expected`. In a concurrent session the order of characters is ignored, because engines
+/// order insertions next to deleted text differently. Convergence is checked separately.
 fn is_as<O>(history: &History<O>, shown: &Shown, expected: &Shown) -> bool {
     shown == expected || (history.session.is_some() && shown.has_letters_of(expected))
 }
 
-/// Makes what the later rows start from. Nothing, when that takes too long.
+/// Replays the history to prepare the later rows. Returns `None` if the time runs out, or if a plain structure is given
+/// a concurrent session.
 fn keep<O: Op>(
     history: &History<O>,
     contender: &Contender<O>,
@@ -313,7 +316,7 @@ fn keep<O: Op>(
 
 type Replicas<O> = Vec<Box<dyn Replica<O>>>;
 
-/// The session with a replica for each agent; everyone has everything at the end, unless the time was over.
+/// Replays a session with one replica per agent. At the end all replicas have every update, unless the time ran out.
 fn play<O: Op>(
     history: &History<O>,
     session: &Session,

@@ -1,4 +1,4 @@
-//! Two peers that work apart for a long time, then meet.
+//! Two replicas make many edits offline, then merge.
 
 use super::{prepared, take_turns, Budget, Sample};
 use crate::contender::{Contender, Op, Replica};
@@ -8,20 +8,20 @@ use crate::table::{Column, Table, Unit};
 use crate::workload::Random;
 use anyhow::{ensure, Result};
 
-/// What two peers start from, and what each does then.
+/// A workload: the shared initial edits, and each replica's offline edits.
 pub struct Apart<O> {
-    /// Its name.
+    /// The name of the workload.
     pub name: String,
     base: Vec<O>,
     edits: [Vec<O>; 2],
 }
 
-/// The state in which they meet.
+/// A contender's results of the offline edits, which the rows use as input.
 struct Kept {
-    /// Each copy before it hears of the other.
+    /// Each replica's saved document before the merge.
     saved: [Vec<u8>; 2],
     updates: [Vec<Vec<u8>>; 2],
-    /// One copy that has it all.
+    /// The saved document after the merge.
     merged: Vec<u8>,
     end: Shown,
 }
@@ -38,7 +38,7 @@ pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that are wanted.
+/// Measures the rows that `wanted` selects.
 pub fn run<O: Op>(
     apart: &Apart<O>,
     contenders: &[Contender<O>],
@@ -124,7 +124,7 @@ fn keep<O: Op>(apart: &Apart<O>, contender: &Contender<O>, cap: &Cap) -> Result<
 fn meet<O: Op>(contender: &Contender<O>, kept: &Kept) -> Result<Sample> {
     let load = |index: usize| contender.load_replica(1 + index as u64, &kept.saved[index]);
     let mut peers = [0, 1].map(|index| load(index).expect("plain structures were left out"));
-    // A copy that was loaded lazily has to be there in whole: what is timed is the merging.
+    // Force lazily loaded documents to decode now, so that only the merge is timed.
     for peer in &mut peers {
         drop(peer.read());
     }
@@ -151,7 +151,7 @@ fn load<O: Op>(contender: &Contender<O>, kept: &Kept) -> Result<Sample> {
     Ok(Sample::Took(ms))
 }
 
-/// Words put in and characters taken out, anywhere.
+/// Both replicas insert words and delete characters at random positions.
 pub fn texts(edits: usize) -> Apart<Patch> {
     let mut random = Random::new(11);
     let mut base = random.word(1_000);
@@ -178,7 +178,7 @@ pub fn texts(edits: usize) -> Apart<Patch> {
     }
 }
 
-/// Keys that both write.
+/// Both replicas set random keys from the same set.
 pub fn maps(edits: usize, keys: usize) -> Apart<Put> {
     let mut random = Random::new(12);
     let mut put = |key: usize| Put {
@@ -196,7 +196,7 @@ pub fn maps(edits: usize, keys: usize) -> Apart<Put> {
     }
 }
 
-/// Insertions and deletions anywhere.
+/// Both replicas insert and delete list elements at random positions.
 pub fn lists(edits: usize, shared: usize) -> Apart<ListOp> {
     let mut random = Random::new(14);
     let base = (0..shared)

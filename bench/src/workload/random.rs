@@ -1,10 +1,10 @@
-//! Numbers that are random enough, and the same in every run.
+//! Deterministic pseudo-random numbers.
 
-/// The generator that is known as `SplitMix64`.
+/// A `SplitMix64` generator.
 pub struct Random(u64);
 
 impl Random {
-    /// The sequence of this seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x2545_f491_4f6c_dd1d))
     }
@@ -17,27 +17,27 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// Below `limit`, which is not 0.
+    /// Returns a number below `limit`, which must not be 0.
     pub fn below(&mut self, limit: usize) -> usize {
         (self.next() % limit as u64) as usize
     }
 
-    /// Whether one of `times` came.
+    /// Returns `true` with a probability of one in `times`.
     pub fn one_in(&mut self, times: usize) -> bool {
         self.below(times) == 0
     }
 
-    /// A value to be stored, of some three bytes.
+    /// Returns a value to store, which encodes to about three bytes.
     pub fn number(&mut self) -> i64 {
         (self.next() % (1 << 20)).cast_signed()
     }
 
-    /// A word of small letters.
+    /// Returns a word of lowercase letters.
     pub fn word(&mut self, letters: usize) -> String {
         (0..letters).map(|_| self.letter()).collect()
     }
 
-    /// A small letter.
+    /// Returns a lowercase letter.
     pub fn letter(&mut self) -> char {
         char::from(b'a' + self.below(26) as u8)
     }

@@ -15,9 +15,9 @@ use str_indices::chars;
 pub struct Trace {
     /// The name of its file.
     pub name: String,
-    /// All patches, in an order that is possible.
+    /// All patches, in causal order.
     pub patches: Vec<Patch>,
-    /// Who made them, when it was more than one.
+    /// The authors and their turns, if the trace is concurrent.
     pub session: Option<Session>,
     /// The text at the end.
     pub end: String,
@@ -44,7 +44,7 @@ struct Transaction {
 }
 
 impl Trace {
-    /// What it is, in some words.
+    /// Returns a short description.
     pub fn about(&self) -> String {
         let agents = self.session.as_ref().map_or(1, |session| session.agents);
         let kind = if agents > 1 {
@@ -57,10 +57,10 @@ impl Trace {
     }
 }
 
-/// Reads all traces of a folder, by name.
+/// Reads all traces in a folder, sorted by name.
 ///
 /// # Errors
-/// When there is no such folder, or a file in it is no trace.
+/// If the folder is missing, or holds an invalid trace.
 pub fn read_folder(folder: &Path) -> Result<Vec<Trace>> {
     let entries =
         fs::read_dir(folder).with_context(|| format!("no folder {}", folder.display()))?;
@@ -110,7 +110,7 @@ fn read(file: &std::path::PathBuf) -> Result<Trace> {
     })
 }
 
-/// Finds out where patches are in bytes, by making them.
+/// Computes each patch's byte offsets by replaying the patches on a string.
 fn find_bytes(patches: &mut [Patch]) {
     let mut text = String::new();
     for patch in patches {

@@ -1,9 +1,9 @@
-//! Somebody types: bursts at a place, corrections, jumps, now and then a paste or a larger cut.
+//! Generates typing: bursts at one position, corrections, cursor jumps, and an occasional paste or larger deletion.
 
 use super::Random;
 use crate::op::Patch;
 
-/// Makes this many edits of an ASCII text that begins empty.
+/// Generates `edits` edits of an ASCII text that begins empty.
 pub fn type_text(edits: usize, random: &mut Random) -> Vec<Patch> {
     let mut patches = Vec::with_capacity(edits);
     let (mut len, mut cursor) = (0_usize, 0_usize);
@@ -30,7 +30,7 @@ fn step(len: usize, cursor: usize, random: &mut Random) -> Patch {
         let at = cursor.saturating_sub(30);
         return Patch::ascii(at, cursor - at, "");
     }
-    // A quarter of what people type they take back.
+    // People delete about a quarter of what they type.
     if random.one_in(5) && cursor > 0 {
         return Patch::ascii(cursor - 1, 1, "");
     }

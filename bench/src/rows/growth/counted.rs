@@ -1,7 +1,8 @@
-//! What an edit takes in instructions, at three sizes. Unlike times these are the same in every run, and know nothing of caches:
-//! where an edit is O(log n), each tenfold adds about as many as the one before.
+//! Counts instructions per edit at three sizes. Unlike times, the counts are deterministic and independent of CPU
+//! caches. If an edit is O(log n), each tenfold increase in size adds about the same number of instructions.
 //!
-//! The bench runs itself under callgrind, which says how many there were whenever [`timed`](crate::measure::timed) looks at the clock.
+//! The benchmark runs itself under callgrind, which dumps its count whenever [`timed`](crate::measure::timed) reads the
+//! clock.
 
 use super::{costs, crowd, in_turn, leaning_left, puts, scattered, Cost};
 use crate::measure::CLOCK;
@@ -13,10 +14,10 @@ use std::process::{self, Command};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-/// Under callgrind all takes fifty times as long.
+/// No time limit, because everything is fifty times slower under callgrind.
 const LIMIT: Duration = Duration::MAX;
 
-/// What is counted: its name, how many times smaller it is than the others, and what measures it.
+/// A case's name, the divisor for its size, and the function that measures it.
 type Case = (&'static str, usize, fn(usize) -> Vec<Cost>);
 
 const CASES: [Case; 5] = [
@@ -37,16 +38,16 @@ const CASES: [Case; 5] = [
     ("map, distinct keys", 1, |size| costs(&puts(size), LIMIT)),
 ];
 
-/// A measure, and the instructions an edit at each size.
+/// A measure's name, and its instructions per edit at each size.
 type Row = (String, Vec<f64>);
 
-/// Counts what `wanted` takes, from a tenth of `size` to ten times it, and gives a table.
+/// Counts the cases that `wanted` selects, from a tenth of `size` to ten times `size`, and returns a Markdown table.
 ///
 /// # Errors
-/// When valgrind is there, and fails.
+/// If valgrind is installed but fails.
 pub fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
     let cases = CASES.iter().filter(|(name, ..)| wanted(name));
-    // Nothing disturbs a count, so all go on side by side.
+    // Load does not affect instruction counts, so all cases run in parallel.
     let all: Result<Option<String>> = thread::scope(|scope| {
         let counting = cases.map(|case| scope.spawn(move || rows_of(case, size)));
         let counting: Vec<_> = counting.collect();
@@ -60,7 +61,7 @@ pub fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
     })
 }
 
-/// What the table says of a case; nothing without valgrind.
+/// Returns a case's table rows, or `None` if valgrind is not installed.
 fn rows_of(&(name, fewer, _): &Case, size: usize) -> Result<Option<String>> {
     let most = 10 * size / fewer;
     let mut rows: Vec<Row> = Vec::new();
@@ -94,10 +95,10 @@ Counted by callgrind, allocations included. *Times* is the total for n edits div
 | :- | -: | -: | -: | -: | -: |
 ";
 
-/// Measures one case, and prints the names of what was timed, in order: this is what callgrind looks at.
+/// Runs one case and prints the names of its timed sections, in order. This is the process that callgrind observes.
 ///
 /// # Errors
-/// When there is no such case.
+/// If there is no such case.
 pub fn be_counted(name: &str, edits: usize) -> Result<()> {
     let case = CASES.iter().find(|(other, ..)| *other == name);
     let (.., measure) = case.context("unknown benchmark name")?;
@@ -109,7 +110,7 @@ pub fn be_counted(name: &str, edits: usize) -> Result<()> {
     Ok(())
 }
 
-/// The instructions of all that is timed of a case; nothing without valgrind.
+/// Returns the instruction count of each timed section of a case, or `None` if valgrind is not installed.
 fn count(name: &str, edits: usize) -> Result<Option<Vec<(String, u64)>>> {
     let case = name.replace(|other: char| !other.is_alphabetic(), "");
     let file = env::temp_dir().join(format!("driftwood-bench-{}-{case}", process::id()));
@@ -135,7 +136,7 @@ fn count(name: &str, edits: usize) -> Result<Option<Vec<(String, u64)>>> {
     Ok(Some(names.lines().map(str::to_owned).zip(counts).collect()))
 }
 
-/// The instructions of every other part of what callgrind wrote: before the first, and between those that are timed, is all else.
+/// Returns the totals of every second callgrind dump. The other dumps cover the code outside the timed sections.
 fn timed_parts(dumps: &str) -> Result<Vec<u64>> {
     let totals = dumps
         .lines()
@@ -149,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_lies_between_two_looks_at_the_clock_is_counted() {
+    fn only_timed_sections_are_counted() {
         let part = |total| format!("part: 1\nsummary: 5\nfn=main\n0 {total}\ntotals: {total}\n");
         let dumps = [900, 11, 800, 22, 700].map(part).concat();
         assert_eq!(timed_parts(&dumps).unwrap(), [11, 22]);

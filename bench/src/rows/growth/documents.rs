@@ -1,13 +1,13 @@
-//! What apps write besides plain text, and take away again one by one.
+//! Growth cases beyond plain text: marks, lists, trees, counters and nested maps.
 
 use super::LIMIT;
 use crate::measure::{timed, Cap};
 use driftwood_crdt::{DeltaOp, Doc, Edit, EditError, Expand, Marks, ReplicaId, Unit};
 
-/// The milliseconds of doing something so many times; nothing, when the time was over.
+/// Runs a case at a size and returns its milliseconds, or `None` if the time ran out.
 pub(super) type Measure = fn(usize) -> Option<f64>;
 
-/// What is done, by name.
+/// The cases and their names.
 pub(super) const DOCUMENTS: [(&str, Measure); 8] = [
     ("text, formatted pieces: merged at once", |pieces| {
         Some(formatted(pieces))
@@ -39,7 +39,7 @@ fn formatted(pieces: usize) -> f64 {
     ms
 }
 
-/// Does something so many times, as an edit each; nothing, when the time was over.
+/// Calls `write` `times` times, each in its own edit. Returns the milliseconds, or `None` if the time ran out.
 fn each(
     doc: &mut Doc,
     times: usize,

@@ -97,7 +97,7 @@ fn into_empty<O: Op>(
     Ok(Sample::Took(ms))
 }
 
-/// Whether the text is letter by letter the one that was recorded, for those who care.
+/// Reports whether the final text matches the recorded text exactly.
 pub(super) fn as_recorded<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     if case.history.session.is_none() {
         return Ok(Sample::Absent);
@@ -176,7 +176,7 @@ pub(super) fn save<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     Ok(Sample::Took(ms))
 }
 
-/// What [`save`] does not show of those who remember what they wrote.
+/// Times a save after one more edit. [`save`] hides that cost for engines that cache their encoding.
 pub(super) fn save_edited<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     let (contender, history) = (case.contender, case.history);
     let kept = case.kept();
