@@ -156,6 +156,7 @@ async fn a_peer_relay_restores_a_damaged_document() {
     let folders = [(); 2].map(|()| TempDir::new().expect("temporary folder"));
     let first = Relay::start(store(folders[0].path())).await;
     let link = Config {
+        listen: "127.0.0.1:0".into(),
         peers: vec![format!("ws://{}", first.address)],
         ..Config::default()
     };
