@@ -165,6 +165,13 @@ impl Reassembly {
         selected.map(|(id, _)| id.total).sum()
     }
 
+    /// Whether a transfer is kept without a sender.
+    pub(crate) fn is_interrupted(&self, subject: &TransferId) -> bool {
+        self.partials
+            .get(subject)
+            .is_some_and(|it| it.link.is_none())
+    }
+
     /// Remembers a sender to resume later.
     pub(crate) fn wait(&mut self, link: LinkId, key: DocumentKey) {
         if !self.waiting.contains(&(link, key)) {

@@ -612,9 +612,11 @@ impl Node {
         };
         if RELAY && part.offset == 0 {
             incoming::take_over(&self.cx, &mut self.reassembly, link, &subject);
-            if !self.has_upload_room(link, &subject.document, part.total) {
-                return self.reassembly.wait(link, key);
-            }
+        }
+        // A part at any offset resumes an interrupted transfer, which has not counted towards a share.
+        let starts = RELAY && (part.offset == 0 || self.reassembly.is_interrupted(&subject));
+        if starts && !self.has_upload_room(link, &subject.document, part.total) {
+            return self.reassembly.wait(link, key);
         }
         let limits = &self.cx.config.limits;
         let from = (link, RELAY && self.cx.mesh.contains(&link));
