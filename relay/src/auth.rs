@@ -63,7 +63,7 @@ pub(crate) enum TokenError {
 pub(crate) struct Fingerprint([u8; 16]);
 
 impl Fingerprint {
-    fn of(bytes: &[u8]) -> Self {
+    pub(crate) fn of(bytes: &[u8]) -> Self {
         // Not a plain SHA-256: HMAC treats the hash of a long secret as equivalent to the secret.
         let tag = hmac::sign(
             &hmac::Key::new(hmac::HMAC_SHA256, b"driftwood fingerprint"),

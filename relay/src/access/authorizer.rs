@@ -1,7 +1,8 @@
 //! Asks the app's endpoint (`--authorize-url`) for a user's right, and caches the answers.
 //!
-//! The cache is keyed by token, because two tokens of one user may carry different claims. Concurrent
-//! lookups share one request. An answer requested before a revocation is never cached after it.
+//! Answers are keyed by token, because two tokens of one user may carry different claims. Limits apply to the
+//! user, who can get any number of tokens. Concurrent lookups share one request. An answer requested before a
+//! revocation is never cached after it.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,9 +26,9 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 const REQUESTS_MAX: usize = 64;
 
 /// Leaves request slots for other users while one user opens many documents.
-const REQUESTS_PER_TOKEN_MAX: usize = 16;
+const REQUESTS_PER_USER_MAX: usize = 16;
 
-const ANSWERS_PER_TOKEN_MAX: usize = 16_384;
+const ANSWERS_PER_USER_MAX: usize = 16_384;
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
 /// The document or prefix that an authorization request is about.
@@ -64,28 +65,27 @@ impl Answer {
     }
 }
 
-/// The cached answers for one token.
-struct TokenCache {
-    user: Arc<str>,
+/// The cached answers for all tokens of one user.
+struct UserCache {
     requests: Semaphore,
     answers: Mutex<Answers>,
 }
 
 #[derive(Default)]
 struct Answers {
-    exact: HashMap<Target, Arc<OnceCell<Answer>>>,
-    prefixes: HashMap<String, Answer>,
+    exact: HashMap<(Fingerprint, Target), Arc<OnceCell<Answer>>>,
+    prefixes: HashMap<Fingerprint, HashMap<String, Answer>>,
     /// Counts revocations, to recognise an answer that was in flight during one.
     epoch: u64,
 }
 
 impl Answers {
-    fn cell(&mut self, target: &Target) -> Arc<OnceCell<Answer>> {
-        if self.exact.len() >= ANSWERS_PER_TOKEN_MAX {
+    fn cell(&mut self, token: Fingerprint, target: &Target) -> Arc<OnceCell<Answer>> {
+        if self.exact.len() >= ANSWERS_PER_USER_MAX {
             self.exact.clear();
             self.prefixes.clear();
         }
-        let cell = self.exact.entry(target.clone()).or_default();
+        let cell = self.exact.entry((token, target.clone())).or_default();
         if cell.get().is_some_and(|answer| !answer.is_fresh()) {
             *cell = Arc::default();
         }
@@ -93,16 +93,20 @@ impl Answers {
     }
 
     /// The answer for the longest cached prefix of `name`.
-    fn by_prefix(&self, name: &str) -> Option<Answer> {
+    fn by_prefix(&self, token: Fingerprint, name: &str) -> Option<Answer> {
+        let cached = self.prefixes.get(&token)?;
         let prefixes = (0..=name.len()).rev().filter_map(|end| name.get(..end));
         prefixes
-            .filter_map(|prefix| self.prefixes.get(prefix).copied())
+            .filter_map(|prefix| cached.get(prefix).copied())
             .find(Answer::is_fresh)
     }
 
     /// Drops expired and abandoned entries; returns whether any are left.
     fn sweep(&mut self) -> bool {
-        self.prefixes.retain(|_, answer| answer.is_fresh());
+        self.prefixes.retain(|_, cached| {
+            cached.retain(|_, answer| answer.is_fresh());
+            !cached.is_empty()
+        });
         self.exact.retain(|_, cell| {
             cell.get()
                 .map_or(Arc::strong_count(cell) > 1, Answer::is_fresh)
@@ -112,7 +116,7 @@ impl Answers {
 }
 
 struct Cache {
-    tokens: HashMap<Fingerprint, Arc<TokenCache>>,
+    users: HashMap<Arc<str>, Arc<UserCache>>,
     swept: Instant,
 }
 
@@ -128,7 +132,7 @@ pub(crate) struct Authorizer {
 impl Authorizer {
     pub(crate) fn new(endpoint: Endpoint, lifetime: Duration) -> Self {
         let cache = Mutex::new(Cache {
-            tokens: HashMap::new(),
+            users: HashMap::new(),
             swept: Instant::now(),
         });
         Self {
@@ -143,7 +147,7 @@ impl Authorizer {
     /// The user's right, from the cache or the endpoint. Waits in a queue when many requests run.
     pub(crate) async fn ask(&self, login: &Login, target: &Target) -> Answer {
         let cache = self.cache_of(login);
-        let cell = lock(&cache.answers).cell(target);
+        let cell = lock(&cache.answers).cell(login.token, target);
         // Boxed, because the task of each open document would otherwise keep room for a request.
         *cell
             .get_or_init(|| Box::pin(self.resolve(&cache, login, target)))
@@ -153,41 +157,41 @@ impl Authorizer {
     /// Drops the cached answers that a revocation may have made wrong.
     pub(super) fn forget(&self, revocation: &Revocation) {
         let cache = lock(&self.cache);
-        for token in cache
-            .tokens
-            .values()
-            .filter(|it| revocation.covers_user(&it.user))
+        for (_, user) in cache
+            .users
+            .iter()
+            .filter(|(name, _)| revocation.covers_user(name))
         {
-            let mut answers = lock(&token.answers);
+            let mut answers = lock(&user.answers);
             answers.epoch += 1;
-            answers
-                .prefixes
-                .retain(|prefix, _| !revocation.overlaps(prefix));
+            for cached in answers.prefixes.values_mut() {
+                cached.retain(|prefix, _| !revocation.overlaps(prefix));
+            }
             answers
                 .exact
-                .retain(|target, _| !revocation.overlaps(target.text()));
+                .retain(|(_, target), _| !revocation.overlaps(target.text()));
         }
     }
 
-    fn cache_of(&self, login: &Login) -> Arc<TokenCache> {
+    fn cache_of(&self, login: &Login) -> Arc<UserCache> {
         let mut cache = lock(&self.cache);
         if cache.swept.elapsed() > SWEEP_PERIOD {
             cache
-                .tokens
-                .retain(|_, token| lock(&token.answers).sweep() || Arc::strong_count(token) > 1);
+                .users
+                .retain(|_, user| lock(&user.answers).sweep() || Arc::strong_count(user) > 1);
             cache.swept = Instant::now();
         }
-        Arc::clone(cache.tokens.entry(login.token).or_insert_with(|| {
-            Arc::new(TokenCache {
-                user: Arc::clone(&login.rights.principal),
-                requests: Semaphore::new(REQUESTS_PER_TOKEN_MAX),
+        let user = Arc::clone(&login.rights.principal);
+        Arc::clone(cache.users.entry(user).or_insert_with(|| {
+            Arc::new(UserCache {
+                requests: Semaphore::new(REQUESTS_PER_USER_MAX),
                 answers: Mutex::default(),
             })
         }))
     }
 
-    async fn resolve(&self, cache: &TokenCache, login: &Login, target: &Target) -> Answer {
-        let by_prefix = || lock(&cache.answers).by_prefix(target.text());
+    async fn resolve(&self, cache: &UserCache, login: &Login, target: &Target) -> Answer {
+        let by_prefix = || lock(&cache.answers).by_prefix(login.token, target.text());
         if let Some(answer) = by_prefix() {
             return answer;
         }
@@ -206,7 +210,11 @@ impl Authorizer {
                 };
                 let mut answers = lock(&cache.answers);
                 if let Some(prefix) = prefix.filter(|_| answers.epoch == epoch) {
-                    answers.prefixes.insert(prefix, answer);
+                    answers
+                        .prefixes
+                        .entry(login.token)
+                        .or_default()
+                        .insert(prefix, answer);
                 }
                 answer
             }
@@ -214,7 +222,7 @@ impl Authorizer {
                 let mut warned = lock(&self.warned);
                 if warned.is_none_or(|at| at.elapsed() > RETRY_DELAY) {
                     *warned = Some(Instant::now());
-                    tracing::warn!(%error, principal = &*cache.user, "--authorize-url failed; access is suspended until it answers");
+                    tracing::warn!(%error, principal = &*login.rights.principal, "--authorize-url failed; access is suspended until it answers");
                 }
                 Answer {
                     decision: Err(Unavailable),
@@ -268,5 +276,30 @@ impl Authorizer {
             _ => return Err(invalid()),
         };
         Ok((right, prefix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_tokens_of_a_user_share_a_limit_but_no_answers() {
+        let token = |number: usize| Fingerprint::of(&number.to_le_bytes());
+        let target = Target::Document("notes/trip".into());
+        let answer = Answer {
+            decision: Ok(Some(Right::Write)),
+            expires: Instant::now() + Duration::from_secs(3_600),
+        };
+        let mut answers = Answers::default();
+        for number in 0..3 * ANSWERS_PER_USER_MAX {
+            assert!(answers.cell(token(number), &target).set(answer).is_ok());
+            assert!(answers.by_prefix(token(number), "notes/trip").is_none());
+            answers
+                .prefixes
+                .insert(token(number), [("notes/".into(), answer)].into());
+            assert!(answers.by_prefix(token(number), "notes/trip").is_some());
+            assert!(answers.exact.len().max(answers.prefixes.len()) <= ANSWERS_PER_USER_MAX);
+        }
     }
 }
