@@ -89,8 +89,6 @@ struct Session {
     address: Option<IpAddr>,
     login: Option<Arc<Login>>,
     checks: BTreeMap<Resource, Check>,
-    /// Checks of closed documents are dropped when there are more checks than this.
-    prune_above: usize,
 }
 
 /// The logins of all connections.
@@ -99,6 +97,8 @@ pub(crate) struct Sessions {
     updates: mpsc::UnboundedReceiver<Update>,
     links: BTreeMap<LinkId, Session>,
     checks_started: u64,
+    /// The value of `checks_started` at which the checks of closed documents are dropped.
+    prune_at: u64,
     started_ms: u64,
     local_keys: BTreeSet<Fingerprint>,
     published_keys: BTreeSet<Fingerprint>,
@@ -113,6 +113,7 @@ impl Sessions {
             updates,
             links: BTreeMap::new(),
             checks_started: 0,
+            prune_at: 0,
             started_ms: driftwood_net::clock::now().as_millis(),
         }
     }
@@ -150,15 +151,20 @@ impl Sessions {
 
     /// Starts the check for an Open or a subscription that the node has deferred.
     pub(crate) fn opened(&mut self, node: &Node, link: LinkId, resource: Resource) {
-        if let Some(session) = self
-            .links
-            .get_mut(&link)
-            .filter(|it| it.checks.len() > it.prune_above)
-        {
-            session.checks.retain(|it, _| it.is_open(node, link));
-            session.prune_above = 2 * session.checks.len();
+        if self.checks_started >= self.prune_at {
+            self.prune(node);
         }
         self.check(link, resource, CHECK_GRACE);
+    }
+
+    /// Drops the checks of closed documents, in amortised constant time. It covers every link, because a link that
+    /// has closed its documents may never open another.
+    fn prune(&mut self, node: &Node) {
+        self.prune_at = self.checks_started;
+        for (&link, session) in &mut self.links {
+            session.checks.retain(|it, _| it.is_open(node, link));
+            self.prune_at += 1 + session.checks.len() as u64;
+        }
     }
 
     /// The next update for [`apply`](Self::apply). Cancel safe.
