@@ -9,10 +9,10 @@ mod change;
 mod change_memory;
 mod document_body;
 mod etag;
+mod last_writes;
 mod problem;
 pub(crate) mod revocations;
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -34,6 +34,7 @@ use tokio::time::timeout;
 use self::caller::Caller;
 use self::change::Changes;
 use self::etag::EntityTags;
+use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
@@ -66,14 +67,17 @@ const PAGE: usize = 1_000;
 
 const PAGE_MAX: usize = 10_000;
 
+/// [`LastWrites`] holds one document for this much of the build budget. That is more documents than the index admits,
+/// so only a relay on a shared database forgets any.
+const BUDGET_PER_LAST_WRITE: u64 = 512;
+
 type Answer = Response<Body>;
 
 /// State shared by all API requests.
 pub(crate) struct Api {
     store: Arc<dyn Store>,
     document_bytes_max: u64,
-    /// For each document, the last dot that this API wrote.
-    last: std::sync::Mutex<BTreeMap<PurgeId, Dot>>,
+    last: LastWrites,
     readers: Arc<Semaphore>,
     turns: KeyedLock<(Option<Arc<str>>, usize)>,
     builds: Arc<Builds>,
@@ -322,7 +326,7 @@ async fn apply_changes(
     let _turn = api.lock_document(&name).await?;
     let document = name.clone();
     let id = PurgeId::of(&name);
-    let before = api.last().get(&id).copied();
+    let before = api.last.get(id);
     // Sync clients and other relays bypass the document lock, so the commit must check the precondition again.
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
@@ -354,7 +358,7 @@ async fn apply_changes(
     let changed = delta.is_some();
     if let Some(delta) = delta {
         // A change that fails may already have been forwarded. The next one then needs a new replica ID.
-        api.last().remove(&id);
+        api.last.set(id, None);
         let commit = Commit {
             document: name.clone(),
             delta: delta.into(),
@@ -368,10 +372,10 @@ async fn apply_changes(
             .await
             .ok_or(Problem::Unconfirmed)?
         {
-            Ok(()) => api.last().insert(id, last),
+            Ok(()) => api.last.set(id, Some(last)),
             Err(error) if error.code == ErrorCode::Gap => {
                 // The change was not forwarded.
-                api.last().extend(before.map(|before| (id, before)));
+                api.last.set(id, before);
                 return Err(Problem::Changed);
             }
             Err(error) if error.code == ErrorCode::Timeout => return Err(Problem::Unconfirmed),
@@ -382,7 +386,7 @@ async fn apply_changes(
                     error.code,
                     ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES
                 ) {
-                    api.last().extend(before.map(|before| (id, before)));
+                    api.last.set(id, before);
                 }
                 return Err(Problem::NotStored(error));
             }
@@ -405,7 +409,7 @@ impl Api {
         Self {
             store,
             document_bytes_max,
-            last: std::sync::Mutex::default(),
+            last: LastWrites::new((budgets.builds.budget() / BUDGET_PER_LAST_WRITE) as usize),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             turns: KeyedLock::default(),
             builds: Arc::clone(&budgets.builds),
@@ -417,11 +421,6 @@ impl Api {
 
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.store)
-    }
-
-    fn last(&self) -> std::sync::MutexGuard<'_, BTreeMap<PurgeId, Dot>> {
-        // A panic cannot leave the data half updated, so poisoning is ignored.
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies the rate limits.

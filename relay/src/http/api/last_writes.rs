@@ -1,0 +1,64 @@
+//! The last change that this process has made to each document, so that the next one can reuse its replica ID.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use driftwood_crdt::Dot;
+use driftwood_sync::PurgeId;
+
+/// Forgetting a document is safe, but costs it a replica ID.
+pub(super) struct LastWrites {
+    dots: Mutex<BTreeMap<PurgeId, Dot>>,
+    capacity: usize,
+}
+
+impl LastWrites {
+    pub(super) fn new(capacity: usize) -> Self {
+        Self {
+            dots: Mutex::default(),
+            capacity,
+        }
+    }
+
+    pub(super) fn get(&self, document: PurgeId) -> Option<Dot> {
+        self.dots().get(&document).copied()
+    }
+
+    pub(super) fn set(&self, document: PurgeId, last: Option<Dot>) {
+        let mut dots = self.dots();
+        dots.remove(&document);
+        let Some(last) = last else { return };
+        if dots.len() >= self.capacity {
+            // The keys are hashes, so the next one is a random document.
+            let next = dots.range(document..).chain(dots.iter()).next();
+            if let Some(evicted) = next.map(|(&id, _)| id) {
+                dots.remove(&evicted);
+            }
+        }
+        dots.insert(document, last);
+    }
+
+    fn dots(&self) -> MutexGuard<'_, BTreeMap<PurgeId, Dot>> {
+        // Nothing panics between two writes.
+        self.dots.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::ReplicaId;
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_document_evicts_another() {
+        let (writes, last) = (LastWrites::new(8), Some(Dot::new(ReplicaId::new(1), 1)));
+        for number in 0..100 {
+            let document = PurgeId([number * 2; 16]);
+            writes.set(document, last);
+            writes.set(document, last);
+            assert_eq!(writes.get(document), last);
+            assert_eq!(writes.dots().len(), usize::from(number + 1).min(8));
+        }
+    }
+}
