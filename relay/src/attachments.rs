@@ -49,7 +49,10 @@ pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 const BUCKET_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Concurrent assemblies of multi-part files. Each buffers about 10 MiB.
-const ASSEMBLIES_MAX: usize = 4;
+const ASSEMBLIES_MAX: u64 = 4;
+
+/// A relay with little memory runs one assembly for this much of its limit on uploads.
+const UPLOAD_BYTES_PER_ASSEMBLY: u64 = 16 << 20;
 
 /// The state of an attachment on one relay.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
@@ -100,6 +103,9 @@ impl Attachments {
                 node.set_attachment_bytes(&document, catalog.usage(&document));
             }
         }
+        let assemblies = node.memory_limits().map_or(ASSEMBLIES_MAX, |limits| {
+            (limits.transfer_bytes / UPLOAD_BYTES_PER_ASSEMBLY).clamp(1, ASSEMBLIES_MAX)
+        });
         Ok(Arc::new(Self {
             store,
             max_bytes,
@@ -107,7 +113,7 @@ impl Attachments {
             changed: watch::Sender::new(()),
             locks: KeyedLock::default(),
             steps: Arc::default(),
-            assemblies: Arc::new(Semaphore::new(ASSEMBLIES_MAX)),
+            assemblies: Arc::new(Semaphore::new(assemblies as usize)),
             handle,
             metrics,
         }))
