@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use driftwood_relay::config::{Args, Config, Options};
 use driftwood_relay::logging;
-use driftwood_relay::server::Server;
+use driftwood_relay::server::{blocking_threads, Server};
 
 fn main() -> ExitCode {
     match start() {
@@ -42,7 +42,11 @@ fn start() -> anyhow::Result<bool> {
     logging::start(&config.log).with_context(|| format!("--log {}", config.log))?;
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     allocator::release_freed_memory().context("cannot start the allocator thread")?;
-    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .max_blocking_threads(blocking_threads(&options)?)
+        .build()
+        .context("cannot start the async runtime")?;
     // Running on a worker thread lets messages pass between tasks without waking another thread.
     let served = runtime.block_on(runtime.spawn(run(config, options)));
     served.context("the relay panicked")??;

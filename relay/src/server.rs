@@ -97,6 +97,15 @@ pub async fn run(config: &Config, shutdown: impl Future<Output = ()>) -> Result<
     Server::bind(config).await?.serve(shutdown).await
 }
 
+/// The value for Tokio's `max_blocking_threads` that suits the relay's memory. Without it, a burst of attachment
+/// requests can start 512 threads, each with its own stack.
+///
+/// # Errors
+/// If a size in `options` is invalid.
+pub fn blocking_threads(options: &Options) -> Result<usize, ServeError> {
+    Ok(setup::memory(options)?.blocking_threads())
+}
+
 impl Server {
     /// Opens the store in `config.data` and binds the sockets.
     ///

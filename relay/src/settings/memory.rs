@@ -17,6 +17,13 @@ const DECODED_PER_STORED_BYTE: u64 = 8;
 /// The memory that a plain HTTP connection may take.
 pub(crate) const HTTP_CONNECTION_BYTES: u64 = 64 << 10;
 
+/// Threads for builds and file operations. One more is allowed for each [`BYTES_PER_STREAM`], up to Tokio's default.
+const BLOCKING_THREADS_MIN: u64 = 16;
+const BLOCKING_THREADS_MAX: u64 = 512;
+
+/// A streamed response occupies a thread. The limit on buffers admits at most one for this much of `--memory`.
+const BYTES_PER_STREAM: u64 = 16 << 20;
+
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Memory {
     pub(crate) total: u64,
@@ -53,6 +60,10 @@ impl Memory {
     /// The bytes that may wait for the store before the relay stops reading from its clients.
     pub(crate) fn unstored_bytes(&self) -> usize {
         (self.total / 32).min(32 << 20) as usize
+    }
+
+    pub(crate) fn blocking_threads(&self) -> usize {
+        (BLOCKING_THREADS_MIN + self.total / BYTES_PER_STREAM).min(BLOCKING_THREADS_MAX) as usize
     }
 
     /// The limit on connections that have not been upgraded to WebSocket.
