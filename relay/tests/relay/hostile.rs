@@ -85,6 +85,10 @@ impl Hostile {
         hostile
     }
 
+    pub(crate) fn into_stream(self) -> TcpStream {
+        self.stream
+    }
+
     /// Sends bytes without framing. Ignores errors, because the relay may close the connection during the write.
     pub(crate) async fn raw(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
@@ -188,7 +192,9 @@ async fn listen(mut stream: impl tokio::io::AsyncRead + Unpin) -> Ending {
 }
 
 /// Reads a frame and returns its opcode and payload, or `None` at the end of the stream.
-async fn read_frame(stream: &mut (impl tokio::io::AsyncRead + Unpin)) -> Option<(u8, Vec<u8>)> {
+pub(crate) async fn read_frame(
+    stream: &mut (impl tokio::io::AsyncRead + Unpin),
+) -> Option<(u8, Vec<u8>)> {
     let first = stream.read_u8().await.ok()?;
     let length = match stream.read_u8().await.ok()? {
         126 => u64::from(stream.read_u16().await.ok()?),

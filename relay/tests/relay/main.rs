@@ -19,6 +19,8 @@ mod login;
 mod loopback;
 #[cfg(unix)]
 mod lost_folder;
+#[cfg(target_os = "linux")]
+mod memory_cap;
 mod mesh;
 mod operation;
 mod otlp;

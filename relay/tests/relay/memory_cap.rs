@@ -1,0 +1,88 @@
+//! The promises of docs/relay/memory.md, checked on the relay program under a memory cap.
+
+mod content;
+mod scene;
+mod sizing;
+mod socket;
+mod state;
+mod transfers;
+
+use self::scene::Scene;
+
+const MEMORY: usize = 512 << 20;
+
+/// The limits that the manual derives from `--memory`.
+const SHARE: usize = MEMORY / 16;
+const DECODED_MAX: usize = MEMORY / 20;
+const BUILDS: usize = MEMORY / 4;
+
+/// Each limit is tried at this multiple.
+const EXCESS: usize = 10;
+
+/// Asserts that the relay admitted about a tenth of the attempts. Other items may hold a part of the same share.
+#[track_caller]
+fn assert_limited(admitted: usize, attempts: usize) {
+    let limit = attempts / EXCESS;
+    assert!(
+        (limit / 4..=limit * 5 / 4).contains(&admitted),
+        "{admitted} of {attempts} attempts were admitted"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_user() {
+    let scene = &Scene::start(transfers::store_documents).await;
+    drop(
+        scene
+            .item("compressible values", content::zeros(scene))
+            .await,
+    );
+    drop(
+        scene
+            .item("tiny containers", content::containers(scene))
+            .await,
+    );
+
+    // These fill the same share, so each needs the previous one's connections closed.
+    scene
+        .release(scene.item("links", state::links(scene)).await)
+        .await;
+    scene
+        .release(scene.item("workspaces", state::workspaces(scene)).await)
+        .await;
+    scene
+        .release(scene.item("presence", state::presence(scene)).await)
+        .await;
+    let stalled = scene
+        .item("stalled sockets", transfers::stalled_sockets(scene))
+        .await;
+    scene.release(transfers::resume(stalled).await).await;
+
+    // The user's shares of uploads, downloads and connection state stay full from here on.
+    let _uploads = scene
+        .item("unfinished deltas", transfers::parts(scene))
+        .await;
+    let _downloads = scene
+        .item("stalled downloads", transfers::downloads(scene))
+        .await;
+    let _documents = scene.item("open documents", state::documents(scene)).await;
+
+    scene
+        .item("tiny containers over HTTP", content::builds(scene))
+        .await;
+    scene
+        .release_buffers("unfinished HTTP bodies", transfers::bodies(scene))
+        .await;
+    scene
+        .release_buffers("unfinished attachments", transfers::attachment_parts(scene))
+        .await;
+    scene
+        .release_buffers("unread attachments", transfers::unread_attachments(scene))
+        .await;
+    scene
+        .release_buffers("unread HTTP responses", transfers::unread_documents(scene))
+        .await;
+    scene
+        .release_buffers("a burst of attachments", transfers::attachment_burst(scene))
+        .await;
+}

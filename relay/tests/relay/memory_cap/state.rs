@@ -1,0 +1,137 @@
+//! The items that count as connection state.
+
+use driftwood_sync::{ErrorCode, Limits, Message, NodeId, WorkspaceMessage, NAME_BYTES_MAX};
+
+use super::scene::{eventually, Scene};
+use super::socket::{settle, total, Link, SUBLINKS_MAX};
+use super::{assert_limited, EXCESS, SHARE};
+use crate::hostile::open;
+
+/// What the manual counts for a link, and for an open document or a workspace.
+const LINK_BYTES: usize = 16 << 10;
+const OPEN_BYTES: usize = 2 << 10;
+
+/// The attempts that are in flight at a time.
+const BATCH: usize = 2_048;
+
+/// A name of the greatest length.
+fn long_name(number: usize) -> String {
+    format!("{number:-<NAME_BYTES_MAX$}")
+}
+
+/// Spreads numbered attempts over the links in turn.
+async fn spread(links: &[Link], attempts: usize, attempt: impl Fn(&Link, usize)) {
+    for (number, link) in links.iter().cycle().take(attempts).enumerate() {
+        attempt(link, number);
+        if (number + 1) % BATCH == 0 {
+            settle(links).await;
+        }
+    }
+    settle(links).await;
+}
+
+/// Asserts that every link is still open, and was told the user's share.
+fn assert_told(links: &[Link]) {
+    for replies in links.iter().map(Link::replies) {
+        let is_told = replies.names_limit(ErrorCode::LIMIT_MEMORY, SHARE);
+        assert!(is_told && !replies.is_closed, "{replies:?}");
+    }
+}
+
+/// Logs in on many sockets, then on their sublinks, and then on further sockets.
+pub(super) async fn links(scene: &Scene) -> Vec<Link> {
+    const SOCKETS: usize = 400;
+    const LATE_SOCKETS: usize = 80;
+    let attempts = EXCESS * SHARE / LINK_BYTES;
+    let mut links = Vec::new();
+    for _ in 0..SOCKETS {
+        links.push(Link::connect(scene.address, &scene.token).await);
+    }
+    settle(&links).await;
+    while links.len() < attempts - LATE_SOCKETS {
+        let more: Vec<Link> = links[..SOCKETS]
+            .iter()
+            .map(|it| it.attach(&scene.token))
+            .collect();
+        settle(&more).await;
+        links.extend(more);
+    }
+    while links.len() < attempts {
+        links.push(Link::connect(scene.address, &scene.token).await);
+    }
+    settle(&links[attempts - LATE_SOCKETS..]).await;
+    for replies in links.iter().map(Link::replies) {
+        let is_told = replies.names_limit(ErrorCode::LIMIT_MEMORY, SHARE);
+        assert_eq!(replies.is_closed, is_told, "{replies:?}");
+    }
+    assert_limited(total(&links, |it| usize::from(!it.is_closed)), attempts);
+    links
+}
+
+/// Opens names that do not exist, with a read-only token, on the sublinks of one socket.
+pub(super) async fn documents(scene: &Scene) -> Vec<Link> {
+    let attempts = EXCESS * SHARE / OPEN_BYTES;
+    let links = Link::many(scene.address, &scene.read_only_token, SUBLINKS_MAX).await;
+    spread(&links, attempts, |link, number| {
+        link.say(&open(number as u64, &long_name(number), None));
+    })
+    .await;
+    let opened = total(&links, |it| it.opens);
+    assert_eq!(
+        opened + total(&links, |it| it.count(ErrorCode::LimitDocuments)),
+        attempts
+    );
+    assert_limited(opened, attempts);
+    assert_told(&links);
+    links
+}
+
+pub(super) async fn workspaces(scene: &Scene) -> Vec<Link> {
+    let attempts = EXCESS * SHARE / OPEN_BYTES;
+    // With this many links, the share is full before any link has its 64 workspaces.
+    let links = Link::many(scene.address, &scene.token, SHARE / OPEN_BYTES / 64).await;
+    spread(&links, attempts, |link, number| {
+        let subscribe = WorkspaceMessage::Subscribe {
+            request: number as u64,
+            prefix: long_name(number).into(),
+            key: 0,
+            symbols: Vec::new(),
+        };
+        link.send(&subscribe.encode());
+    })
+    .await;
+    eventually("every subscription is answered", async || {
+        total(&links, |it| it.listings + it.refused_listings) == attempts
+    })
+    .await;
+    assert_limited(total(&links, |it| it.listings), attempts);
+    assert_told(&links);
+    links
+}
+
+/// Fills half of the share with open documents, and keeps sending the largest presence to each.
+pub(super) async fn presence(scene: &Scene) -> Vec<Link> {
+    let state_bytes = Limits::default().presence_bytes;
+    let documents = SHARE / 2 / OPEN_BYTES;
+    let attempts = EXCESS * (SHARE / 2) / state_bytes;
+    let open_one = |link: &Link, number| link.say(&open(number as u64, &long_name(number), None));
+    let mut links = Link::many(scene.address, &scene.token, SUBLINKS_MAX).await;
+    spread(&links, documents, open_one).await;
+    spread(&links, attempts, |link, number| {
+        link.say(&Message::Presence {
+            channel: (number % documents) as u64,
+            peer: NodeId(0xbad),
+            count: number as u64 + 1,
+            state: Some(vec![1; state_bytes].into()),
+        });
+    })
+    .await;
+    assert_told(&links);
+
+    // The second user is sent the presence that the relay has kept.
+    let observers = Link::many(scene.address, &scene.second_token, SUBLINKS_MAX).await;
+    spread(&observers, documents, open_one).await;
+    assert_limited(total(&observers, |it| it.presences), attempts);
+    links.extend(observers);
+    links
+}
