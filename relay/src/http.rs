@@ -122,7 +122,18 @@ impl HttpState {
             Arc::downgrade(&self.interrupter),
         );
         // A proxy keeps idle connections for minutes, and limits them itself.
-        let _http = (!self.proxies.contains(address)).then_some(permits.http);
+        let _http = match (!self.proxies.contains(address)).then_some(permits.http) {
+            Some(permit) => tokio::select! {
+                permits = permit.for_address(address) => Some(permits),
+                _ = self.ending.wait_for(|ending| *ending) => return,
+            },
+            None => None,
+        };
+        // Boxing keeps a waiting connection small.
+        Box::pin(self.serve_admitted(stream, address)).await;
+    }
+
+    async fn serve_admitted(self, stream: LimitedStream, address: IpAddr) {
         let Some(acceptor) = self.acceptor.clone() else {
             return self.serve_on(stream, address).await;
         };

@@ -1,9 +1,11 @@
 //! Limits connections to the process's file descriptor limit, minus a reserve for the store, and plain HTTP
 //! connections to their memory budget.
 
+use std::collections::HashMap;
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,29 +21,89 @@ const RESERVE: usize = 128;
 /// The permits for new connections.
 pub(crate) struct Permits {
     descriptors: Arc<Semaphore>,
-    http: Arc<Semaphore>,
+    http: Arc<HttpPermits>,
+}
+
+struct HttpPermits {
+    all: Arc<Semaphore>,
+    /// The connections that one address may hold. An idle connection has no user yet, only an address.
+    address_max: usize,
+    addresses: Mutex<HashMap<IpAddr, Weak<Semaphore>>>,
 }
 
 /// The permits of one connection.
 pub(crate) struct ConnectionPermits {
     pub(super) descriptor: OwnedSemaphorePermit,
     /// Held until the connection closes or becomes a WebSocket, whose memory counts towards its user.
-    pub(super) http: OwnedSemaphorePermit,
+    pub(super) http: HttpPermit,
+}
+
+pub(super) struct HttpPermit {
+    permit: OwnedSemaphorePermit,
+    source: Arc<HttpPermits>,
+}
+
+async fn take(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
+    let permit = Arc::clone(permits).acquire_owned().await;
+    permit.expect("the semaphore is never closed")
+}
+
+impl HttpPermit {
+    /// Adds a permit of the address. A connection that must wait for it holds none of the shared permits meanwhile.
+    pub(super) async fn for_address(self, address: IpAddr) -> [OwnedSemaphorePermit; 2] {
+        let own = self.source.of_address(address);
+        if let Ok(permit) = Arc::clone(&own).try_acquire_owned() {
+            return [permit, self.permit];
+        }
+        drop(self.permit);
+        [take(&own).await, take(&self.source.all).await]
+    }
+}
+
+impl HttpPermits {
+    fn of_address(&self, address: IpAddr) -> Arc<Semaphore> {
+        // One host may control a whole IPv6 /64.
+        let address = match address.to_canonical() {
+            IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() >> 64 << 64).into()),
+            v4 @ IpAddr::V4(_) => v4,
+        };
+        let mut addresses = self
+            .addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if let Some(permits) = addresses.get(&address).and_then(Weak::upgrade) {
+            return permits;
+        }
+        if addresses.len() == addresses.capacity() {
+            addresses.retain(|_, permits| permits.strong_count() > 0);
+            // The spare room makes the cost of the next sweep constant for each connection.
+            let remaining = addresses.len();
+            addresses.reserve(remaining);
+        }
+        let permits = Arc::new(Semaphore::new(self.address_max));
+        addresses.insert(address, Arc::downgrade(&permits));
+        permits
+    }
 }
 
 impl Permits {
     /// Raises the descriptor limit as far as allowed.
     pub(crate) fn new(http_connections: usize) -> Self {
         let most = raise_limit().min(Semaphore::MAX_PERMITS);
+        let http = http_connections.min(most);
         Self {
             descriptors: Arc::new(Semaphore::new(most - RESERVE.min(most / 2))),
-            http: Arc::new(Semaphore::new(http_connections.min(most))),
+            http: Arc::new(HttpPermits {
+                all: Arc::new(Semaphore::new(http)),
+                address_max: (http_connections - http_connections / 4).min(most),
+                addresses: Mutex::default(),
+            }),
         }
     }
 
     /// Advice for the operator if a connection limit is reached; otherwise `None`.
     pub(crate) fn remedy(&self) -> Option<&'static str> {
-        match [&self.descriptors, &self.http].map(|it| it.available_permits()) {
+        match [&self.descriptors, &self.http.all].map(|it| it.available_permits()) {
             [0, _] => Some("raise the open file limit with `ulimit -n`"),
             [_, 0] => Some("raise --memory for more concurrent HTTP connections"),
             _ => None,
@@ -49,13 +111,12 @@ impl Permits {
     }
 
     pub(crate) async fn acquire(&self) -> ConnectionPermits {
-        let take = async |permits: &Arc<Semaphore>| {
-            let permit = Arc::clone(permits).acquire_owned().await;
-            permit.expect("the semaphore is never closed")
-        };
         ConnectionPermits {
             descriptor: take(&self.descriptors).await,
-            http: take(&self.http).await,
+            http: HttpPermit {
+                permit: take(&self.http.all).await,
+                source: Arc::clone(&self.http),
+            },
         }
     }
 }

@@ -7,7 +7,12 @@ mod socket;
 mod state;
 mod transfers;
 
+use std::io::{ErrorKind, Read as _};
+use std::net::Ipv4Addr;
+
 use self::scene::Scene;
+use crate::hostile::Hostile;
+use crate::support::Program;
 
 const MEMORY: usize = 512 << 20;
 
@@ -85,4 +90,24 @@ async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_u
     scene
         .release_buffers("a burst of attachments", transfers::attachment_burst(scene))
         .await;
+}
+
+#[tokio::test]
+async fn idle_connections_from_one_address_do_not_block_another() {
+    scene::raise_descriptor_limit();
+    let memory = 64 << 20;
+    let data = tempfile::tempdir().expect("temporary folder");
+    let flags = ["--memory", &format!("{}MiB", memory >> 20)];
+    let relay = Program::start_with(data.path(), "127.0.0.1:0", &flags);
+    let mut idle = Vec::new();
+    for _ in 0..EXCESS * memory / 8 / (64 << 10) {
+        idle.push(Hostile::tcp(relay.address, Ipv4Addr::new(127, 0, 0, 2)).await);
+    }
+    drop(Hostile::upgraded(relay.address, Ipv4Addr::LOCALHOST).await);
+
+    // In a single queue, this connection would have had its turn and timed out by now.
+    let waiting = idle.swap_remove(idle.len() * 3 / 4).into_stream();
+    let mut waiting = waiting.into_std().expect("a socket");
+    let read = waiting.read(&mut [0]).map_err(|error| error.kind());
+    assert_eq!(read, Err(ErrorKind::WouldBlock));
 }

@@ -24,14 +24,18 @@ use crate::support::{noise, soon, until, Guest, Program};
 
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Starts the relay with `--memory`, under a data segment limit of the same size.
-pub(super) fn start_capped(office: &Office, data: &Path, memory: usize, flags: &[&str]) -> Program {
+pub(super) fn raise_descriptor_limit() {
     let files = getrlimit(Resource::Nofile);
     let raised = Rlimit {
         current: files.maximum,
         ..files
     };
     setrlimit(Resource::Nofile, raised).expect("the soft limit may rise to the hard limit");
+}
+
+/// Starts the relay with `--memory`, under a data segment limit of the same size.
+pub(super) fn start_capped(office: &Office, data: &Path, memory: usize, flags: &[&str]) -> Program {
+    raise_descriptor_limit();
     let script = format!("ulimit -c 0 && ulimit -d {} && exec \"$@\"", memory >> 10);
     let mut command = Command::new("sh");
     command
