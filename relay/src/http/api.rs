@@ -463,7 +463,7 @@ impl Api {
             (own, Arc::clone(&self.readers).acquire_owned().await)
         };
         let turns = timeout(TURN_TIME_MAX, turns).await;
-        let turns = turns.map_err(|_| Problem::Busy)?;
+        let turns = turns.map_err(|_| Problem::BuildQueue)?;
         let (store, builds) = (self.store(), Arc::clone(&self.builds));
         let done = tokio::task::spawn_blocking(move || {
             let _turns = turns;

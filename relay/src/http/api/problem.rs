@@ -49,6 +49,8 @@ pub(super) enum Problem {
     TooLarge(BuildError),
     #[error("server overloaded; retry later")]
     Busy,
+    #[error("server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later")]
+    BuildQueue,
     #[error("the change was not confirmed, because storage is unavailable; read the document before retrying")]
     Unconfirmed,
     #[error("the authorization endpoint is unavailable; retry later")]
@@ -94,6 +96,7 @@ impl Problem {
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,
             Self::Busy
+            | Self::BuildQueue
             | Self::Buffers(_)
             | Self::Unconfirmed
             | Self::Authorizer

@@ -34,7 +34,10 @@ impl Rejection {
                     Problem::Origin => "ORIGIN_REFUSED",
                     Problem::Login(_) => "UNAUTHENTICATED",
                     Problem::Forbidden => "FORBIDDEN",
-                    Problem::Busy | Problem::Authorizer | Problem::Buffers(_) => "UNAVAILABLE",
+                    Problem::Busy
+                    | Problem::BuildQueue
+                    | Problem::Authorizer
+                    | Problem::Buffers(_) => "UNAVAILABLE",
                     Problem::UserBuffers(_) => "RATE_LIMITED",
                     _ => "BAD_REQUEST",
                 },
