@@ -21,7 +21,7 @@ const sha256 = (bytes) => createHash("sha256").update(bytes).digest("hex");
 function upload(relay, size, hash = "") {
   const bytes = randomBytes(size);
   const name = hash || sha256(bytes);
-  /** @param {RequestInit} init */
+  /** @param {Omit<RequestInit, "headers"> & { headers?: Record<string, string> }} init */
   const call = async (init) => {
     const response = await fetch(`http://${relay.host}/api/attachments/${name}?document=trip&size=${size}`, { ...init, headers: { connection: "close", ...init.headers } });
     return { status: response.status, retryAfter: response.headers.get("retry-after"), ...(await response.json()) };
@@ -206,5 +206,5 @@ await test("a bucket can have a virtual-hosted address", async (t) => {
     ["s3://files", { AWS_ENDPOINT_URL: bucket.url }, /needs a host name/],
     ["s3://files", { AWS_VIRTUAL_HOSTED_STYLE_REQUEST: "maybe" }, /must be true or false/],
     ["s3://Files", {}, /cannot be part of a host name/],
-  ]) await assert.rejects(startRelay(t, ["--attachments", url], { ...env, ...changed }), problem);
+  ]) await assert.rejects(startRelay(t, ["--attachments", url], Object.assign({}, env, changed)), problem);
 });

@@ -101,7 +101,7 @@ await test("an incomplete source stops the start and names the problem", async (
     ["web-identity", { AWS_WEB_IDENTITY_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: scratch("two\nlines") }, /must hold one line/],
-  ]) await assert.rejects(startRelay(t, flags(source), { ...env, ...changed }), problem);
+  ]) await assert.rejects(startRelay(t, flags(source), Object.assign({}, env, changed)), problem);
   assert.equal(state.requests, 0);
 });
 

@@ -50,7 +50,7 @@ await test("under nohup, the launcher's relay survives a hang-up", { skip }, asy
   t.after(() => child.kill());
   const host = /ws:\/\/([^/]+)/.exec(String(await once(child.stdout, "data")))[1];
   // A shell signals the whole process group.
-  for (const target of [child.pid, -child.pid]) {
+  for (const target of [child.pid, -Number(child.pid)]) {
     process.kill(target, "SIGHUP");
     for (let round = 0; round < 20; round++) assert.equal((await fetch(`http://${host}/readyz`, { headers: { connection: "close" } })).status, 200);
   }

@@ -56,7 +56,7 @@ await test("revoke ends a long poll, a large read, and changes whose bodies are 
   const changes = await Promise.all(["documents/plan", "revocations"].map((path) => stalledUpload(t, relay, `POST /api/${path}`, eve, 100)));
   await post(relay, { action: "revoke", user: "eve" });
   await read.isCut();
-  assert.match(`${await poll.rest()}`, /^HTTP.1.1 401/);
+  assert.match(String(await poll.rest()), /^HTTP.1.1 401/);
   for (const change of changes) assert.match(await change.response(), /^HTTP.1.1 401/);
 });
 

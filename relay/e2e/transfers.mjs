@@ -33,7 +33,7 @@ export function begin(t, relay, line, token, ...headers) {
   return {
     socket,
     /** Everything that arrives until the connection ends. */
-    async rest() {
+    rest: async () => {
       /** @type {Buffer[]} */
       const chunks = [];
       socket.on("data", (chunk) => chunks.push(chunk)).resume();
@@ -60,5 +60,5 @@ export async function stalledUpload(t, relay, line, token, length = FILE.length)
   const { socket, rest } = begin(t, relay, line, token, `content-length: ${length}`, "content-type: application/json", "expect: 100-continue");
   assert.match(`${(await once(socket, "data"))[0]}`, /100 Continue/);
   socket.pause();
-  return { socket, response: async () => `${await rest()}` };
+  return { socket, response: async () => String(await rest()) };
 }

@@ -192,12 +192,15 @@ await suite("providers", 4, (test) => {
     assert.equal((await second.write("plan", 2)).status, 200);
   });
 
-  for (const [title, limit, flags] of [["--database-connections", -1, ["--database-connections", "4"]], ["the server's connection limit", 4, []]]) {
+  for (const { title, limit, flags } of [
+    { title: "--database-connections", limit: -1, flags: ["--database-connections", "4"] },
+    { title: "the server's connection limit", limit: 4, flags: [] },
+  ]) {
     test(`requests queue at ${title}`, async (t, server) => {
       const database = await limitedDatabase(server, limit);
       const relay = await readyRelay(t, [...database.flags, ...flags]);
       await relay.write("plan", 1);
-      let statuses;
+      let statuses = Promise.resolve([]);
       await database.whileLocked(async () => {
         statuses = burst(relay);
         await until("the pool is busy", async () => (await database.count("wait_event_type = 'Lock'")) >= 2);
