@@ -54,4 +54,18 @@ await suite("memory", 3, (test) => {
     assert.equal((await send(second, "DELETE", "/api/documents/frames")).status, 200);
     assert.equal(await database.rows("set_aside", "frames"), 0);
   });
+
+  test("a relay with more memory retries a document that is set aside, without a write", async (t, server) => {
+    const database = await server.createDatabase();
+    const first = await readyRelay(t, [...database.flags, "--memory", "64MiB"]);
+    assert.equal((await first.write("frames", "small")).status, 200);
+    await first.stop();
+    const record = JSON.stringify({ state: "too-large", attempts: 1, since_ms: 0, budget: 1 << 20 });
+    await database.sql(`INSERT INTO driftwood.set_aside SELECT id, '${record}' FROM driftwood.documents`);
+    assert.equal(await database.rows("set_aside", "frames"), 1);
+
+    const second = await readyRelay(t, [...database.flags, "--memory", "64MiB"]);
+    await until("the record is removed", async () => (await database.rows("set_aside", "frames")) === 0);
+    assert.equal((await second.read("frames")).status, 200);
+  });
 });

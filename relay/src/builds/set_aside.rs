@@ -14,6 +14,7 @@ use std::{fs, thread};
 use anyhow::ensure;
 use driftwood_net::clock;
 use driftwood_store::postgres::PostgresStore;
+use driftwood_store::{Store, StoreError};
 use driftwood_sync::{DocumentName, PurgeId};
 use serde::{Deserialize, Serialize};
 
@@ -234,6 +235,31 @@ impl SetAside {
     pub(super) fn is_interrupted(&self, name: &DocumentName, budget: u64) -> bool {
         let record = self.blocking(name, budget);
         record.is_some_and(|it| it.state != State::TooLarge && !it.is_recent_merge())
+    }
+
+    /// The documents whose checkpoint may be tried again with this budget. Blocks.
+    pub(crate) fn due_again(&self, store: &dyn Store, budget: u64) -> Vec<DocumentName> {
+        let is_due = |record: &Record| !record.blocks(budget) && !record.is_recent_merge();
+        let records = self.copy().0.clone();
+        let due = records.iter().filter(|(_, record)| is_due(record));
+        let ids = due.filter_map(|(id, _)| u128::from_str_radix(id, 16).ok());
+        let mut names = Vec::new();
+        for id in ids.map(|id| PurgeId(id.to_be_bytes())) {
+            match self.name_of(store, id) {
+                Ok(Some(name)) => names.push(name),
+                Ok(None) => self.set(id, None),
+                Err(error) => log_failure(Err(error.into())),
+            }
+        }
+        names
+    }
+
+    fn name_of(&self, store: &dyn Store, id: PurgeId) -> Result<Option<DocumentName>, StoreError> {
+        if let Place::Database(database) = &self.place {
+            return database.name_of(id);
+        }
+        let mut names = store.documents()?.into_iter().map(|it| it.name);
+        Ok(names.find(|name| PurgeId::of(name) == id))
     }
 
     /// Drops the records of purged documents.

@@ -145,3 +145,42 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
     assert!(records < 100, "the checkpoint has left {records} records");
     Ok(())
 }
+
+#[tokio::test]
+async fn more_memory_ends_the_state_even_if_no_checkpoint_is_due() -> anyhow::Result<()> {
+    let data = tempfile::tempdir()?;
+    let store = LogStore::open(data.path())?;
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for frame in 0..20 {
+        let mut edit = doc.edit(0);
+        edit.map("frames")
+            .set(&frame.to_string(), Value::Bytes(vec![0; 250_000]))?;
+        let delta = edit.commit();
+        store.append(&name("frames"), &delta.encode(), delta.to())?;
+    }
+    store.flush()?;
+    drop(store);
+
+    let relay = Program::start_with(data.path(), "127.0.0.1:0", &["--memory", "64MiB"]);
+    let (_, report) = command(data.path(), &["doctor"]).expect("doctor runs");
+    assert!(
+        report.contains("`frames` is too large to build"),
+        "{report}"
+    );
+    // The refused write starts a compaction, which sets the document aside.
+    let mut writer = Guest::at(relay.address, 2, "frames");
+    writer.write("frames", "more");
+    until("refused", [&mut writer], |[it]| {
+        it.problems().contains(&ErrorCode::LIMIT_DOCUMENT_SIZE)
+    })
+    .await;
+    documents_set_aside(&relay, 1.0).await;
+    drop(writer);
+    assert!(relay.signal("TERM").await.success());
+
+    let relay = Program::start_with(data.path(), "127.0.0.1:0", &["--memory", "240MiB"]);
+    documents_set_aside(&relay, 0.0).await;
+    let (_, report) = command(data.path(), &["doctor"]).expect("doctor runs");
+    assert!(report.contains("of 12582912 decoded bytes"), "{report}");
+    Ok(())
+}

@@ -22,6 +22,9 @@ const REST: u32 = 20;
 /// The longest wait, because the duration may include contention.
 const REST_MAX: Duration = Duration::from_secs(30);
 
+/// How often documents that are set aside are checked for a retry.
+const SET_ASIDE_CHECK: Duration = Duration::from_secs(60);
+
 /// The shortest wait after a failure.
 const REST_FAILED: Duration = Duration::from_secs(1);
 
@@ -34,14 +37,16 @@ pub(super) fn checkpoint(
     let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
     // Failed checkpoints are retried, because the log may still hold erased content.
     let mut failed: BTreeSet<DocumentName> = BTreeSet::new();
-    let mut next = (!store.due().is_empty()).then(Instant::now);
+    let has_set_aside = || builds.set_aside.count() > 0;
+    let mut next = (!store.due().is_empty() || has_set_aside()).then(Instant::now);
     while wait(woken, next) {
         let now = Instant::now();
         rests.retain(|_, until| *until > now);
         let mut due = failed.clone();
         due.extend(store.due());
+        due.extend(builds.set_aside.due_again(store, builds.budget()));
         due.retain(|document| !builds.set_aside.contains(document, builds.budget()));
-        next = None;
+        next = has_set_aside().then(|| now + SET_ASIDE_CHECK);
         for document in due {
             if stopping.load(Ordering::Relaxed) {
                 return;

@@ -51,6 +51,14 @@ impl Checkpoints {
                 // The health check reports an outage.
                 let erased = database.with_erased_content().await.unwrap_or_default();
                 self.due().extend(erased);
+                if builds.set_aside.count() > 0 {
+                    let (store, builds) = (Arc::clone(&connections.store), Arc::clone(builds));
+                    let due = spawn_blocking(move || {
+                        builds.set_aside.due_again(&*store, builds.budget())
+                    });
+                    let due = due.await.unwrap_or_default();
+                    self.due().extend(due);
+                }
             }
             rests.retain(|_, until| *until > now);
             let due = std::mem::take(&mut *self.due());

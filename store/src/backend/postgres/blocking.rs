@@ -64,6 +64,20 @@ impl PostgresStore {
         Ok(entries.collect())
     }
 
+    /// The name of the document with this ID, unless it is unknown or purged.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn name_of(&self, id: PurgeId) -> Result<Option<DocumentName>> {
+        let sql = "select name from driftwood.documents where id = $1 and name is not null";
+        let params: [Param<'_>; 1] = [(&&id.0[..], Type::BYTEA)];
+        let rows = self.run(self.database.query(sql, &params, SHORT))?;
+        let name = rows
+            .first()
+            .and_then(|row| std::str::from_utf8(row.get("name")).ok());
+        Ok(name.and_then(|it| DocumentName::new(it).ok()))
+    }
+
     /// Adds, replaces or, with `None`, removes an entry of [`set_aside`](Self::set_aside).
     ///
     /// # Errors
