@@ -112,7 +112,7 @@ fn near_limit(code: ErrorCode, used: u64, limit: u64) -> String {
         ErrorCode::LimitReplicas => ("replica IDs", "copy its content to a new note"),
         ErrorCode::LIMIT_DOCUMENT_SIZE => (
             "bytes",
-            "delete content, or raise the relay's --max-document-bytes",
+            "delete content, or raise the relay's --max-document-bytes or --memory",
         ),
         _ => return format!("is near a limit: {used} of {limit} ({code})"),
     };

@@ -145,6 +145,14 @@ impl Node {
                 decoded_bytes,
             },
         };
+        if !matches!(came, Arrival::Measured(_))
+            && self.admission.wants_measurement(&self.cx, &name, growth)
+            && self.has_upload_room(link, &name, bytes.len() as u64)
+        {
+            self.admission
+                .hold(&mut self.cx, (link, key), name, (bytes, growth));
+            return false;
+        }
         let user = self.cx.user(link).flatten();
         let Err(error) = self.admit_write(&name, delta, growth, &user) else {
             return true;

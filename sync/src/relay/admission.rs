@@ -13,7 +13,7 @@ use std::sync::Arc;
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Delta, VersionVector};
 
-use crate::base::capacity::{is_near_limit, Capacity, Usage};
+use crate::base::capacity::{is_near_limit, Capacity, Gauge, Usage};
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
@@ -265,10 +265,14 @@ impl Admission {
     pub(crate) fn documents_near_limits(&self, cx: &Context) -> (usize, usize) {
         let replicas_max = cx.config.limits.replicas as u64;
         let bytes_max = self.capacity().map_or(u64::MAX, Capacity::document_bytes);
+        let decoded_max = cx.memory().map_or(u64::MAX, |it| it.decoded_bytes);
         cx.documents.all().fold((0, 0), |(replicas, size), it| {
+            let decoded = it.size.known_decoded_bytes().unwrap_or(0);
             (
                 replicas + usize::from(is_near_limit(it.version.len() as u64, replicas_max)),
-                size + usize::from(is_near_limit(it.size.bytes, bytes_max)),
+                size + usize::from(
+                    is_near_limit(it.size.bytes, bytes_max) || is_near_limit(decoded, decoded_max),
+                ),
             )
         })
     }
@@ -301,6 +305,7 @@ impl Admission {
             return;
         }
         self.resize(cx, key, |size| size + counted_bytes(delta));
+        let memory = cx.memory();
         let Some(document) = cx.documents.get_mut(key) else {
             return;
         };
@@ -316,11 +321,21 @@ impl Admission {
             return;
         };
         let warned = std::mem::take(&mut peer.warned);
-        let gauges = usage.gauges(&document.name, document.size.bytes);
+        let decoded = document.size.known_decoded_bytes().zip(memory);
+        let decoded = decoded.map(|(used, limits)| Gauge {
+            code: ErrorCode::LIMIT_DOCUMENT_SIZE,
+            used,
+            limit: limits.decoded_bytes,
+            prefix: None,
+        });
+        let gauges = usage
+            .gauges(&document.name, document.size.bytes)
+            .chain(decoded);
         for gauge in gauges.filter(|it| is_near_limit(it.used, it.limit)) {
             let bit = 1 << (gauge.code.to_u16() - ErrorCode::LIMIT_DOCUMENT_SIZE.to_u16());
+            let is_new = (warned | peer.warned) & bit == 0;
             peer.warned |= bit;
-            if let Some(about) = peer.their_channel.filter(|_| warned & bit == 0) {
+            if let Some(about) = peer.their_channel.filter(|_| is_new) {
                 let warning = Control::Warning {
                     about,
                     code: gauge.code,
@@ -347,6 +362,21 @@ impl Admission {
             held.waiting.push(link);
         }
         true
+    }
+
+    /// Whether to hold a delta only so that a warning about the decoded size rests on a recent measurement.
+    pub(crate) fn wants_measurement(
+        &self,
+        cx: &Context,
+        name: &DocumentName,
+        growth: Growth,
+    ) -> bool {
+        let document = cx.memory().zip(cx.documents.by_name(name));
+        document.is_some_and(|(limits, it)| {
+            it.size
+                .needs_measurement(growth.decoded_bytes, limits.decoded_bytes)
+        }) && !self.held.contains_key(name)
+            && self.can_hold(cx)
     }
 
     pub(crate) fn can_hold(&self, cx: &Context) -> bool {

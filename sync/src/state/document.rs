@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 
+use crate::base::capacity::is_near_limit;
 use crate::base::config::{Role, RELAY};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
@@ -295,6 +296,19 @@ impl Size {
             Some((bytes, at)) => bytes.saturating_add(self.decoded.counter.saturating_sub(at)),
             None => self.bytes.saturating_mul(UNMEASURED_EXPANSION),
         }
+    }
+
+    /// The decoded size, unless it is a guess from the stored size.
+    pub(crate) fn known_decoded_bytes(&self) -> Option<u64> {
+        self.decoded.measured.map(|_| self.decoded_bytes())
+    }
+
+    /// Whether `growth` takes the estimate near `max`, and the last measurement is too old to justify a warning.
+    pub(crate) fn needs_measurement(&self, growth: u64, max: u64) -> bool {
+        let is_stale = |(_, at)| self.decoded.counter.saturating_sub(at) >= max / 16;
+        self.bytes > 0
+            && is_near_limit(self.decoded_bytes().saturating_add(growth), max)
+            && self.decoded.measured.is_none_or(is_stale)
     }
 }
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use driftwood_crdt::{Delta, Doc, ReplicaId, Value, VersionVector};
 use driftwood_sync::{
-    ErrorCode, Input, Level, LinkKind, MemoryLimits, Message, Reporter, Role, WorkspaceMessage,
+    ErrorCode, Event, Input, Level, LinkKind, MemoryLimits, Message, Reporter, Role,
+    WorkspaceMessage,
 };
 
 use crate::host::Job;
@@ -183,6 +184,34 @@ fn decoded_size_is_limited_also_after_a_restart() {
     );
     assert!(!is_saved(&world, ada, "frames"));
     assert_eq!(world.hosts[ada].docs[&name("frames")].map("m").len(), 5);
+}
+
+#[test]
+fn a_writer_is_warned_once_at_three_quarters_of_the_decoded_limit() {
+    let mut world = world(8, |it| it.decoded_bytes = 2_200_000);
+    let ada = device(&mut world, "ada", &["frames"]);
+    for frame in 1..=10 {
+        put(
+            &mut world,
+            ada,
+            "frames",
+            &frame.to_string(),
+            vec![0; 100_000],
+        );
+        world.settle();
+        assert!(is_saved(&world, ada, "frames"));
+        let events = world.hosts[ada].events.iter();
+        let warnings = events.filter(|it| {
+            matches!(
+                it,
+                Event::NearLimit {
+                    limit: 2_200_000,
+                    ..
+                }
+            )
+        });
+        assert_eq!(warnings.count(), usize::from(frame >= 9), "frame {frame}");
+    }
 }
 
 #[test]
