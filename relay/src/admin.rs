@@ -5,6 +5,7 @@ pub(crate) mod attachments;
 pub(crate) mod backup;
 pub(crate) mod drop_privileges;
 pub(crate) mod inspect;
+mod near_limits;
 pub(crate) mod revocations;
 #[cfg(unix)]
 mod socket;
@@ -31,7 +32,12 @@ pub(crate) enum Request {
     /// List the names of all documents, as a JSON array.
     Names,
     /// List the documents that are near the replica limit or this size limit.
-    NearLimits { document_bytes: u64 },
+    NearLimits {
+        document_bytes: u64,
+        /// Whether the relay keeps an index of all documents in memory.
+        #[serde(default)]
+        has_index: bool,
+    },
     /// Purge a document or lift its purge, and wait up to `wait` seconds for other relays.
     Purge {
         document: String,
@@ -57,7 +63,10 @@ pub(crate) fn execute(
         Request::Verify => verify::run(store, files, builds, out, stop),
         Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
         Request::Names => names(store, out),
-        Request::NearLimits { document_bytes } => near_limits(store, document_bytes, out),
+        Request::NearLimits {
+            document_bytes,
+            has_index,
+        } => near_limits::run(store, builds, document_bytes, has_index, out),
         Request::Purge { .. } => unreachable!("the caller handles purges"),
     }
 }
@@ -66,16 +75,6 @@ fn names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool> {
     let documents = store.documents()?;
     let names: Vec<&str> = documents.iter().map(|it| it.name.as_str()).collect();
     serde_json::to_writer(out, &names)?;
-    Ok(true)
-}
-
-fn near_limits(store: &dyn Store, bytes_max: u64, out: &mut dyn Write) -> anyhow::Result<bool> {
-    for stored in store.documents()? {
-        let name = stored.name.as_str().escape_debug();
-        for warning in crate::util::limit_warnings::near_limits(&stored, bytes_max) {
-            writeln!(out, "`{name}` {}", warning.message)?;
-        }
-    }
     Ok(true)
 }
 

@@ -148,7 +148,10 @@ fn near_limits(
     match maintenance::answer(
         config,
         options,
-        Request::NearLimits { document_bytes },
+        Request::NearLimits {
+            document_bytes,
+            has_index: options.database_url.is_none(),
+        },
         &mut warnings,
     ) {
         Ok(_) => String::from_utf8_lossy(&warnings)

@@ -184,3 +184,38 @@ async fn more_memory_ends_the_state_even_if_no_checkpoint_is_due() -> anyhow::Re
     assert!(report.contains("of 12582912 decoded bytes"), "{report}");
     Ok(())
 }
+
+#[test]
+fn doctor_reports_a_full_index() -> anyhow::Result<()> {
+    let data = tempfile::tempdir()?;
+    let store = LogStore::open(data.path())?;
+    let mut doc = Doc::new(ReplicaId::new(1));
+    let mut edit = doc.edit(0);
+    edit.map("m").set("k", 1)?;
+    let delta = edit.commit();
+    for number in 0..5_700 {
+        store.append(&name(&format!("n{number}")), &delta.encode(), delta.to())?;
+    }
+    store.flush()?;
+    drop(store);
+    for (memory, is_full) in [("64MiB", true), ("128MiB", false)] {
+        let output = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"))
+            .args([
+                "doctor",
+                "--listen",
+                "127.0.0.1:0",
+                "--memory",
+                memory,
+                "--data",
+            ])
+            .arg(data.path())
+            .output()?;
+        let report = String::from_utf8(output.stdout)?;
+        assert_eq!(
+            report.contains("index of documents is"),
+            is_full,
+            "{report}"
+        );
+    }
+    Ok(())
+}

@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
 use crate::protocol::workspace::{ListingStatus, WorkspaceMessage};
-use crate::relay::index_budget::ATTACHMENT_BYTES;
+use crate::relay::index_budget::{entry_bytes, ATTACHMENT_BYTES};
 use crate::relay::listings;
 use crate::relay::state_budget::{Pressure, StateBudget, ENTRY_BYTES, OPEN_BYTES, PRESENCE_BYTES};
 use crate::replication::{acks, catch_up, forward, uplink};
@@ -41,6 +41,11 @@ impl Node {
         self.cx.download_budget = Some(Box::new(DownloadBudget::new(limits)));
         self.state_budget = Some(Box::new(StateBudget::new(limits)));
         self.admission.set_index_limit(limits.index_bytes);
+    }
+
+    /// What a stored document with so many replica IDs counts towards [`MemoryLimits::index_bytes`].
+    pub fn index_entry_bytes(replicas: usize) -> u64 {
+        entry_bytes(replicas)
     }
 
     /// The limits given to [`Node::set_memory_limits`].

@@ -45,7 +45,7 @@ pub(crate) fn growth(cx: &Context, document: Option<&Document>, to: &VersionVect
     }
 }
 
-fn entry_bytes(replicas: usize) -> u64 {
+pub(crate) fn entry_bytes(replicas: usize) -> u64 {
     match replicas {
         0 => 0,
         _ => DOCUMENT_BYTES + REPLICA_BYTES * replicas as u64,
