@@ -150,7 +150,7 @@ impl Admission {
         {
             return Err(ProtocolError {
                 code: ErrorCode::QUOTA_DOCUMENTS,
-                value: cx.documents.len() as u64,
+                value: self.index.as_ref().map_or(0, IndexBudget::documents),
                 reporter: Reporter::Here,
             });
         }
@@ -172,7 +172,11 @@ impl Admission {
         let Some(index) = self.index.as_mut().filter(|_| RELAY) else {
             return;
         };
-        index.grow(index_budget::growth(cx, cx.documents.get(key), to));
+        let is_new = cx
+            .documents
+            .get(key)
+            .is_some_and(|it| it.version.is_empty());
+        index.grow(index_budget::growth(cx, cx.documents.get(key), to), is_new);
         if let Some(document) = cx.documents.get_mut(key) {
             let decoded = &mut document.size.decoded;
             if document.version.is_empty() {

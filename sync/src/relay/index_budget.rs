@@ -29,6 +29,8 @@ const RECOUNT_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) struct IndexBudget {
     limit: u64,
     document_bytes: u64,
+    /// The number of stored documents.
+    documents: u64,
     attachment_bytes: u64,
     counted: Option<Time>,
     added: BTreeMap<User, u64>,
@@ -57,6 +59,7 @@ impl IndexBudget {
         Self {
             limit,
             document_bytes: 0,
+            documents: 0,
             attachment_bytes: 0,
             counted: None,
             added: BTreeMap::new(),
@@ -77,14 +80,20 @@ impl IndexBudget {
         if !cx.is_shared() && self.counted.is_none_or(is_stale) {
             let documents = cx.documents.all();
             self.document_bytes = documents.map(|it| entry_bytes(it.version.len())).sum();
+            self.documents = cx
+                .documents
+                .all()
+                .filter(|it| !it.version.is_empty())
+                .count() as u64;
             self.counted = Some(cx.now);
         }
         self.bytes() + bytes <= limit
     }
 
     /// Counts the growth of a document, whoever caused it.
-    pub(crate) fn grow(&mut self, bytes: u64) {
+    pub(crate) fn grow(&mut self, bytes: u64, is_new: bool) {
         self.document_bytes += bytes;
+        self.documents += u64::from(is_new);
     }
 
     /// Attributes growth to a user.
@@ -96,6 +105,10 @@ impl IndexBudget {
 
     pub(crate) fn set_attachments(&mut self, count: u64) {
         self.attachment_bytes = count * ATTACHMENT_BYTES;
+    }
+
+    pub(crate) fn documents(&self) -> u64 {
+        self.documents
     }
 
     fn bytes(&self) -> u64 {
