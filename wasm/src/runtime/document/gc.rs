@@ -158,6 +158,10 @@ impl Document {
                     // A storage failure is reported by the next write, and a later check tries again.
                     document.scan().await;
                     document.collector.running.take();
+                    // A custom transport that was noted during the scan has yet to be stored.
+                    if document.collector.due_ms.get() == 0 {
+                        document.collect_garbage_if_due();
+                    }
                     Ok(JsValue::UNDEFINED)
                 })));
         }
@@ -166,9 +170,11 @@ impl Document {
     /// Completes a due collection, so that documents which are only open briefly are collected too.
     pub(crate) async fn finish_collection(&self) {
         self.collect_garbage_if_due();
-        let running = self.collector.running.borrow().clone();
-        if let Some(running) = running {
-            let _ = JsFuture::from(running).await;
+        let running = || self.collector.running.borrow().clone();
+        while let Some(scan) = running() {
+            if JsFuture::from(scan).await.is_err() {
+                return;
+            }
         }
     }
 
