@@ -14,6 +14,8 @@ test("concurrent moves and edits keep each card exactly once", async ({ openNote
   };
   await create(one, "board", "Packing");
   for (const text of ["tent", "map", "rope"]) await addCard(one, "To do", text);
+  // A card that arrived just after the first download would be reported as added instead of moved.
+  await expect(one.badge).toHaveText("Saved on a relay");
   await two.openNote("Packing");
   await card(one, "rope").dragTo(card(one, "tent"), { targetPosition: { x: 60, y: 4 } });
   await expectCards(["rope", "tent", "map"], [], []);
