@@ -162,6 +162,31 @@ test("a document that syncs only through import keeps its tombstones", async ({ 
   expect(backups).toBe(0);
 });
 
+test("an import during a scan keeps the tombstones, even if the document closes at once", async ({ context, newPage }) => {
+  const page = await newPage(context);
+  await open(page, 0);
+  const pending = await page.evaluateHandle(() => ({
+    closed: new Promise<void>((resolve) => {
+      let writes = 0;
+      const put = Reflect.get(IDBObjectStore.prototype, "put");
+      IDBObjectStore.prototype.put = function (value, key) {
+        // The first write of the collector's state creates it, and the second ends the scan.
+        if (Array.isArray(key) && key[0] === "gc" && ++writes === 2) {
+          queueMicrotask(() => {
+            tab.doc.import(tab.doc.export());
+            resolve(tab.doc.close());
+          });
+        }
+        return put.call(this, value, key);
+      };
+    }),
+  }));
+  await scatter(page, true);
+  await pending.evaluate(({ closed }) => closed);
+  await visit(page, [10, 20, 40, 60]);
+  expect((await stored(page)).bytes).toBeGreaterThan(4_000);
+});
+
 test("an imported state brings collected tombstones back into the store", async ({ context, newPage }) => {
   const page = await newPage(context);
   await open(page, 0);
