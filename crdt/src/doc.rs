@@ -60,7 +60,8 @@ pub use undo::{UndoManager, UndoOptions, Undone};
 pub struct Doc {
     pub(crate) inner: Replicated<DocState>,
     waiting: GcQueue,
-    /// Up to here removals came from a saved document, without the names of what they removed.
+    /// The version up to which the removal log was loaded from a snapshot. A snapshot does not store the deleted
+    /// keys and values, so `changes_since` is incomplete for earlier versions.
     recalled: VersionVector,
 }
 
@@ -134,7 +135,8 @@ impl Doc {
 
     /// Starts an edit that `undo` records when it is committed or dropped.
     pub fn edit_recorded<'a>(&'a mut self, now_ms: u64, undo: &'a mut UndoManager) -> Edit<'a> {
-        // This edit may take away what is there in spite of an erasure.
+        // Process new erasures first: this edit may delete content that survived an erasure, and such content must
+        // stay undoable.
         undo.learn_erased(self);
         self.edit(now_ms).recorded(now_ms, undo)
     }
@@ -168,7 +170,7 @@ impl Doc {
         Ok(self.finish_merge(events))
     }
 
-    /// Of what is yet to be written nothing can have been erased.
+    /// Rejects a delta that erases dots that are in neither the document nor the delta: a future change cannot be erased.
     fn check_erased(&self, delta: &Delta) -> Result<(), MergeError> {
         let known = |dot: Dot| self.version().contains(dot) || delta.to.contains(dot);
         let erased = delta.items.erasures.iter().flat_map(|(_, runs)| runs);
@@ -200,8 +202,8 @@ impl Doc {
         self.inner.removals().reaches(since)
     }
 
-    /// Like [`Self::delta_since`], but also includes the elements `anchors` and their ancestors.
-    /// This answers a peer's [`MergeError::MissingAnchors`].
+    /// Like [`Self::delta_since`], but also includes the sequence elements `anchors` and their ancestors in the
+    /// Fugue tree. Send this to a peer whose merge failed with [`MergeError::MissingAnchors`].
     pub fn delta_with_anchors(&self, since: &VersionVector, anchors: &[Dot]) -> Delta {
         let mut delta = self.inner.delta_since(since);
         if anchors.is_empty() {
@@ -251,12 +253,12 @@ impl Doc {
 
     fn whole_head(&self) -> Delta {
         let mut head = self.inner.head_since(&VersionVector::new());
-        // Of a whole state it is plain what is gone: the log of removals, which may be empty here, is no part of it.
+        // A whole state omits the removal log: the receiver infers deletions from the missing dots.
         head.complete = false;
         head
     }
 
-    /// Adds the container path to a merged delta that omits it.
+    /// Fills in the container path of an already merged delta, if its encoding left the path implicit.
     pub(crate) fn with_explicit_path(&self, mut delta: Delta) -> Result<Delta, MergeError> {
         if let Some(items) = self.inner.store().with_explicit_path(&delta.items)? {
             delta.items = items;

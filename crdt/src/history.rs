@@ -122,7 +122,7 @@ impl JournalEntry {
 
     fn delta(&self) -> Delta {
         let Ok(delta) = Delta::decode(&self.bytes) else {
-            unreachable!("an entry was encoded here, or checked when it was read")
+            unreachable!("a journal entry was encoded locally or validated on load")
         };
         delta
     }
@@ -156,7 +156,8 @@ impl Journal {
         }
         let mut delta = delta.clone();
         if !self.erased.is_empty() && self.overlaps(&delta) {
-            // The delta may hold erased content, so derive the new changes from the states.
+            // The delta may contain content that was already erased. Merge it into the last recorded state and
+            // record the difference instead.
             let mut doc = self.state_after(self.entries.len())?;
             doc.merge(&delta)?;
             delta = self.news_of(&doc)?;
@@ -188,7 +189,7 @@ impl Journal {
         self.record(&self.news_of(doc)?)
     }
 
-    /// Returns the unrecorded changes, with any erased or collected anchors that they need.
+    /// Returns the document's unrecorded changes, including any erased or garbage-collected tombstones needed to merge them.
     fn news_of(&self, doc: &Doc) -> Result<Delta, JournalError> {
         let delta = doc.delta_since(&self.version);
         Ok(match self.state_after(self.entries.len())?.merge(&delta) {
@@ -283,8 +284,8 @@ impl Journal {
         dots
     }
 
-    /// Drops the versions, and their names, that precede the last one included in `before`. Returns
-    /// how many were dropped.
+    /// Drops old history: all versions before the last recorded version that `before` includes, and their names.
+    /// Returns the number of dropped versions.
     ///
     /// # Errors
     /// [`JournalError::Merge`] if the journal is inconsistent.

@@ -13,7 +13,7 @@ impl Doc {
         self.inner.store().has_erasures()
     }
 
-    /// Returns the dots erased after a version, with their known aliases.
+    /// Returns the dots erased after version `from`, and the earlier dots that they are known to have overwritten or restored.
     pub(crate) fn erased_since(&self, from: &VersionVector) -> DotSet {
         let (mut erased, to) = (DotSet::new(), self.version());
         let records = self.inner.store().erased(Interval { from, to });
@@ -29,8 +29,8 @@ impl Doc {
         home.is_some_and(|body| !body.alive_of(&[dot].into_iter().collect()).is_empty())
     }
 
-    /// Visits each run of elements that was restored after `since`, with the new dot of its first element.
-    /// Only restorations still in the removal log are found.
+    /// Visits each run of deleted elements that an undo restored after `since`, with the new dot of its first
+    /// element. Only restorations still in the removal log are found.
     pub(crate) fn for_each_restored(
         &self,
         since: &VersionVector,
@@ -42,7 +42,8 @@ impl Doc {
             let (start, len) = (Dot::new(replica, seen + 1), last - seen);
             let removals = self.inner.removals();
             removals.each_of(DotRun { start, len }, &mut |by, _, old| {
-                // A move also lists older dots as removed, but they are earlier moves, not restored elements.
+                // A move also logs older dots as removed. Those dots are the element's earlier moves, so a move is
+                // not a restoration.
                 let is_element = |cells: &Sequence<Cells>| {
                     let cell = cells.cell(by);
                     cell.is_some_and(|cell| cell.place().is_none())

@@ -26,7 +26,8 @@ use crate::model::{Dot, ReplicaId, Side, VersionVector};
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub struct Cursor {
-    /// The anchor element. `None` is the start for [`Side::Left`] and the end for [`Side::Right`].
+    /// The element that the cursor is anchored to. `None` means the start of the sequence if `side` is
+    /// [`Side::Left`], and its end if `side` is [`Side::Right`].
     pub(crate) at: Option<Dot>,
     /// Whether the cursor is directly before or directly after the element.
     pub(crate) side: Side,
@@ -119,7 +120,8 @@ impl Doc {
         self.for_each_restored(&VersionVector::default(), |old, new| {
             restored.push((old, new));
         });
-        // Several replicas may have restored the character. Each link is used once, so forged cycles end.
+        // Several replicas may have restored the character, so search all old-to-new ID mappings. Each mapping is
+        // used once, so the loop ends even if a peer forged a cycle.
         let (mut pending, mut last) = (vec![dot], dot);
         while let Some(dot) = pending.pop() {
             last = dot;

@@ -86,7 +86,8 @@ impl Doc {
         }
     }
 
-    /// Finds content that existed at `since`, was overwritten, and was then deleted.
+    /// Reports items that existed at `since` and were later overwritten and then deleted. The deletion itself lists
+    /// only the newer dot.
     fn gone_after_writes<'a>(
         &self,
         removals: impl Iterator<Item = (&'a Dot, &'a Removal)>,
@@ -222,7 +223,8 @@ impl DocState {
         counted: &mut DotSet,
         found: &mut BTreeMap<ContainerId, Vec<Difference>>,
     ) {
-        // If `by` is an element, it restores the listed dots, which an earlier change deleted.
+        // If the change `by` created an element, it is an undo: its removal record lists the old IDs of the
+        // elements that it restored.
         let is_restore = self.is_element(by);
         let (by, minute) = (by.replica, removal.minute);
         for run in &removal.runs {
@@ -238,7 +240,8 @@ impl DocState {
             for (dot, id, what) in self.recent_deletes.of(run) {
                 event.insert(dot);
                 if let DeletedItem::Moved(start) = *what {
-                    // A move that existed at `since` is reported separately.
+                    // The deleted element had been moved to the position `start`. If that move existed at `since`,
+                    // the removal of the move reports the deletion, so skip it here.
                     let list = NodeRef::at_id(self, Some(id)).as_list();
                     if !since.contains(start) && list.index_of(dot).is_none() {
                         let gone = self.gone_elements(id, DotRun { start, len: 1 }, by, minute);
@@ -248,7 +251,10 @@ impl DocState {
                 }
                 let gone = self.gone_name(id, what, by, minute);
                 tell(gone, found.entry(id).or_default());
-                debug_assert!(run.contains(dot), "only what was asked for is found");
+                debug_assert!(
+                    run.contains(dot),
+                    "the cache returns only dots of the requested run"
+                );
             }
             if is_restore {
                 continue;
@@ -296,7 +302,7 @@ impl DocState {
         }
     }
 
-    /// Reports the deleted elements of `run`, grouped by the gap that they left. Tree nodes are reported singly.
+    /// Reports the deleted elements of `run`, with one `Difference` per position in the current sequence, or one per tree node.
     fn gone_elements(
         &self,
         id: ContainerId,
@@ -361,7 +367,9 @@ fn new_in_text(text: &LazyText, interval: Interval<'_>) -> Vec<Difference> {
         for (start, piece) in text.chars.shown_in(run) {
             let at = text.chars.offset_of(start);
             let minute = text.chars.minute_of(start);
-            let (at, minute) = at.zip(minute).expect("what is shown has a place");
+            let (at, minute) = at
+                .zip(minute)
+                .expect("a visible element has an offset and a time");
             new.push(Difference::TextInserted {
                 start: at,
                 text: piece.to_owned(),
@@ -448,7 +456,7 @@ pub enum Difference {
     },
     /// Characters or list elements that existed at the earlier version were deleted.
     Removed {
-        /// The offset of the gap that they left.
+        /// The current offset at which the deleted characters or elements used to be.
         at: Extent,
         /// The number of characters or elements.
         count: u64,
@@ -514,7 +522,7 @@ pub enum Difference {
     Counted {
         /// The author.
         by: ReplicaId,
-        /// The minute of its latest change.
+        /// The minute of the author's latest change to the counter.
         minute: Minute,
     },
     /// A tree node was created and still exists.

@@ -190,7 +190,7 @@ impl<'a> Edit<'a> {
         self.inner.store_mut().sweep();
     }
 
-    /// Like [`Self::end`], but does not yet free unused containers, so that events can still refer to them.
+    /// Ends the edit like [`Self::end`], but does not free unused containers yet, because the change events may refer to them.
     #[inline(always)]
     fn close(&mut self) {
         self.has_ended = true;
@@ -212,7 +212,7 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Ends the edit and extends its erasures to the dots that the erased ones replaced.
+    /// Ends an edit that erased content. Also erases the earlier dots that the erased dots overwrote or restored.
     #[cold]
     fn close_erasing(&mut self) {
         let own = self.inner.replica();
@@ -310,7 +310,8 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Returns the event for a removal at a map key.
+    /// Returns the change event for a removal at a map key. If events are off, queues the key's containers for
+    /// garbage collection.
     pub(super) fn changes_at(&mut self, map: ContainerId, key: &str) -> ChangeKind {
         if self.events.is_silent() {
             self.state.containers.queue_gc_at(map, key);
@@ -334,15 +335,15 @@ impl NodeEdit<'_> {
     ) -> Result<R, EditError> {
         let (mut write, mut result) = (Some(write), None);
         self.write_general(&mut |body, change| {
-            let write = write.take().expect("it is called once");
+            let write = write.take().expect("the write closure is called only once");
             let (done, changed) = write(body, change)?;
             result = Some(done);
             Ok(changed)
         })?;
-        Ok(result.expect("what was written gave it"))
+        Ok(result.expect("a successful write sets the result"))
     }
 
-    /// Whether a write needs no events, undo record or ancestor checks.
+    /// Whether a write can take the fast path: it needs no change events, no undo record and no check of ancestor containers.
     #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
         self.state.containers.is_ready(self.at)
@@ -351,8 +352,8 @@ impl NodeEdit<'_> {
             && self.change.full.is_none()
     }
 
-    /// Like [`Self::write`], with a fast path. `write` reports its dots, and `event` builds the
-    /// event on demand.
+    /// Like [`Self::write`], but takes the fast path if possible. `write` must store the dots that it creates in
+    /// `Change::made`. `event` builds the change event and is called only if events are on.
     pub(super) fn write_made<R>(
         &mut self,
         write: impl FnOnce(&mut Body, &mut Change) -> Result<R, EditError>,
@@ -404,7 +405,8 @@ impl NodeEdit<'_> {
             for (parent, segment) in unmarked {
                 marks.extend(self.mark(parent, segment).map(RecordedWrite::from));
             }
-            // If the container is now empty, an ancestor that was visible only for its content may be gone.
+            // Cache the container as writable only if it has content. Emptying it may have hidden a deleted
+            // ancestor that stayed visible only because of that content.
             if self.state.containers.has_live_dots(self.at) {
                 self.state.containers.set_ready(self.at);
             }
@@ -412,7 +414,7 @@ impl NodeEdit<'_> {
         let has_lost = part.as_ref().is_some_and(|part| !part.lost.is_empty());
         let vanished = has_lost && !self.is_found();
         self.with_record(|record, _| {
-            // Ancestor links are recorded first, so that undo removes them last.
+            // Record the writes that created ancestor containers first, so that undo removes those containers last.
             record.writes.extend(marks.into_iter().rev());
             let inside = std::mem::take(&mut record.inside);
             record.writes.extend(part.map(|part| {
@@ -453,11 +455,11 @@ impl NodeEdit<'_> {
     ) -> Result<(R, CreatedDots), EditError> {
         let (mut write, mut result) = (Some(write), None);
         let made = self.write_any(at, &mut |body, change| {
-            let write = write.take().expect("it is called once");
+            let write = write.take().expect("the write closure is called only once");
             result = Some(write(body, change)?);
             Ok(())
         })?;
-        Ok((result.expect("what was written gave it"), made))
+        Ok((result.expect("a successful write sets the result"), made))
     }
 
     /// The non-generic part of [`Self::write_at`], so that it is compiled only once.
@@ -511,8 +513,8 @@ impl NodeEdit<'_> {
         })
     }
 
-    /// Links a child container in its parent map, replacing any plain value at that key. Returns the write if
-    /// the edit is recorded.
+    /// Writes the entry for a child container into its parent map, replacing any plain value at that key. Returns
+    /// the undo record of that write, if the edit is recorded for undo.
     pub(super) fn mark(
         &mut self,
         parent: ContainerId,
@@ -530,7 +532,7 @@ impl NodeEdit<'_> {
         });
         let marked = self.write_at(parent, |body, change| {
             let Body::Map(map) = body else {
-                unreachable!("only maps have names for containers")
+                unreachable!("only maps have named children")
             };
             let by = map.children.set(((*name).into(), kind), (), change);
             change.removed(by, map.values.take(&*name));
@@ -538,7 +540,7 @@ impl NodeEdit<'_> {
             Ok(())
         });
         let Ok(((), made)) = marked else {
-            unreachable!("setting a mark is never refused")
+            unreachable!("writing a child container's map entry cannot fail")
         };
         let change = self.event_at(&name);
         self.state.containers.note(parent, change, self.events);
@@ -565,7 +567,7 @@ impl NodeEdit<'_> {
             });
             record.inside.extend(parts);
         }
-        // Remove children first, or they would briefly keep their parent visible.
+        // Clear child containers first. A container with live content keeps its deleted parent visible.
         for id in containers.into_iter().rev() {
             let live = self.state.get(id).body.live();
             self.change.removed(by, live.runs());
@@ -575,11 +577,10 @@ impl NodeEdit<'_> {
 }
 
 impl NodeEdit<'_> {
-    /// Deletes list elements or tree nodes with their contents, as one change. `remove` removes the cells.
+    /// Deletes list elements or tree nodes with their contents, as one change. `remove` removes them from the sequence.
     ///
-    /// The `kept` elements are already deleted, and are visible only for their surviving content. This
-    /// container may itself be visible only for that content, so it is written before that content is
-    /// cleared.
+    /// The `kept` elements are already deleted, and stay visible only because they contain concurrent writes. The
+    /// list or tree itself may be visible only because of those writes, so they are cleared last.
     pub(super) fn delete_cells(
         &mut self,
         cells: &DotSet,
@@ -605,16 +606,19 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Removes the content of these containers, as part of the change `by`, which is already written.
+    /// Removes the content of these containers, as part of the change `by`, which the caller has already applied to
+    /// this container.
     pub(super) fn clear_after(&mut self, containers: Vec<ContainerId>, by: Dot) {
         let record = self.state.record.as_ref();
         let write = record.and_then(|record| record.writes.last());
-        // If the write removed no link, the containers were visible only for their content.
+        // If the write removed no map entry, the containers were already deleted and stayed visible only because
+        // they had live content.
         let were_kept = write.is_some_and(|write| write.parts[0].lost.is_empty());
         self.clear_with(containers, by, were_kept);
     }
 
-    /// Like [`Self::clear_after`]. `were_kept` is whether the containers were visible only for their content.
+    /// Clears the containers and adds their content to the last undo record. `were_kept` is whether they were
+    /// already deleted and stayed visible only because they had live content.
     fn clear_with(&mut self, containers: Vec<ContainerId>, by: Dot, were_kept: bool) {
         self.clear(containers, by);
         let vanished = self.state.record.is_some() && !self.is_found();
@@ -631,7 +635,7 @@ impl NodeEdit<'_> {
     }
 }
 
-/// The counters at the start of a write.
+/// The state of the edit and the container before a write, used to work out what the write changed.
 struct WriteStart {
     /// The last allocated sequence number.
     last: u64,
@@ -644,7 +648,7 @@ struct WriteStart {
 
 /// The live dots that a write created.
 pub(super) enum CreatedDots {
-    /// The run that the write reported, which is the usual case.
+    /// One range of dots, taken from `Change::made`. This is the usual case.
     Run(DotRun),
     Set(DotSet),
 }

@@ -1,7 +1,7 @@
 //! Commits and merges single operations without building a [`Delta`].
 //!
-//! Text keystrokes are tried first, then any other compact operation. A fast path either produces
-//! exactly the general path's result or declines without side effects.
+//! The fast path for text keystrokes is tried first, then the one for other single operations. A fast path either
+//! produces exactly the general path's result or declines without side effects.
 
 use super::Doc;
 use crate::bytes::Writer;
@@ -29,7 +29,8 @@ impl Replicated<DocState> {
         self.store().encode_with(head, out);
     }
 
-    /// Commits a single operation, or returns `false` without changes. O(log n).
+    /// Commits and encodes the uncommitted changes if they are a single operation. Otherwise returns `false` and
+    /// changes nothing. O(log n).
     #[inline(always)]
     fn commit_fast(&mut self, out: &mut Vec<u8>) -> bool {
         if self.write_keystroke(out).is_some() {
@@ -74,7 +75,7 @@ impl Replicated<DocState> {
                     start: after,
                     len: dots.len.checked_sub(made.len)?,
                 };
-                // In a sequence, a removal takes a separate dot.
+                // In a text, list or tree, a deletion has its own dot, which follows the dots of the inserted elements.
                 let is_own = body.is_sequence() && removal.is_some();
                 let is_removal =
                     is_own && rest.len == 1 && state.dot_index.first_of(rest).is_none();
@@ -137,7 +138,7 @@ impl Replicated<DocState> {
                 return None;
             };
             let (link, content) = text.typed(made)?;
-            // The encoder does not use the UTF-16 length.
+            // The encoder ignores the UTF-16 length, so any value will do for it.
             let extent = even(made.len as usize);
             (keystroke.minute, keystroke.new) = (
                 link.minute,
@@ -152,7 +153,7 @@ impl Replicated<DocState> {
     }
 }
 
-/// Returns the content of these dots if it is a single run or value.
+/// Returns the content that the dots `made` created, if it is a single run of elements or a single value.
 fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
     let one = (made.len == 1).then_some(made.start);
     match body {
@@ -195,7 +196,7 @@ pub struct TextDelta<'a> {
 }
 
 impl<'a> TextDelta<'a> {
-    /// Returns `None` if the deletion and the insertion have different offsets.
+    /// Combines a keystroke's deletion and insertion into one event. Returns `None` if they have different offsets.
     fn of(
         state: &'a DocState,
         text: ContainerId,
@@ -303,7 +304,8 @@ impl Doc {
         Some(changes)
     }
 
-    /// Merges a keystroke and returns its container, splice and text. The caller must sweep.
+    /// Merges an encoded keystroke and returns its container, the changed range and the inserted text. The caller
+    /// must then call `sweep` to free unused containers.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     fn try_apply<'a>(
         &mut self,
@@ -380,13 +382,15 @@ mod tests {
         Ok(merge_general(doc, &Delta::decode(bytes)?)?)
     }
 
-    /// Asserts that all merge routes produce the same result and state.
+    /// Asserts that merging `bytes` through the fast paths and through the general path gives the same result and state.
     fn check_merges(doc: &Doc, bytes: &[u8]) {
         let mut doc = doc.clone();
         if bytes.len() % 2 == 1 {
-            // An uncommitted edit must not depend on changes merged after it.
+            // Leave a local edit uncommitted. Its delta must not depend on the changes that are merged after it.
             let mut edit = doc.edit(NOW);
-            edit.text("t").insert(0, "own").expect("at the start");
+            edit.text("t")
+                .insert(0, "own")
+                .expect("offset 0 is in bounds");
         }
         let [mut long, mut event, mut silent] = [doc.clone(), doc.clone(), doc.clone()];
         let merged = merge_bytes_general(&mut long, bytes);
@@ -402,7 +406,7 @@ mod tests {
                 doc.edit(NOW)
                     .text("t")
                     .insert(0, "mine")
-                    .expect("at the start");
+                    .expect("offset 0 is in bounds");
                 doc.edit(NOW).commit()
             };
             let mut long = long.clone();
@@ -449,10 +453,10 @@ mod tests {
                 .and_then(|()| text.delete(start..start + 4)),
             _ => text.insert(start, "z"),
         }
-        .expect("all of it is inside");
+        .expect("the edit is in bounds");
     }
 
-    /// Makes an edit in a nested block.
+    /// Makes an edit in a nested container.
     fn write_block(
         edit: &mut Edit<'_>,
         (what, at, len): (u8, usize, usize),
@@ -478,7 +482,7 @@ mod tests {
         }
     }
 
-    /// Corruption masks. Small changes are the most likely to still decode.
+    /// Generates XOR masks that corrupt a byte. It favours small changes, which are the most likely to still decode.
     fn flips() -> impl Strategy<Value = u8> {
         prop_oneof![any::<u8>(), 1..8u8, (0..8u8).prop_map(|bit| 1 << bit)]
     }
@@ -488,7 +492,7 @@ mod tests {
 
         /// Two replicas edit and sync at random. The fast paths must match the general ones.
         #[test]
-        fn fast_and_general_paths_agree(
+        fn fast_and_general_paths_give_same_results_for_random_edits(
             steps in prop::collection::vec((0..2usize, any::<u8>(), 0..40usize, 0..6usize, 0..9u8), 1..60),
             damage in prop::collection::vec((0..40usize, flips()), 4),
         ) {
@@ -534,23 +538,23 @@ mod tests {
                 short.assert_invariants();
                 if then < 3 {
                     for delta in std::mem::take(&mut unsent[who]) {
-                        writers[who].merge(&delta).expect("it comes in order");
+                        writers[who].merge(&delta).expect("deltas arrive in order");
                     }
                     writers[who].assert_invariants();
                 }
             }
             let mine = |doc: &mut Doc| {
-                doc.edit(NOW).text("t").insert(0, "mine").expect("at the start");
+                doc.edit(NOW).text("t").insert(0, "mine").expect("offset 0 is in bounds");
                 (doc.edit(NOW).commit(), doc.delta_since(&crate::VersionVector::new()))
             };
             prop_assert_eq!(mine(&mut short), mine(&mut long));
         }
     }
 
-    /// Replaces, drops or inserts each byte of each keystroke shape. The general decoder must agree
-    /// with everything that the keystroke decoder accepts.
+    /// Replaces, drops or inserts a byte at each position of each kind of encoded keystroke. Whenever the keystroke
+    /// decoder accepts the result, the general decoder must agree.
     #[test]
-    fn both_decoders_agree_on_corrupt_keystrokes() {
+    fn fast_and_general_decoders_agree_on_corrupt_keystrokes() {
         let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
         let mut reader = Doc::new(ReplicaId::new(4));
         let firsts = [
@@ -599,9 +603,10 @@ mod tests {
         }
     }
 
-    /// Flips each bit of each compact shape. The general path must agree with every accepted input.
+    /// Flips each bit of each kind of encoded single operation. Whenever the fast path accepts the result, the
+    /// general path must agree.
     #[test]
-    fn compact_merge_matches_general_path() {
+    fn fast_and_general_merges_agree_on_corrupt_single_operations() {
         type Do = fn(&mut Edit<'_>) -> Result<(), EditError>;
         let changes: [Do; 7] = [
             |edit| edit.map("m").set("k", "new"),
@@ -626,8 +631,8 @@ mod tests {
         for doc in &mut docs {
             doc.merge(&start).unwrap();
         }
-        // Dependencies are implied from here on, so a replica is listed only for its replaced
-        // value.
+        // A delta omits the dependencies that its author's previous delta listed. On a repeated turn, it therefore
+        // names another replica only if it overwrites that replica's value.
         let turns = [1, 1, 0]
             .into_iter()
             .flat_map(|who| changes.map(|change| (who, change)));
@@ -647,14 +652,18 @@ mod tests {
             }
             for doc in &mut docs {
                 doc.merge_without_events(&bytes).unwrap();
-                assert_eq!(doc.merge_compact(&bytes), None, "it came");
+                assert_eq!(
+                    doc.merge_compact(&bytes),
+                    None,
+                    "a duplicate does not take the fast path"
+                );
             }
         }
     }
 
-    /// A writer with a stolen ID may reuse a mark's dot for a character.
+    /// A second writer that uses the same replica ID can create a character with the dot of an existing formatting mark.
     #[test]
-    fn character_reusing_mark_dot_is_rejected() {
+    fn character_with_same_dot_as_formatting_mark_is_rejected() {
         let (mut ada, mut ben) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
         ada.edit(NOW).text("t").insert(0, "Hello").unwrap();
         let before = ada.edit(NOW).commit();
@@ -687,7 +696,7 @@ mod tests {
         ada.edit(NOW).text("t").insert(0, "Hello").unwrap();
         ben.merge(&ada.edit(NOW).commit()).unwrap();
         for what in [0, 4, 5, 6, 7, 8, 9, 7, 7, 0] {
-            // The deleted range lies in one run.
+            // Choose an offset at which the deleted characters have consecutive dots, as the fast path requires.
             let at = if matches!(what, 8 | 9) { 7 } else { 2 };
             let mut edit = ada.edit(NOW);
             write(&mut edit, (what, at, 2));
@@ -700,7 +709,7 @@ mod tests {
             let delta = ada.edit(NOW).commit();
             assert_eq!(out[1..], delta.encode(), "{what}");
             ada.commit_into(&mut same);
-            assert_eq!(same, out, "nothing is left");
+            assert_eq!(same, out, "a second commit appends nothing");
             let changes = ben.clone().merge(&delta).ok();
             let told_long = ben.clone().merge_keystroke(&out[1..], |_| false);
             assert_eq!(told_long, changes, "{what}");
@@ -732,12 +741,16 @@ mod tests {
                 assert_eq!(rest, changes, "{what}");
             }
             assert!(ben.apply_op(&delta).is_some(), "{what}");
-            assert!(ben.apply_op(&delta).is_none(), "it came");
+            assert!(
+                ben.apply_op(&delta).is_none(),
+                "a duplicate does not take the fast path"
+            );
             assert_eq!(ada.canonical(), ben.canonical());
         }
     }
 
-    /// Concurrent creations of a container use the fast path, except for the first to arrive.
+    /// When replicas create the same container concurrently, all of their deltas except the first to arrive merge
+    /// on the fast path.
     #[test]
     fn creating_a_container_takes_the_fast_path() {
         type Do = fn(&mut Edit<'_>);

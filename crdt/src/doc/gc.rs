@@ -64,7 +64,7 @@ impl Doc {
         if old.is_empty() {
             return 0;
         }
-        // A retained tombstone needs its ancestors.
+        // Tombstones that are still in their grace period are kept, so their ancestors in the Fugue tree must be kept too.
         let mut pins = pins;
         pins.extend(&unneeded.difference(&old));
         let dropped = self.unneeded(&pins);
@@ -97,7 +97,8 @@ impl Doc {
             out.varint(dots.run_count() as u64);
             let mut end: Option<Dot> = None;
             for DotRun { start, len } in dots.runs() {
-                // Runs of one replica never touch, so a gap of zero can announce the next replica.
+                // Write the distance from the previous run. Runs of one replica are never adjacent, so a distance
+                // of zero is free to signal that a new replica ID follows.
                 if let Some(end) = end.filter(|end| end.replica == start.replica) {
                     out.varint(start.seq - end.seq);
                 } else {
@@ -141,8 +142,8 @@ impl Doc {
         Ok(())
     }
 
-    /// Reverses [`Self::collect_garbage`] for the elements of an already merged delta, and returns whether
-    /// any was missing. Content and version do not change.
+    /// Restores the garbage-collected tombstones that an already merged delta contains, and returns whether any was
+    /// missing. This reverses [`Self::collect_garbage`]. Content and version do not change.
     ///
     /// [`Self::merge`] restores only the tombstones that the delta itself references. A store with several writers
     /// needs the others too, because a writer's next delta may reference any tombstone that the writer holds.
@@ -177,10 +178,16 @@ mod tests {
     use crate::ReplicaId;
 
     #[test]
-    fn repeated_gc_does_not_grow_queue() {
+    fn repeated_gc_does_not_grow_the_tombstone_queue() {
         let mut doc = Doc::new(ReplicaId::new(1));
-        doc.edit(0).text("t").insert(0, "abc").expect("the start");
-        doc.edit(0).text("t").delete(2..3).expect("it is there");
+        doc.edit(0)
+            .text("t")
+            .insert(0, "abc")
+            .expect("offset 0 is in bounds");
+        doc.edit(0)
+            .text("t")
+            .delete(2..3)
+            .expect("the range is in bounds");
         (0..100).for_each(|now| assert_eq!(doc.collect_garbage(now, 100, &[]), 0));
         assert_eq!(doc.waiting.since_ms.len(), 1);
         assert_eq!(doc.collect_garbage(100, 100, &[]), 1);

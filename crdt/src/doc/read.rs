@@ -212,7 +212,8 @@ impl ItemRef<'_> {
         match self {
             Self::Int(int) => Value::Int(*int),
             Self::Value(value) => (*value).clone(),
-            // The container may never have been written.
+            // A container that was never written is not allocated and reads as `Null`, so substitute the empty
+            // value of its kind.
             Self::Container(node, kind) => match (node.to_value(), kind) {
                 (Value::Null, Kind::Map) => Value::Map(ValueMap::new()),
                 (Value::Null, Kind::List | Kind::Set | Kind::Tree) => Value::List(Vec::new()),
@@ -299,7 +300,7 @@ impl<'a> MapRef<'a> {
         self.item(key).map(Item::from)
     }
 
-    /// Returns the values of a map without child containers. WebAssembly omits this shortcut.
+    /// Returns the map's values if it has no child containers, as a fast path for reads. Always returns `None` in WebAssembly.
     #[inline]
     pub(super) fn plain_values(&self) -> Option<&'a LwwMap<KeyString, Value>> {
         if cfg!(target_arch = "wasm32") {
@@ -425,7 +426,7 @@ impl<'a> ListRef<'a> {
         Some(self.item_of(Some(dot), element, &mut ChildCursor::default()))
     }
 
-    /// Resolves an element. `next` is a hint for the lookup of its container.
+    /// Converts a list element to an `ItemRef`. `next` is a position hint that speeds up the lookup of a nested container.
     fn item_of(
         &self,
         dot: Option<Dot>,
@@ -436,7 +437,7 @@ impl<'a> ListRef<'a> {
             Element::Int(int) => ItemRef::Int(int),
             Element::Value(value) => ItemRef::Value(value),
             Element::Child(kind) => {
-                let dot = dot.expect("what has a container in it has a name");
+                let dot = dot.expect("an element that holds a container has an ID");
                 let state = self.0.state;
                 let find = |list| state.containers.child_along(next, list, dot.into(), kind);
                 ItemRef::Container(NodeRef::at_id(state, self.0.at.and_then(find)), kind)
@@ -569,7 +570,7 @@ impl<'a> TextRef<'a> {
         }
     }
 
-    /// Returns the visible length in both units.
+    /// Returns the length of the text in Unicode scalar values and in UTF-16 code units.
     pub fn extent(&self) -> Extent {
         self.text().map(LazyText::extent).unwrap_or_default()
     }
@@ -709,8 +710,7 @@ impl<'a> TreeRef<'a> {
             .is_none_or(|tree| tree.shape().has_no_overridden_moves())
     }
 
-    /// Returns a local counter that changes whenever nodes may have moved without being listed in
-    /// an event.
+    /// Returns a local counter that changes whenever tree nodes may have moved without a change event listing them.
     pub fn rebuild_count(&self) -> u32 {
         self.tree().map_or(0, |tree| tree.rebuild_count)
     }

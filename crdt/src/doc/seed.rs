@@ -82,9 +82,10 @@ fn hash(bytes: &[u8]) -> u64 {
     mix(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold))
 }
 
-/// The bits of a seed's replica ID that derive from its name. The other half derives from its content.
+/// The mask of the replica ID bits that are a hash of the seed's name. The low 32 bits are a hash of its content.
 ///
-/// Other IDs are random. With 32,768 replicas, one matches a given seed name in about 1 of 130,000 documents.
+/// Ordinary replica IDs are random. Even with 32,768 replicas, one of them matches a given seed's name bits in only
+/// about 1 of 130,000 documents.
 const NAME_HALF: u64 = 0xffff_ffff_0000_0000;
 
 /// An error from [`Doc::seed`]. The document is unchanged.

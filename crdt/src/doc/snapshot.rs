@@ -45,7 +45,8 @@ impl Doc {
         })
     }
 
-    /// Appends the whole state. Large texts are chunked, and with `all_kinds` also lists and maps.
+    /// Appends the encoding of the whole state. Large texts are written as separate, lazily decoded chunks. If
+    /// `all_kinds` is set, so are large lists and maps.
     pub(super) fn encode_all(&self, mut head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
         let state = self.inner.store();
         head.items.erasures = state.erased(head.interval());
@@ -92,7 +93,7 @@ impl Doc {
         Ok(doc)
     }
 
-    /// Builds a document from a whole-state delta and its chunks.
+    /// Builds a document from a whole-state delta and the separately encoded chunks of its large containers.
     fn of_parts(
         replica: ReplicaId,
         (whole, chunks): (Delta, Vec<LoadedChunk>),
@@ -117,13 +118,14 @@ impl Doc {
         Ok((doc, changes))
     }
 
-    /// Converts a chunked delta to an ordinary one that includes the chunks' content.
+    /// Converts a delta whose large containers are stored in separate chunks to an ordinary delta that includes their content.
     fn whole_of(parts: (Delta, Vec<LoadedChunk>)) -> Result<Delta, MergeError> {
         let (doc, _) = Self::of_parts(ReplicaId::new(0), parts, EventLog::silent())?;
         Ok(doc.delta_since(&VersionVector::new()))
     }
 
-    /// Loads a chunked delta into an empty document, leaving its texts frozen.
+    /// Loads a delta whose large texts are stored in separate chunks into an empty document. Those texts stay
+    /// packed until needed.
     pub(super) fn merge_chunked(
         &mut self,
         bytes: &[u8],
@@ -189,7 +191,8 @@ impl Delta {
     }
 }
 
-/// Drops the tombstones that have no live descendant, mark anchor, surviving content or pin.
+/// Drops the unneeded tombstones from a whole-state delta. A tombstone is needed if it has a live descendant in the
+/// Fugue tree, anchors a formatting mark, contains live content or is in `pins`.
 pub(super) fn prune(mut whole: Delta, pins: &DotSet) -> Delta {
     let mut kept = whole.items.wanted();
     for (number, items) in &mut whole.items.bodies {
@@ -222,7 +225,8 @@ fn prune_each<C: Content>(
     extra: impl IntoIterator<Item = Dot>,
     pins: &DotSet,
 ) {
-    // The needed length of each run. Needing a run may extend the needed part of its parent.
+    // The length of the prefix to keep of each run. Keeping a run also requires its parent element, which may
+    // lengthen the prefix of the parent's run.
     let mut needed: Vec<u64> = runs.iter().map(living_prefix).collect();
     let run_of = |dot: Dot| {
         // The runs are sorted by dot.
@@ -243,7 +247,7 @@ fn prune_each<C: Content>(
         let Some(parent) = runs[child].parent else {
             continue;
         };
-        let (i, prefix) = run_of(parent).expect("what an element hangs on is in the state");
+        let (i, prefix) = run_of(parent).expect("the state contains each element's parent");
         if prefix > needed[i] {
             if needed[i] == 0 {
                 open.push(i);
@@ -254,7 +258,7 @@ fn prune_each<C: Content>(
     for (run, &needed) in runs.iter_mut().zip(&needed) {
         let mut left = needed;
         for piece in &mut run.pieces {
-            // Only trailing tombstones are ever cut off.
+            // Truncate the run to the needed length. This removes only tombstones at its end.
             piece.len = piece.len.min(left);
             left -= piece.len;
         }

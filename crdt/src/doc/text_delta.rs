@@ -135,10 +135,11 @@ impl TextEdit<'_> {
         if text.is_empty() {
             return Ok(at);
         }
-        // One insertion lies within the same marks throughout.
+        // All newly inserted characters inherit the same marks, so checking the first one is enough.
         let inherited = self.marks_at(unit, at)?;
         let (mut end, nothing) = (at, Marks::new());
-        // For each name, the start of the range that differs from the inherited value.
+        // For each mark name: the start offset and value of the current range in which the requested value differs
+        // from the inherited one.
         let mut open: BTreeMap<&str, (usize, &Value)> = BTreeMap::new();
         let mut changes = Vec::new();
         for op in ops {

@@ -59,7 +59,8 @@ struct UndoStep {
 }
 
 impl UndoStep {
-    /// Adds a write. Repeated writes to one key are coalesced, or a drag would be stored and undone frame by frame.
+    /// Adds a write to the step. Repeated writes to one map key are coalesced, so that dragging an object does not
+    /// store and undo one write per frame.
     fn add(&mut self, write: RecordedWrite, setters: &mut BTreeMap<Dot, usize>) {
         let Some(dot) = write.set() else {
             return self.writes.push(write);
@@ -114,11 +115,11 @@ pub struct UndoManager {
     redo: Vec<UndoStep>,
     names: Aliases,
     data: Vec<u8>,
-    /// The known erased dots and their aliases.
+    /// The erased dots known to this manager, including their IDs from before or after a restoration.
     erased: DotSet,
     /// The version up to which `erased` is complete.
     erased_by: VersionVector,
-    /// The time of the last change, while its step is open for grouping.
+    /// The time of the last recorded change, or `None` if the next change must start a new undo step.
     open: Option<u64>,
     /// Maps the dot of a map value to the index of the write that set it in the last step.
     setters: BTreeMap<Dot, usize>,
@@ -213,7 +214,8 @@ impl UndoManager {
         steps.for_each(|step| step.forget(&self.erased));
     }
 
-    /// Learns of new erasures. They also cover deleted aliases of an erased dot, but not live ones.
+    /// Adds the document's new erasures to `self.erased`. If an erased dot was restored under a new dot, that dot
+    /// counts as erased too, unless it is still live.
     pub(crate) fn learn_erased(&mut self, doc: &Doc) {
         if !doc.has_erasures() {
             return;
@@ -244,7 +246,7 @@ impl UndoManager {
         self.tidy();
     }
 
-    /// Adds an edit's writes to the open step, or starts a new step.
+    /// Adds an edit's writes to the latest undo step if they can be grouped with it, and otherwise starts a new step.
     pub(crate) fn remember(&mut self, mut writes: Vec<RecordedWrite>, now_ms: u64) {
         if !self.options.scopes.is_empty() {
             let scopes = self.options.scopes.iter().map(|path| self.names.path(path));
@@ -303,8 +305,8 @@ impl UndoManager {
         let mut data = None;
         while let Some(mut step) = steps(self).0.pop() {
             step.forget(&self.erased);
-            // If the write was overwritten, only its container link may remain. Removing that is
-            // invisible.
+            // Track whether undoing the step has a visible effect. If another replica overwrote the write, undo may
+            // only remove the map entry of a container that stays visible.
             let (mut writes, mut is_seen) = (Vec::new(), false);
             for write in step.writes.iter().rev() {
                 let was_there = edit.has_marked(write, &self.names);
@@ -340,7 +342,7 @@ impl UndoManager {
         undone
     }
 
-    /// Drops the aliases that no step references, once enough have accumulated.
+    /// Drops the old-to-new dot mappings that no undo or redo step references, once enough have accumulated.
     fn tidy(&mut self) {
         if self.undo.is_empty() && self.redo.is_empty() {
             self.names.clear();
@@ -352,7 +354,7 @@ impl UndoManager {
     }
 }
 
-/// The number of aliases up to which unused ones are never pruned.
+/// The number of old-to-new dot mappings in `Aliases` up to which unused ones are never pruned.
 const ALIASES_PRUNE_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
 /// Maps each restored dot to the dot that replaced it.
@@ -361,15 +363,15 @@ pub(crate) struct Aliases {
     runs: BTreeMap<Dot, AliasRun>,
     /// The list elements that were restored under a new ID. That happens only if the list no longer knows the old ID.
     elements: BTreeMap<Dot, Dot>,
-    /// Restorations not yet reported: each run's first dot and its original.
+    /// The restorations not yet written to the removal log, as (first new dot, original dots).
     news: Vec<(Dot, DotRun)>,
     /// The version up to which restorations were read from the document's removal log.
     pub(super) seen: VersionVector,
-    /// The number of aliases after the last full read of the removal log or the last pruning.
+    /// The number of mappings after the last pruning or full read of the removal log. `are_many` measures growth against it.
     then: usize,
 }
 
-/// Consecutive dots that were restored as consecutive dots.
+/// A mapping from a range of consecutive deleted dots to the consecutive dots that restored them.
 #[derive(Clone, Copy, Debug)]
 struct AliasRun {
     len: u64,
@@ -402,7 +404,7 @@ impl Aliases {
         self.elements.insert(old, new);
     }
 
-    /// Returns the current ID.
+    /// Returns the current ID of a list element, following any restorations under a new ID.
     pub(crate) fn element(&self, element: Dot) -> Dot {
         let mut element = element;
         while let Some(&now) = self.elements.get(&element) {
@@ -411,14 +413,14 @@ impl Aliases {
         element
     }
 
-    /// Learns the restorations of other replicas, so that local steps still apply to them.
+    /// Records that another replica restored `old` as the dots from `new` on, so that local undo steps apply to the new dots.
     fn learn(&mut self, old: DotRun, new: Dot) {
         if self.has(old.start) && self.has(old.start.plus(old.len - 1)) {
             return;
         }
         for (i, dot) in (0..).zip(old.dots()) {
             let new = new.plus(i);
-            // A known dot may have been restored again, and a hostile peer may claim a cycle.
+            // Skip a dot that already has a mapping, and a mapping that would form a cycle, which a hostile peer could send.
             if !self.has(dot) && self.now(new) != dot {
                 self.link(dot, new);
             }
@@ -451,7 +453,7 @@ impl Aliases {
         self.next(dot).is_some()
     }
 
-    /// Returns the current ID.
+    /// Returns the latest replacement of `dot`, or `dot` itself if it was never restored.
     pub(crate) fn now(&self, dot: Dot) -> Dot {
         let mut dot = dot;
         while let Some(next) = self.next(dot) {
@@ -488,8 +490,8 @@ impl Aliases {
         self.len() > 2 * self.then + ALIASES_PRUNE_MIN
     }
 
-    /// Keeps only the element aliases and the current aliases of `dots`. Others are read again from the
-    /// removal log when needed.
+    /// Prunes the table to the list element mappings and the mapping from each of `dots` to its latest replacement.
+    /// Other mappings are read from the removal log again when needed.
     pub(crate) fn keep(&mut self, dots: &BTreeSet<Dot>) {
         let mut kept = Self::default();
         for &dot in dots {
@@ -514,9 +516,9 @@ mod tests {
     use crate::testing::test;
     use crate::{ReplicaId, UndoManager, UndoOptions};
 
-    /// Otherwise each edit would shift the whole stack.
+    /// Dropping one step at a time would shift the whole undo stack on each edit.
     #[test]
-    fn old_steps_are_dropped_in_batches() {
+    fn undo_steps_above_depth_limit_are_dropped_in_batches() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::new(UndoOptions {
             depth: 10,
@@ -526,7 +528,9 @@ mod tests {
         let (mut moved, mut len) = (0, 0);
         for n in 0..100 {
             let mut edit = doc.edit_recorded(n, &mut undo);
-            edit.counter("c").add(1).expect("a small number");
+            edit.counter("c")
+                .add(1)
+                .expect("the total is within the limit");
             drop(edit);
             moved += usize::from(undo.undo.len() <= len);
             len = undo.undo.len();
@@ -538,15 +542,20 @@ mod tests {
     }
 
     #[test]
-    fn repeated_sets_are_coalesced() {
+    fn repeated_writes_to_a_map_key_are_coalesced() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::default();
-        doc.edit(0).map("shape").set("x", -1).expect("a short key");
+        doc.edit(0)
+            .map("shape")
+            .set("x", -1)
+            .expect("the key is within the limit");
         let before = doc.to_value();
         for frame in 0..600u32 {
             let mut edit = doc.edit_recorded(16 * u64::from(frame), &mut undo);
             for key in ["x", "y"] {
-                edit.map("shape").set(key, frame).expect("a short key");
+                edit.map("shape")
+                    .set(key, frame)
+                    .expect("the key is within the limit");
             }
         }
         let after = doc.to_value();
@@ -557,35 +566,37 @@ mod tests {
         assert_eq!(doc.to_value(), after);
     }
 
-    /// Otherwise each undo would scan the whole removal log and all steps.
+    /// Without remembering the read position, each undo would scan the whole removal log and all undo steps.
     #[test]
-    fn restorations_are_read_only_once() {
+    fn undo_does_not_rescan_old_removal_log_entries() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::default();
         let mut edit = doc.edit(0);
         let mut list = edit.list("l");
-        (0..100).for_each(|at| list.insert(at, "a").expect("at the end"));
+        (0..100).for_each(|at| list.insert(at, "a").expect("the index is in bounds"));
         drop(edit);
-        // Delete every other element, so that each needs its own alias.
+        // Delete every other element, so that restoring them needs a separate old-to-new dot mapping for each.
         let mut edit = doc.edit_recorded(0, &mut undo);
         let mut list = edit.list("l");
-        (0..50).for_each(|at| list.delete(at..at + 1).expect("it is there"));
+        (0..50).for_each(|at| list.delete(at..at + 1).expect("the range is in bounds"));
         drop(edit);
         assert!(undo.undo(&mut doc, 1_000).is_some());
         let mut came = 0;
         for at in 2..10 {
             let mut edit = doc.edit_recorded(1_000 * at, &mut undo);
-            edit.map("m").set("k", 1).expect("a short key");
+            edit.map("m")
+                .set("k", 1)
+                .expect("the key is within the limit");
             drop(edit);
             came = 0;
             doc.for_each_restored(&undo.names.seen, |_, _| came += 1);
             assert!(undo.undo(&mut doc, 1_000 * at).is_some());
         }
-        assert_eq!(came, 0, "all was known");
+        assert_eq!(came, 0, "no restoration is read twice");
     }
 
     #[test]
-    fn alias_cycles_are_ignored() {
+    fn restored_id_mapping_that_forms_a_cycle_is_ignored() {
         let dot = |replica| Dot::new(ReplicaId::new(replica), 5);
         let mut names = Aliases::default();
         for (old, new) in [(1, 2), (2, 3), (3, 1), (4, 4)] {

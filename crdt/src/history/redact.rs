@@ -10,19 +10,19 @@ use crate::state::DocState;
 use crate::types::MapItem;
 use crate::util::ordered::BTreeSet;
 
-/// The content to remove. An erasure may not list a key's earlier values, so maps and sets are
-/// redacted by key or value.
+/// The erased content to remove from recorded deltas. An erasure may not list the dots of a key's earlier values,
+/// so map entries are matched by key and set elements by value.
 #[derive(Debug, Default)]
 pub(super) struct Redaction {
     dots: DotSet,
-    /// Earlier erasures, except elements with live content. Concurrent writes in them may have been
-    /// deleted since, and no erasure lists them again.
+    /// The dots of earlier erasures, except elements that still have live content. Concurrent writes inside those
+    /// elements may have been deleted since, and must be removed although no new erasure lists them.
     earlier: DotSet,
     /// The erased map keys. A kind of `None` covers everything at the key.
     keys: BTreeSet<(Path, String, Option<Kind>)>,
     /// The erased set values.
     values: BTreeSet<(Path, Value)>,
-    /// Live dots, which were written later or concurrently and are kept.
+    /// The dots that are still live. They were written after the erasure or concurrently with it, so they are not removed.
     alive: DotSet,
     /// The containers that still exist, if only as tombstones.
     there: BTreeSet<Path>,
@@ -37,7 +37,7 @@ impl Redaction {
         }
     }
 
-    /// Collects the map keys and set values that the erased dots identify in `delta`.
+    /// Finds the entries of `delta` whose dots are erased, and records their map keys and set values.
     pub(super) fn look_at(&mut self, delta: &Delta) {
         let paths = paths(&delta.items);
         for (number, body) in &delta.items.bodies {
@@ -71,7 +71,7 @@ impl Redaction {
         }
     }
 
-    /// Exempts a document's live content, even at an erased key.
+    /// Excludes the live content of `now` from redaction, even if it is at an erased key.
     pub(super) fn spare(&mut self, now: &Doc) {
         let whole = now.whole();
         self.alive = DocState::dots_of(&whole.items);
@@ -106,7 +106,8 @@ impl Redaction {
         for (number, body) in &mut delta.items.bodies {
             let (path, gone) = (&paths[*number as usize], gone[*number as usize]);
             if gone && !self.there.contains(path) {
-                // Nothing references its tombstones, so the container's name can go.
+                // No later delta needs this container's tombstones. Empty its payload, so that its key is removed
+                // from the delta too.
                 *body = BodyPayload::none(body.kind());
                 continue;
             }

@@ -1,11 +1,11 @@
-//! Erasure: deletion that also removes content from journals.
+//! Erasure: deletion that also removes content from the recorded history.
 //!
-//! An erasure is a permanent, replicated record of dots, without content. A replica that merges it
-//! drops the affected containers, and a [`Journal`](crate::Journal) redacts its deltas.
+//! An erasure is a permanent, replicated list of dots, without content. A replica that merges it drops the affected
+//! containers, and a [`Journal`](crate::Journal) removes the content from its deltas.
 //!
-//! It covers only dots that the author still knows: overwritten values in the removal log, and
-//! uncollected tombstones. Dots that are already erased are skipped, or adjacent erasures would
-//! grow quadratically.
+//! An erasure covers only dots that its author can still find: overwritten values in the removal log, and
+//! tombstones that are not yet garbage-collected. Dots that are already erased are skipped. Otherwise each erasure
+//! would repeat the dots of its neighbours, and the total size would grow quadratically.
 
 use std::ops::Range;
 
@@ -96,7 +96,7 @@ impl NodeEdit<'_> {
         if dots.is_empty() {
             return Ok(false);
         }
-        // Erasing deleted content involves no other write that would check the limits.
+        // Check the replica and change limits here. If the content was already deleted, no earlier write has checked them.
         self.change.check_room()?;
         let by = self.change.dot();
         self.state.erase(by, dots.runs().collect());
@@ -193,7 +193,8 @@ impl ListEdit<'_> {
         self.delete(range)?;
         let before = start.checked_sub(1);
         let list = list::list(&self.0);
-        // Skip restored and kept elements, which may be visible elsewhere.
+        // Collect the tombstones in the deleted range, except those of elements that are still visible because they
+        // were restored or contain concurrent writes.
         let gone = dead_after(&list.cells, before);
         let gone = gone
             .dots()
@@ -202,7 +203,8 @@ impl ListEdit<'_> {
         known.extend(&self.0.known_at(gap.dots().map(Key::from)));
         known.extend(&gap);
         let mut known = known.difference(self.0.state.erased_dots());
-        // Always list the elements themselves. A restored one may already be among the erased dots.
+        // Erase the requested elements even if their IDs are already erased, which is possible for an element that
+        // was restored.
         known.extend(&elements.into_iter().collect());
         self.0.erased(first, known)?;
         Ok(())
@@ -277,7 +279,7 @@ impl TreeEdit<'_> {
         } else {
             vec![node]
         };
-        // Include the original cells. That of a restored node is already deleted, so `delete` will not list it.
+        // Add the nodes' own IDs. A restored node's ID is already a tombstone, so `delete` would not list it as removed.
         let own = nodes.iter().copied().filter(|&node| tree.cells.knows(node));
         let own: DotSet = own.collect();
         let mut known = self.0.known_at(nodes.into_iter().map(Key::from));

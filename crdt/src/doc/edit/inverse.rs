@@ -25,7 +25,7 @@ struct Restored {
     new: DotSet,
     /// The original write's dots, which must now be removed.
     gone: DotSet,
-    /// For a counter, the tallies that the inverse replaced.
+    /// For a counter, the per-replica totals that the inverse write replaced.
     replaced: RemovedContent,
 }
 
@@ -72,7 +72,7 @@ impl Edit<'_> {
         done.then_some(RecordedWrite { parts })
     }
 
-    /// Whether the write removed nothing but container links, and those containers are currently visible.
+    /// Whether the write removed only map entries of child containers, and those containers are currently visible.
     pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
         let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
             return false;
@@ -93,8 +93,8 @@ impl Edit<'_> {
             })
     }
 
-    /// Records that restored dots replace their originals, so that an erasure covers both and other
-    /// replicas do not restore them again.
+    /// Logs each restored dot as replacing its original dot. Erasing the new dot then also erases the original, and
+    /// other replicas do not restore the original a second time.
     pub(crate) fn record_restored(&mut self, news: Vec<(Dot, DotRun)>) {
         for (new, old) in news {
             if self.inner.store().is_element(new) {
@@ -147,7 +147,7 @@ impl NodeEdit<'_> {
             Ok(back(body, (part, with_contents), &gone, names, change))
         });
         let Ok((seen, new)) = written else {
-            unreachable!("what was there once can be there again")
+            unreachable!("reinserting removed content cannot fail")
         };
         self.state.containers.note(self.at, seen, self.events);
         match &part.lost {
@@ -171,13 +171,13 @@ impl NodeEdit<'_> {
     fn reinsert_in_counter(&mut self, plan: CounterUndo, names: &mut Aliases) -> Restored {
         let written = self.write_at(self.at, |body, change| {
             let Body::Counter(counter) = body else {
-                unreachable!("this is a counter")
+                unreachable!("the container is a counter")
             };
             plan.write(counter, names, change);
             Ok(ChangeKind::Counter)
         });
         let Ok((seen, new)) = written else {
-            unreachable!("a tally can be written anew")
+            unreachable!("rewriting a counter entry cannot fail")
         };
         self.state.containers.note(self.at, seen, self.events);
         Restored {
@@ -187,7 +187,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Allocates the containers whose links were restored, including those that stay empty.
+    /// Allocates the child containers of the restored map entries, including containers that stay empty.
     fn ensure_children(&mut self, entries: &[RemovedEntry]) {
         for entry in entries {
             if let EntryContent::Child(kind) = entry.what {
@@ -198,7 +198,7 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Re-anchors marks from the tombstones of restored characters to the new characters.
+    /// Moves formatting marks that are anchored to deleted characters onto the restored copies of those characters.
     fn move_marks(&mut self, pieces: &[(RestorePoint, Chars)], names: &mut Aliases) {
         let Body::Text(text) = &self.state.get(self.at).body else {
             return;
@@ -213,7 +213,7 @@ impl NodeEdit<'_> {
         let marks = text.marks.items_of(&old);
         let moved = self.write_at(self.at, |body, change| {
             let Body::Text(text) = body else {
-                unreachable!("this is a text")
+                unreachable!("the container is a text")
             };
             reinsert_marks(text, &marks, &[], names, change);
             let by = change.dot();
@@ -222,7 +222,7 @@ impl NodeEdit<'_> {
             Ok(ChangeKind::Text(TextPatch::of_marks(text.whole()).into()))
         });
         let Ok((seen, _)) = moved else {
-            unreachable!("marks can be moved")
+            unreachable!("re-anchoring marks cannot fail")
         };
         self.state.containers.note(self.at, seen, self.events);
     }
@@ -247,7 +247,7 @@ impl NodeEdit<'_> {
             Ok(body.remove(&dots))
         });
         let Ok((seen, _)) = written else {
-            unreachable!("what is there can be removed")
+            unreachable!("removing live dots cannot fail")
         };
         self.state.containers.note(self.at, seen, self.events);
         lost
@@ -303,7 +303,7 @@ pub(super) fn back(
     }
 }
 
-/// Reinserts entries at keys that hold only the write's own values.
+/// Reinserts removed map entries, except those that were already restored or whose key was written again after a deletion.
 fn reinsert_entries(
     map: &mut MapBody,
     entries: &[RemovedEntry],
@@ -372,8 +372,8 @@ fn reinsert_pieces(
         let mut chars = piece.as_str().chars();
         let end = spot.dot.plus(piece.extent().chars as u64);
         while spot.dot != end {
-            // Concurrent insertions stay between the characters, and restored characters are
-            // skipped.
+            // Restore the deleted run piece by piece. Split it where another replica inserted text, and skip
+            // characters that were already restored.
             let start = spot.dot;
             let len = end.seq - start.seq;
             let len = text.chars.side_by_side(DotRun { start, len });
@@ -391,7 +391,7 @@ fn reinsert_pieces(
                 spot.left = Some(new.plus(len - 1));
                 let at = text.chars.offset_of(new);
                 patches.push(TextPatch {
-                    at: at.expect("the characters were just put there"),
+                    at: at.expect("the characters were just inserted"),
                     deleted: Extent::default(),
                     inserted,
                 });
@@ -402,7 +402,7 @@ fn reinsert_pieces(
     patches
 }
 
-/// Maps the neighbours of a restore point to their current dots.
+/// Returns `spot` with each neighbouring element's dot replaced by its current dot, in case that element was restored too.
 fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
     let now = |dot: Option<Dot>| dot.map(|dot| names.now(dot));
     RestorePoint {
@@ -412,8 +412,8 @@ fn named(spot: &RestorePoint, names: &Aliases) -> RestorePoint {
     }
 }
 
-/// Reinserts marks, anchored to the current dots of their characters. `inner` holds sorted fallback anchors
-/// for characters that the text no longer knows.
+/// Reinserts formatting marks, anchored to the current dots of their characters. `inner` is a sorted table of
+/// fallback anchors, used if the text no longer has a tombstone for an anchor's character.
 fn reinsert_marks(
     text: &mut TextBody,
     marks: &[MapItem<MarkSpan, Value>],
@@ -428,7 +428,7 @@ fn reinsert_marks(
         let renamed = |anchor: Anchor| {
             let at = anchor.at.map(|dot| names.now(dot));
             let now = Anchor { at, ..anchor };
-            // A character that was restored and deleted again may have had another position.
+            // Keep the original anchor if the character's restored copy was deleted again and lies at a different position.
             let visibility = at.and_then(|dot| text.chars.visibility_of(dot));
             let is_gone = visibility.is_some_and(|visibility| !visibility.is_alive());
             let old = text.resolve(anchor).filter(|_| is_gone);
@@ -459,11 +459,11 @@ fn reinsert_marks(
     }
 }
 
-/// Decides which elements or nodes may get their previous position back.
+/// Decides whether undo may move a list element or tree node back to its previous position.
 struct Moves {
-    /// The moves that the write had seen. Any other move is later.
+    /// The moves that existed right after the write being undone. Undo must not override any other move, because it is newer.
     known: DotSet,
-    /// Whether an absent element may be moved too. It was visible only for its content, which is about to be restored.
+    /// Whether an element that is currently hidden may be moved too. Such an element reappears when undo restores its content.
     of_gone: bool,
 }
 
@@ -481,8 +481,8 @@ impl Moves {
     }
 }
 
-/// Converts cells to restore operations under their original IDs. Live elements are skipped, and an
-/// unknown list element gets a new ID.
+/// Builds the operations that restore deleted list elements or tree nodes under their original IDs. Live elements
+/// are skipped. A list element whose tombstone is gone gets a new ID.
 fn restore_cells<'a>(
     cells: &'a [(RestorePoint, Cell)],
     is_alive: &dyn Fn(Dot) -> bool,
@@ -496,7 +496,7 @@ fn restore_cells<'a>(
         |spot: &RestorePoint, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
     let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
     let lost: Vec<(Dot, &RestorePoint, &Cell)> = lost.collect();
-    // An element may have had several restore cells. Reinsert only the one that won.
+    // Concurrent undos may have restored the same element several times. Reinsert only the restoration that took precedence.
     let mut makers = BTreeMap::new();
     for &(element, spot, cell) in &lost {
         if cell.made().is_some() && !is_alive(element) {
@@ -510,7 +510,7 @@ fn restore_cells<'a>(
             (Cell::Place(_), Some(_)) => true,
             (_, maker) => maker == Some(&spot.dot),
         };
-    // Each cell takes one dot, so the new dots are known in advance and other cells can reference them.
+    // Each reinserted element or move takes one dot, so the new dots can be computed in advance and used in references.
     let next = Dot::new(change.replica(), change.last() + 1);
     let dots = (0..).map(|i| next.plus(i));
     let again: Vec<_> = lost.into_iter().filter(comes).zip(dots).collect();
@@ -526,7 +526,7 @@ fn restore_cells<'a>(
             (Cell::Place(moved), _) => Cell::Place(Box::new(MoveOp {
                 of,
                 under: moved.under,
-                // Keep the timestamp, so that the same move wins again.
+                // Keep the move's timestamp, so that it ranks against concurrent moves as it did before.
                 stamp: moved.stamp.min(change.stamp()),
             })),
             (_, Some(made)) if of != new => {
@@ -583,13 +583,13 @@ fn reinsert_nodes(
 
 /// The inverse of a write to a counter.
 pub(super) struct CounterUndo {
-    /// This replica's new totals, if its tally is rewritten.
+    /// This replica's new increment and decrement totals, or `None` if its counter entry is not rewritten.
     says: Option<Sums>,
-    /// The dots of the removed tallies that the new tally restores.
+    /// The dots of the removed counter entries whose amounts the new entry restores.
     again: Vec<Dot>,
-    /// The write's dots to remove.
+    /// The dots that the original write created and that the inverse must remove.
     pub(super) gone: DotSet,
-    /// The tallies that the inverse replaces, and the amount that it adds.
+    /// The counter entries that the inverse replaces and the amount that it adds, recorded for redo.
     pub(super) replaced: RemovedContent,
 }
 
@@ -637,7 +637,7 @@ impl Sums {
 }
 
 impl CounterUndo {
-    /// Returns `None` if nothing is left of the write, or the counter was deleted since.
+    /// Computes the inverse of a counter write. Returns `None` if the write has no remaining effect or the counter was deleted.
     pub(super) fn new(
         counter: &PnCounter,
         part: &ContainerWrite,
@@ -669,7 +669,7 @@ impl CounterUndo {
         let there = counter.tally_of(made.replica)?;
         let opposite = added.saturating_neg();
         if there.dot != made {
-            // The tally was replaced since the write, so subtract the amount from the current one.
+            // This replica's counter entry has changed since the write, so subtract the added amount from the current totals.
             return (added != 0).then(|| Self {
                 says: Some(says.without(added)),
                 again,
@@ -697,7 +697,7 @@ impl CounterUndo {
         })
     }
 
-    /// Writes this replica's new tally, if there is one.
+    /// Writes this replica's new totals to the counter, if the inverse changes them.
     pub(super) fn write(&self, counter: &mut PnCounter, names: &mut Aliases, change: &mut Change) {
         if let Some(Sums { up, down }) = self.says {
             let new = counter.put(up, down, change);

@@ -202,13 +202,13 @@ impl ListEdit<'_> {
 pub(in crate::doc) fn list<'a>(node: &'a NodeEdit<'_>) -> &'a ListBody {
     match &node.state.get(node.at).body {
         Body::List(list) => list,
-        _ => unreachable!("this is a list"),
+        _ => unreachable!("the container is a list"),
     }
 }
 
 fn list_mut(body: &mut Body) -> &mut ListBody {
     match body {
         Body::List(list) => list,
-        _ => unreachable!("this is a list"),
+        _ => unreachable!("the container is a list"),
     }
 }

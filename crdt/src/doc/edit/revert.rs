@@ -188,7 +188,8 @@ impl NodeEdit<'_> {
         if is_seen(self) {
             return;
         }
-        // Another link has a timestamp from a fast clock. Rewrite all links, the wanted one last.
+        // Another container at the key still wins, because its entry has a timestamp from a fast clock. Rewrite the
+        // entries of all containers at the key, the wanted one last.
         let marked = others.into_iter().filter(|segment| self.now().has(segment));
         let marked: Vec<PathSegment> = marked.collect();
         for segment in marked.into_iter().chain(wanted) {
@@ -246,7 +247,7 @@ impl NodeEdit<'_> {
 
     fn restore_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
         let now = &text(self).chars;
-        // The common ranges: old offset, new offset and length.
+        // The text ranges that exist in both states, as (old offset, new offset, length).
         let mut both = Vec::new();
         let mut was_at = 0;
         for (start, chars) in then.chars.shown() {
@@ -276,7 +277,8 @@ impl NodeEdit<'_> {
             let old = then.chars.slice(start, end);
             let now = &text(self).chars;
             let (start, end) = now.resolve_range(Unit::Chars, is.clone())?;
-            // An earlier revert may have restored the same text under other dots, so replace only what differs.
+            // An earlier revert may have reinserted the same text under new dots, so compare the strings and
+            // replace only the difference.
             let (old, at, end) = unlike(&old, &now.slice(start, end));
             TextEdit(self.again()).replace(is.start + at..is.start + end, old)?;
         }
@@ -321,7 +323,7 @@ impl NodeEdit<'_> {
         };
         self.write(|body, change| {
             let Body::Text(text) = body else {
-                unreachable!("this is a text")
+                unreachable!("the container is a text")
             };
             let mut places = text.places_of(name);
             for (start, end, value) in ranges {
@@ -392,7 +394,7 @@ impl NodeEdit<'_> {
         wanted.collect()
     }
 
-    /// Matches equal elements that were restored earlier under other IDs.
+    /// Pairs each unmatched element of the old list with an equal current element, which may be a restored copy with a new ID.
     fn find_equal(&self, then: PastContainer<'_>, wanted: &mut [TargetElement]) {
         let kept: BTreeSet<Dot> = wanted.iter().filter_map(|wanted| wanted.now).collect();
         let Some(list) = list(self.now()) else {
@@ -424,14 +426,14 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Whether an element is a container of this kind, or a plain value for `None`.
+    /// Whether the list element is a container of `kind`. If `kind` is `None`, whether it is a plain value.
     fn is_of(&self, element: Dot, kind: Option<Kind>) -> bool {
         let element = list(self.now()).and_then(|list| list.by_dot(element));
         element.map(kind_of) == Some(kind)
     }
 
-    /// Whether the element still exists and can be reverted in place. A kept element must already be equal,
-    /// because changing its surviving content could hide it.
+    /// Whether the element still exists and can be reverted in place. A deleted element that is visible only
+    /// because it has live content must already be equal, because changing that content could hide it.
     fn is_same(&self, then: PastContainer<'_>, element: Dot, kind: Option<Kind>) -> bool {
         let Some(now) = list(self.now()) else {
             return false;
@@ -519,7 +521,7 @@ impl NodeEdit<'_> {
         };
         self.write(|body, change| {
             let Body::List(list) = body else {
-                unreachable!("this is a list")
+                unreachable!("the container is a list")
             };
             let first = list.insert(at, cells, change);
             for (wanted, i) in wanted.iter_mut().zip(0..) {
@@ -538,7 +540,10 @@ impl NodeEdit<'_> {
         let was = tree(then).unwrap_or(&nothing);
         let mut names = self.names_now(then, was);
         self.find_equal_nodes(then, was, &mut names);
-        let (now, mut left) = (tree(self.now()).expect("this is a tree"), DotSet::new());
+        let (now, mut left) = (
+            tree(self.now()).expect("the container is a tree"),
+            DotSet::new(),
+        );
         for node in all_nodes(was.shape()) {
             if !names.contains_key(&node) {
                 left.extend(&now.places_of(node));
@@ -561,10 +566,10 @@ impl NodeEdit<'_> {
     }
 
     fn shape(&self) -> &Hierarchy {
-        tree(self.now()).expect("this is a tree").shape()
+        tree(self.now()).expect("the container is a tree").shape()
     }
 
-    /// Matches nodes with equal data, parent and order that were restored under other IDs.
+    /// Pairs nodes of the old tree with current nodes that have another ID but equal data, parent and sibling order.
     fn find_equal_nodes(&self, then: PastContainer<'_>, was: &TreeBody, names: &mut NodeAliases) {
         let taken: BTreeSet<Dot> = names.values().copied().collect();
         let mut open = vec![None];
@@ -589,10 +594,11 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Returns the earlier nodes that still exist, each mapped to itself. A kept node qualifies only if it
-    /// was also kept then and has the same data, because changing its data could hide it.
+    /// Returns the nodes of the old tree that still exist, each mapped to itself. A deleted node that is visible
+    /// only because it has live data counts only if it was in that state in the old tree too, with equal data.
+    /// Changing its data could hide it.
     fn names_now(&self, then: PastContainer<'_>, was: &TreeBody) -> NodeAliases {
-        let now = tree(self.now()).expect("this is a tree");
+        let now = tree(self.now()).expect("the container is a tree");
         let same = |node: Dot| {
             let data = data_of(node);
             let now = self.now().child(&data).to_value();
@@ -625,7 +631,7 @@ impl NodeEdit<'_> {
                     let start = start.map_or(0, |there| there + 1);
                     let mut index = self.index_before(next, under, None);
                     for &node in &wanted[start..end] {
-                        // A kept node may already be among the siblings.
+                        // A deleted node that still has live data is visible, so it may already be among the siblings.
                         if self.shape().has(node) {
                             index = self.index_before(next, under, Some(node));
                         }
@@ -633,7 +639,7 @@ impl NodeEdit<'_> {
                         let made = TreeEdit(self.again()).create_as(Some(node), under, index)?;
                         names.insert(node, made);
                         index += 1;
-                        // This node's orphans return under it.
+                        // Restoring the node moves its surviving children back under it, which can shift the sibling indexes.
                         if self.shape().children(under).len() != len + 1 {
                             index = self.index_before(next, under, None);
                         }
@@ -655,11 +661,11 @@ impl NodeEdit<'_> {
         under: Option<Dot>,
         names: &NodeAliases,
     ) -> BTreeSet<Dot> {
-        let now = tree(self.now()).expect("this is a tree");
+        let now = tree(self.now()).expect("the container is a tree");
         let here = now.shape().children(under).iter().enumerate();
         let here: BTreeMap<Dot, usize> = here.map(|(at, &node)| (node, at)).collect();
         let mut there: Vec<(Dot, usize)> = Vec::new();
-        // Kept nodes are always last, so no node can be placed after them.
+        // Deleted nodes that are visible only because of their data always sort last, so no node can be placed after them.
         let mut at_end = true;
         for node in wanted.iter().rev() {
             let found = names
@@ -667,7 +673,8 @@ impl NodeEdit<'_> {
                 .and_then(|node| Some((*node, *here.get(node)?)));
             let kept = found.is_some_and(|(node, _)| !now.has_cell(node));
             at_end &= kept;
-            // An orphan cannot stay if its parent is about to be restored, because it will move under that parent.
+            // A node whose deleted parent is about to be restored cannot stay in place, because it will move back
+            // under that parent.
             let awaited = found.and_then(|(node, _)| now.shape().awaited_by(node));
             let leaves = awaited.is_some_and(|gone| was.has(gone));
             if let Some((node, at)) = found.filter(|_| (!kept || at_end) && !leaves) {
@@ -773,7 +780,7 @@ fn says(segment: &Segment, name: &str) -> Value {
 fn add(differences: &mut MarkDiff, name: &str, (start, end): (usize, usize), value: Value) {
     let ranges = differences.entry(name.to_owned()).or_default();
     match ranges.last_mut() {
-        // Each embed needs its own one-character mark.
+        // Never merge the ranges of embeds, such as images: each needs its own one-character mark.
         Some((_, last_end, last)) if *last_end == start && *last == value && name != EMBED => {
             *last_end = end;
         }
@@ -805,7 +812,8 @@ fn list(of: PastContainer<'_>) -> Option<&ListBody> {
     }
 }
 
-/// The maximum number of passes over a tree. Removing a winning move can activate another, which takes a further pass.
+/// The maximum number of passes when reverting a tree. Removing a node's latest move can make an older concurrent
+/// move take effect, which needs another pass.
 const TREE_PASSES_MAX: usize = 8;
 
 /// Maps earlier node IDs to current ones.

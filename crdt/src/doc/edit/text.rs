@@ -106,7 +106,8 @@ impl TextEdit<'_> {
         Ok(())
     }
 
-    /// Takes the mark positions from the cache, or computes them. The caller puts them back.
+    /// Removes the resolved offsets of the text's formatting marks from the cache, or computes them. The caller
+    /// must return them to the cache.
     fn places(&self) -> MarkPositions {
         self.0
             .state
@@ -222,15 +223,15 @@ impl TextEdit<'_> {
         text(&self.0)
     }
 
-    /// Returns the visible length in both units.
+    /// Returns the length of the text in Unicode scalar values and in UTF-16 code units.
     pub fn extent(&self) -> Extent {
         text(&self.0).extent()
     }
 }
 
 impl NodeEdit<'_> {
-    /// The fast path of [`TextEdit::replace_in`], for a [plain](NodeEdit::is_plain) write. Returns `None` if
-    /// the text has marks.
+    /// The fast path of [`TextEdit::replace_in`], for a write that needs no change events or undo record. Returns
+    /// `None` if the text has formatting marks.
     #[inline(always)]
     fn replace_fast(
         &mut self,
@@ -266,7 +267,7 @@ impl NodeEdit<'_> {
 pub(in crate::doc) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a LazyText {
     match &node.state.get(node.at).body {
         Body::Text(text) => text,
-        _ => unreachable!("this is a text"),
+        _ => unreachable!("the container is a text"),
     }
 }
 
@@ -279,6 +280,6 @@ fn text_mut(body: &mut Body) -> &mut TextBody {
 fn part_mut(body: &mut Body) -> &mut LazyText {
     match body {
         Body::Text(text) => text,
-        _ => unreachable!("this is a text"),
+        _ => unreachable!("the container is a text"),
     }
 }

@@ -19,7 +19,7 @@ impl TreeEdit<'_> {
         self.create_as(None, under, index)
     }
 
-    /// Like [`Self::create`]. With `again`, restores that deleted node under its original ID.
+    /// Creates a node like [`Self::create`]. If `again` is the ID of a deleted node, restores that node under its original ID.
     pub(super) fn create_as(
         &mut self,
         again: Option<Dot>,
@@ -88,13 +88,13 @@ impl TreeEdit<'_> {
 pub(in crate::doc) fn tree<'a>(node: &'a NodeEdit<'_>) -> &'a TreeBody {
     match &node.state.get(node.at).body {
         Body::Tree(tree) => tree,
-        _ => unreachable!("this is a tree"),
+        _ => unreachable!("the container is a tree"),
     }
 }
 
 fn tree_mut(body: &mut Body) -> &mut TreeBody {
     match body {
         Body::Tree(tree) => tree,
-        _ => unreachable!("this is a tree"),
+        _ => unreachable!("the container is a tree"),
     }
 }

@@ -114,7 +114,7 @@ impl MapEdit<'_> {
     }
 }
 
-/// Returns the dots of all values and child links at `key`.
+/// Returns the dots of all plain values and child container entries at `key`.
 fn dots_at(body: &Body, key: &str) -> DotSet {
     match body {
         Body::Map(map) => map.dots_at(key).collect(),
@@ -125,7 +125,7 @@ fn dots_at(body: &Body, key: &str) -> DotSet {
 fn map(body: &mut Body) -> &mut MapBody {
     match body {
         Body::Map(map) => map,
-        _ => unreachable!("this is a map"),
+        _ => unreachable!("the container is a map"),
     }
 }
 
@@ -144,7 +144,7 @@ impl SetEdit<'_> {
         self.0.record_removal(|body| dots_of(body, &value));
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
-                unreachable!("this is a set")
+                unreachable!("the container is a set")
             };
             let start = set.add(value, change);
             change.made = Some(DotRun { start, len: 1 });
@@ -169,7 +169,7 @@ impl SetEdit<'_> {
         self.0.record_removal(|_| dots);
         self.0.write(|body, change| {
             let Body::Set(set) = body else {
-                unreachable!("this is a set")
+                unreachable!("the container is a set")
             };
             Ok((set.delete(value, change), ChangeKind::Set))
         })
@@ -188,7 +188,7 @@ fn dots_of(body: &Body, value: &Value) -> DotSet {
 pub struct CounterEdit<'e>(pub(in crate::doc) NodeEdit<'e>);
 
 impl NodeEdit<'_> {
-    /// Records the amount and this replica's current tally before an addition, if the edit is recorded for undo.
+    /// Stores the added amount and this replica's previous totals in the undo record, if the edit is recorded for undo.
     fn record_addition(&mut self, added: i64, own: impl FnOnce(&Body) -> Option<Tally>) {
         if let Some(record) = &mut self.state.record {
             let own = own(&self.state.containers.get(self.at).body);
@@ -214,7 +214,7 @@ impl CounterEdit<'_> {
         self.0.write_made(
             |body, change| {
                 let Body::Counter(counter) = body else {
-                    unreachable!("this is a counter")
+                    unreachable!("the container is a counter")
                 };
                 let start = counter.add(by, change)?;
                 change.made = Some(DotRun { start, len: 1 });

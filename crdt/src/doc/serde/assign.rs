@@ -82,7 +82,7 @@ impl ListEdit<'_> {
     }
 }
 
-/// Assigns recursively. The shape's depth is already checked, which bounds the recursion.
+/// Makes the container equal to `shape`, recursively. The caller has checked the depth of `shape`, which bounds the recursion.
 fn assign(node: NodeEdit<'_>, shape: Shape) -> Result<(), AssignError> {
     match (node.kind(), shape) {
         (Kind::Map, Shape::Map(fields)) => assign_map(node.into(), fields),
@@ -129,7 +129,7 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     let Some(kind) = shape.kind() else {
         return Ok(map.set(key, shape.into_value())?);
     };
-    // The currently visible item may be newer than the container and would hide it.
+    // Delete the item that is currently at the key. It may have a newer timestamp than the container and would hide it.
     if there {
         map.delete(key)?;
     }
@@ -137,7 +137,8 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     assign(map.child(key, kind), shape)
 }
 
-/// Accepts a list for a tree only if the two are equal. Replacing the tree with a list would lose its node IDs.
+/// Assigns a list to a tree container: does nothing if they are equal, and fails otherwise. Replacing the tree with
+/// a list would lose its node IDs.
 fn keep_tree(tree: ItemRef<'_>, list: &Shape) -> Result<(), AssignError> {
     let advice =
         "this is a tree, which cannot be assigned to; leave it as it is, or delete it first";
@@ -155,7 +156,8 @@ fn assign_list(mut list: ListEdit<'_>, items: Vec<Shape>) -> Result<(), AssignEr
     let mut kept = common(lens, |at, item| items[item].is(&found[at]));
     drop(found);
     kept.push(lens);
-    // Do not update a kept element in place. It would disappear if its surviving content were replaced.
+    // Do not update in place a deleted element that is visible only because it has live content. Replacing that
+    // content would make the element disappear.
     let now = list.0.found().as_list();
     let old = old
         .into_iter()
@@ -201,7 +203,7 @@ fn assign_element(
     if let Some(tree) = there.filter(|_| kind == Some(Kind::Tree) && item.fits(Kind::List)) {
         return keep_tree(tree, &item);
     }
-    // Insert first, while the old element can still serve as the parent.
+    // Insert before deleting, so that the new element can be anchored to the old one.
     insert(list, index, item)?;
     Ok(list.delete(index + 1..index + 2)?)
 }
@@ -278,7 +280,8 @@ fn assign_counter(counter: &mut CounterEdit<'_>, sum: i64) -> Result<(), EditErr
 /// The maximum number of element pairs for an exact diff.
 const COMPARISONS_MAX: usize = 1 << 14;
 
-/// Look-ahead windows for larger diffs. They are small because a comparison can be expensive.
+/// The window sizes, as (old elements, new elements), in which a large diff looks for the next match. They are
+/// small because a comparison can be expensive.
 const WINDOWS: [(usize, usize); 3] = [(32, 32), (4, 256), (256, 4)];
 
 /// Returns the index pairs of a common subsequence, in order. O(n).
@@ -379,7 +382,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn small_diff_finds_longest_subsequence(
+        fn diff_of_short_sequences_finds_longest_common_subsequence(
             old in prop::collection::vec(0..4u8, 0..8),
             new in prop::collection::vec(0..4u8, 0..8),
         ) {
@@ -392,7 +395,7 @@ mod tests {
 
     /// Covers single insertions and deletions, and blocks of 200, spread over a long sequence.
     #[test]
-    fn large_diff_finds_sparse_changes() {
+    fn diff_of_long_sequences_finds_scattered_changes() {
         let old: Vec<usize> = (0..10_000).collect();
         let mut new = old.clone();
         new.retain(|at| at % 1_000 != 5 && !(3_000..3_200).contains(at));
@@ -405,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn diff_beyond_windows_keeps_only_ends() {
+    fn diff_without_nearby_match_keeps_only_common_prefix_and_suffix() {
         let (old, new) = (10 + 200 + 10, 10 + 300 + 10);
         // The sequences match at both ends and at one position in between.
         let same = |a: usize, b: usize| {

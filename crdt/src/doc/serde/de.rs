@@ -13,7 +13,7 @@ use crate::model::{Kind, Value, ValueMap};
 #[derive(Clone, Copy)]
 pub(crate) struct DocDeserializer<'a> {
     at: At<'a>,
-    /// Whether an `Option` reads as `None`. Other types read a missing container as empty.
+    /// Whether deserializing an `Option` yields `None`. Any other type reads a missing container as empty.
     none: bool,
 }
 
@@ -461,7 +461,7 @@ impl<'a> ListRef<'a> {
         self.0.read_as(Kind::List)
     }
 
-    /// Whether the element at `index` is deleted, but visible because it has surviving content.
+    /// Whether the element at `index` was deleted, but stays visible because a concurrent write left live content in it.
     pub(crate) fn is_kept(&self, index: usize) -> bool {
         let list = self.list();
         list.is_some_and(|list| list.get(index).is_some_and(|(dot, _)| list.is_kept(dot)))

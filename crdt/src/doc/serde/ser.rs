@@ -14,7 +14,7 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 /// The document representation of a Rust value.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Shape {
-    /// `None`. It never occurs inside another shape.
+    /// A Rust `None`. This variant never occurs inside another `Shape`.
     Absent,
     Plain(Value),
     Map(BTreeMap<String, Shape>),
@@ -29,8 +29,8 @@ impl Shape {
         value.serialize(ShapeSerializer::default())
     }
 
-    /// Returns the shape of existing content, for [`Self::is`]. A tree is its plain value, and a
-    /// counter beyond `i64` equals nothing.
+    /// Converts existing document content to a `Shape`, for comparison with [`Self::is`]. A tree becomes a plain
+    /// value, and a counter beyond `i64` becomes a shape that never compares equal.
     pub(crate) fn found(item: ItemRef<'_>) -> Self {
         match item {
             ItemRef::Container(node, Kind::Map) => {
@@ -83,7 +83,8 @@ impl Shape {
         }
     }
 
-    /// Returns the kind of container to create if no existing one [fits](Self::fits), or `None` for a plain value.
+    /// Returns the kind of container that stores this value by default, or `None` for a plain value. An existing
+    /// container of another kind is reused if it [fits](Self::fits).
     pub(crate) fn kind(&self) -> Option<Kind> {
         match self {
             Self::Absent | Self::Plain(_) => None,
@@ -130,8 +131,8 @@ impl Shape {
         }
     }
 
-    /// Whether assigning this shape to the [existing](Self::found) one would write nothing. The cost is
-    /// bounded by the smaller shape.
+    /// Whether assigning `self` over the [existing content](Self::found) `found` would write nothing. The cost is
+    /// bounded by the smaller of the two.
     pub(crate) fn is(&self, found: &Self) -> bool {
         match (self, found) {
             (shape, Self::Plain(value)) => shape.is_value(value),
@@ -233,7 +234,7 @@ impl ShapeSerializer {
     }
 }
 
-/// How to finish a struct, map, tuple or sequence.
+/// The kind of `Shape` that a struct, map, tuple or sequence becomes when its serialization ends.
 enum End {
     Container,
     Plain,
@@ -336,7 +337,8 @@ impl Serializer for ShapeSerializer {
             }
             (PLAIN, Shape::Absent) => Shape::Absent,
             (PLAIN, shape) => Shape::Plain(shape.into_value()),
-            // A missing key deserializes as `None`, but not as a newtype around `None`.
+            // Store a newtype around `None` as `null`. Omitting the key would not work, because serde cannot read a
+            // missing key as a newtype.
             (_, Shape::Absent) => Shape::Plain(Value::Null),
             (_, shape) => shape,
         })
