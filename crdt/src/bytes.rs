@@ -24,7 +24,7 @@ struct Fault {
     is_over_expanded: bool,
 }
 
-/// As it is displayed: to quote a text takes the standard library 5 KB of the npm package.
+/// Prints the same text as `Display`. The derived `Debug` escapes strings, which would add 5 KB to the npm package.
 impl fmt::Debug for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -63,16 +63,16 @@ impl DecodeError {
 pub struct Reader<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) offset: usize,
-    /// The cursors of shared columns. The next fields hold the current column and the bytes left in
-    /// the rest.
+    /// The read position in each column, if all containers share one set of columns. `column_cursor` is the index
+    /// of the current column, and `elsewhere` is the number of unread bytes in the other columns.
     cursors: Vec<ColumnCursor<'a>>,
     column_cursor: usize,
     elsewhere: usize,
-    /// The minimum size of the items that were counted but not yet read.
+    /// The minimum number of bytes needed by items whose count has been read but whose content has not.
     owed: usize,
-    /// What may still be counted, where the bytes there are do not bound it: they were compressed.
+    /// The allocation budget: the maximum `weight`. It limits decompressed input, whose own length is not a safe bound.
     room: usize,
-    /// The total weight charged so far. Weight measures allocations in bytes of input.
+    /// The memory allocated for decoded items so far, measured as the minimum encoded size of those items.
     weight: usize,
 }
 
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A reader that refuses to count more than this.
+    /// Creates a reader with an allocation budget of `room` bytes; see [`Self::weigh`].
     pub(crate) fn with_room(bytes: &'a [u8], room: usize) -> Self {
         Self {
             room,
@@ -99,10 +99,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Notes that memory is taken for what takes so many bytes at least.
+    /// Charges an allocation to the reader's budget. `bytes` is the minimum encoded size of the allocated items.
     ///
     /// # Errors
-    /// When that is more than the input may take.
+    /// If the total exceeds the budget.
     pub(crate) fn weigh(&mut self, bytes: usize) -> Result<(), DecodeError> {
         self.weight = self.weight.saturating_add(bytes);
         if self.weight > self.room {
@@ -111,12 +111,12 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// All that was noted so.
+    /// Returns the total that [`Self::weigh`] has charged to the allocation budget.
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
 
-    /// The bytes that are left.
+    /// Consumes and returns all unread bytes.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         let rest = &self.bytes[self.offset..];
         self.offset = self.bytes.len();
@@ -133,7 +133,7 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.offset
     }
 
-    /// How many bytes are left for what is yet to be counted.
+    /// Returns the number of unread bytes in all columns, minus those reserved for items whose count was already read.
     pub(crate) fn free(&self) -> usize {
         (self.remaining() + self.elsewhere).saturating_sub(self.owed)
     }
@@ -144,7 +144,7 @@ impl<'a> Reader<'a> {
         self.fault(reason, None)
     }
 
-    /// Creates a limit error at the current offset.
+    /// Creates an error at the current offset for input that exceeds the limit `max`.
     pub fn over(&self, reason: &'static str, max: impl TryInto<u64>) -> DecodeError {
         self.fault(reason, max.try_into().ok())
     }
@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
         error
     }
 
-    /// See [`DecodeError::is_over_expanded`].
+    /// Creates the error for compressed input that expands too much; see [`DecodeError::is_over_expanded`].
     #[cold]
     pub(crate) fn over_expanded(&self) -> DecodeError {
         let mut error = self.error("compressed data exceeds the expansion limit");
@@ -195,7 +195,7 @@ impl<'a> Reader<'a> {
     /// If it is truncated, exceeds 64 bits or is not minimally encoded.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn varint(&mut self) -> Result<u64, DecodeError> {
-        // Most are short.
+        // Fast path: most varints take one byte.
         if let Some(&byte) = self.bytes.get(self.offset).filter(|&&byte| byte < 0x80) {
             self.offset += 1;
             return Ok(u64::from(byte));
@@ -205,7 +205,7 @@ impl<'a> Reader<'a> {
 
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     fn long_varint(&mut self) -> Result<u64, DecodeError> {
-        // Most remaining numbers take two or three bytes.
+        // Most multi-byte varints take two or three bytes.
         if let Some(&[a, b, c]) = self.bytes.get(self.offset..self.offset + 3) {
             let low = u64::from(a & 0x7f) | u64::from(b & 0x7f) << 7;
             if b < 0x80 && b > 0 {
@@ -249,7 +249,7 @@ impl<'a> Reader<'a> {
         Ok((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
     }
 
-    /// So many signed numbers, one after the other.
+    /// Reads `count` zigzag-encoded integers.
     ///
     /// # Errors
     /// As [`Self::times`] and [`Self::signed`].
@@ -272,7 +272,7 @@ impl<'a> Reader<'a> {
     pub fn u64_le(&mut self) -> Result<u64, DecodeError> {
         let raw = self.raw(8)?;
         Ok(u64::from_le_bytes(
-            raw.try_into().expect("raw gave the eight bytes asked for"),
+            raw.try_into().expect("`raw(8)` returns eight bytes"),
         ))
     }
 
@@ -331,7 +331,7 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Like [`Self::count`], where a count above `max` exceeds `limit`.
+    /// Reads an item count like [`Self::count`], but reports a count above `max` as a violation of `limit`.
     pub(crate) fn count_within(
         &mut self,
         max: usize,
@@ -345,7 +345,7 @@ impl<'a> Reader<'a> {
             })
     }
 
-    /// Like [`Self::many`], where a count above `max` exceeds `limit`.
+    /// Reads a count and its items like [`Self::many`], but reports a count above `max` as a violation of `limit`.
     pub(crate) fn many_within<T>(
         &mut self,
         max: usize,
@@ -388,7 +388,7 @@ impl<'a> Reader<'a> {
         self.each(count, bytes_each, read)
     }
 
-    /// The things of which [`Self::count`] has read how many there are.
+    /// Reads `count` items with `read`. The count must come from [`Self::count`].
     pub(crate) fn each<T>(
         &mut self,
         count: usize,
@@ -438,7 +438,7 @@ impl<'a> Reader<'a> {
 #[derive(Default, Debug)]
 pub struct Writer {
     bytes: Vec<u8>,
-    /// The weight that a reader will charge; see [`Reader::weigh`].
+    /// The total that decoding this output will charge to the reader's allocation budget; see [`Reader::weigh`].
     weight: usize,
 }
 
@@ -448,23 +448,23 @@ impl Writer {
         Self::default()
     }
 
-    /// A writer that goes on after these bytes.
+    /// Creates a writer that appends to `bytes`.
     pub(crate) fn after(bytes: Vec<u8>) -> Self {
         Self { bytes, weight: 0 }
     }
 
-    /// The count of things that follow, as [`Reader::count`](Reader::count) reads it.
+    /// Writes the number of following items, in the format that [`Reader::count`] reads.
     pub(crate) fn count(&mut self, count: usize, bytes_each: usize) {
         self.varint(count as u64);
         self.weigh(count.saturating_mul(bytes_each));
     }
 
-    /// Notes that a reader will take memory for what takes so many bytes at least.
+    /// Records that decoding this output will charge `bytes` more to the reader's allocation budget.
     pub(crate) fn weigh(&mut self, bytes: usize) {
         self.weight = self.weight.saturating_add(bytes);
     }
 
-    /// All that was noted so.
+    /// Returns the total that decoding this output will charge to the reader's allocation budget.
     pub(crate) fn weight(&self) -> usize {
         self.weight
     }
@@ -475,7 +475,7 @@ impl Writer {
         self.bytes.push(byte);
     }
 
-    /// So many bytes that are the same.
+    /// Writes `count` copies of `byte`.
     pub(crate) fn fill(&mut self, byte: u8, count: usize) {
         self.bytes.resize(self.bytes.len() + count, byte);
     }
@@ -483,7 +483,7 @@ impl Writer {
     /// Writes an unsigned LEB128 integer.
     #[cfg_attr(not(target_arch = "wasm32"), inline)]
     pub fn varint(&mut self, number: u64) {
-        // Most are short.
+        // Fast path: most varints take one byte.
         if number < 0x80 {
             self.bytes.push(number as u8);
         } else {
@@ -492,7 +492,7 @@ impl Writer {
     }
 
     fn long_varint(&mut self, mut number: u64) {
-        // Most remaining numbers take two or three bytes.
+        // Most multi-byte varints take two or three bytes.
         let [a, b, c] = [0, 7, 14].map(|shift| (number >> shift) as u8);
         if number < 1 << 14 {
             return self.bytes.extend_from_slice(&[a | 0x80, b]);
@@ -524,7 +524,7 @@ impl Writer {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// What another has written, which is empty then.
+    /// Appends the bytes of `other` and leaves `other` empty.
     pub(crate) fn append(&mut self, other: &mut Self) {
         self.bytes.append(&mut other.bytes);
         self.weigh(std::mem::take(&mut other.weight));
@@ -561,7 +561,8 @@ fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)).cast_unsigned()
 }
 
-/// The bytes of a number of 28 bits at most, least first, and how many they are; without a branch.
+/// Encodes a number of at most 28 bits as a varint, without branching. Returns the bytes as a little-endian word,
+/// and their count.
 #[inline(always)]
 pub(crate) fn varint_word(number: u32) -> (u32, usize) {
     let halves = number & 0x3fff | (number & 0xfff_c000) << 2;
@@ -581,7 +582,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn numbers_come_back(unsigned: u64, signed: i64, text: String) {
+        fn integers_and_strings_round_trip(unsigned: u64, signed: i64, text: String) {
             let mut out = Writer::new();
             out.varint(unsigned);
             out.signed(signed);
@@ -597,7 +598,7 @@ mod tests {
         }
 
         #[test]
-        fn a_number_has_one_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
+        fn reader_accepts_only_the_shortest_varint_encoding(bytes in prop::collection::vec(any::<u8>(), 0..12)) {
             let mut input = Reader::new(&bytes);
             let read = input.varint();
             if let Ok(number) = read {
@@ -609,7 +610,7 @@ mod tests {
     }
 
     #[test]
-    fn a_count_is_bounded_by_what_is_there() {
+    fn item_count_larger_than_remaining_input_is_rejected() {
         let mut out = Writer::new();
         out.varint(1 << 40);
         let bytes = out.into_vec();

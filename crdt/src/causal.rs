@@ -39,8 +39,8 @@ pub trait DotStore: Default {
     /// If the items contradict the store or reference unknown elements.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<Self::Plan, MergeError>;
 
-    /// Inserts the items whose dots are not in `seen`. They must have passed [`Self::check`]. The
-    /// plan only saves work and does not affect the result.
+    /// Inserts the items whose dots are not in `seen`. The items must have passed [`Self::check`]. The `Plan` from
+    /// that check only saves work and does not affect the result.
     fn join(
         &mut self,
         items: &Self::Items,

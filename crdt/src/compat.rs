@@ -100,5 +100,6 @@ impl OpHeader {
     }
 }
 
-// `SmallVec` would otherwise add a `RefUnwindSafe` bound to this auto trait.
+// Implemented explicitly for compatibility with 0.1.0. The automatic impl would also require `C: RefUnwindSafe`,
+// because `RunItem` contains a `SmallVec`.
 impl<C: std::panic::UnwindSafe> std::panic::UnwindSafe for RunItem<C> {}

@@ -19,7 +19,7 @@ pub const VALUE_BYTES_MAX: usize = 512 * 1_024;
 /// The maximum total of one replica's increments, and of its decrements, in one counter.
 pub const COUNTER_MAX: u64 = 1 << 53;
 
-/// The maximum number of mark names reported per character. Later names are stored but hidden.
+/// The maximum number of formatting mark names that a read returns for one character. Further marks are stored but hidden.
 pub const MARKS_SHOWN_MAX: usize = 128;
 
 /// The maximum number of concurrent values at one key.

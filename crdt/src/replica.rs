@@ -34,16 +34,16 @@ pub struct Replicated<S> {
     stamp: Timestamp,
     /// The sequence number of the last committed local change.
     committed: u64,
-    /// Remote changes seen before the last local change, which no local delta implies yet.
+    /// The remote changes merged before the last local change and not yet listed as dependencies by a local delta.
     news: VersionVector,
-    /// Remote changes seen after the last local change. The next delta lists but does not imply
-    /// them.
+    /// The remote changes merged after the last local change. The next delta lists them as dependencies, but later
+    /// deltas must list them again, because no local change depends on them yet.
     late: VersionVector,
     /// The current or latest edit, reused to avoid setup costs per keystroke.
     change: Change,
 }
 
-/// An upper bound on the dots of one edit.
+/// The sequence numbers that must remain below the limit for an edit to start: an upper bound on the dots of one edit.
 const SEQ_ROOM: u64 = 1 << 40;
 
 impl<S: DotStore> Replicated<S> {
@@ -74,8 +74,8 @@ impl<S: DotStore> Replicated<S> {
         self.replica = replica;
         self.stamp = Timestamp::default();
         self.committed = self.version.get(replica);
-        // A new ID has no earlier change that implies dependencies, so its first delta lists them
-        // all.
+        // A delta omits the dependencies that its author's earlier deltas listed. A new replica ID has no earlier
+        // delta, so its first delta must list them all.
         let others = self.version.iter().filter(|&(other, _)| other != replica);
         self.news = others.collect();
         self.late = VersionVector::new();
@@ -155,7 +155,7 @@ impl<S: DotStore> Replicated<S> {
         self.trim();
     }
 
-    /// A local change implies all remote changes seen before it.
+    /// If the edit made a change, moves `late` into `news`: the change depends on all remote changes merged before it.
     #[inline(never)]
     fn imply_late(&mut self) {
         if self.change.last() > self.version.get(self.replica) {
@@ -192,8 +192,8 @@ impl<S: DotStore> Replicated<S> {
         if before == last {
             return Delta::empty();
         }
-        // List only the remote changes seen since the previous delta. The rest is implied, so a
-        // keystroke needs no full version vector.
+        // List as dependencies only the remote changes merged since the previous local delta. That delta implies
+        // the older ones, so a keystroke needs no full version vector.
         let mut from = std::mem::take(&mut self.news);
         from.merge(&self.late);
         from.advance(own, before);
@@ -247,8 +247,8 @@ impl<S: DotStore> Replicated<S> {
         self.removals.since(since, &self.version)
     }
 
-    /// Replaces the removal log with the removals of `head`. Returns whether `head` ends at this
-    /// version.
+    /// Replaces the removal log with the removals of `head`, a delta without payload from a snapshot. Returns
+    /// whether `head` ends at the current version.
     pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
         let mut end = head.from.clone();
         end.merge(&head.to);
@@ -274,7 +274,7 @@ impl<S: DotStore> Replicated<S> {
         if since.includes(&self.version) {
             return Delta::empty();
         }
-        // An empty replica needs no removals.
+        // A receiver with an empty version has nothing to delete, so send no removals.
         let silent = since.is_empty() && !self.removals.is_empty();
         let removals = (!silent).then(|| self.removals.since(since, &self.version));
         let (from, removals) = match removals.flatten() {
@@ -361,7 +361,8 @@ impl<S: DotStore> Replicated<S> {
         }
         let mut removed = DotSet::new();
         for run in delta.removals.values().flat_map(|removal| &removal.runs) {
-            // Removing a future dot would discard that change on arrival.
+            // Reject the removal of a dot that is in neither this replica nor the delta. It would discard that
+            // change when it arrives.
             let (replica, last) = (run.start.replica, run.start.seq + run.len - 1);
             if last > self.version.get(replica).max(delta.to.get(replica)) {
                 return Err(MergeError::Gap {
@@ -398,7 +399,7 @@ impl<S: DotStore> Replicated<S> {
         self.note_seen(delta, self.own_stamp(delta));
     }
 
-    /// Returns this replica's greatest timestamp in a delta.
+    /// Returns the greatest timestamp among the delta's changes that were made under this replica's ID.
     fn own_stamp(&self, delta: &Delta<S::Items>) -> Option<Timestamp> {
         if delta.to.get(self.replica) == 0 {
             return None;
@@ -406,7 +407,7 @@ impl<S: DotStore> Replicated<S> {
         S::max_stamp(&delta.items, Some(self.replica))
     }
 
-    /// Like [`Self::note_merged`], with a precomputed [`Self::own_stamp`].
+    /// Updates the version and the removal log after a merge. `stamp` is the result of [`Self::own_stamp`] for the delta.
     fn note_seen(&mut self, delta: &Delta<S::Items>, stamp: Option<Timestamp>) {
         let own = self.replica;
         if self.committed == self.version.get(own) {
@@ -434,11 +435,11 @@ impl<S: DotStore> Replicated<S> {
 
     /// Advances the clock to one of this replica's own timestamps.
     pub(crate) fn note_stamp(&mut self, stamp: Option<Timestamp>) {
-        // The clock resumes after a reload. It never adopts remote timestamps.
+        // Merging this replica's own changes, as on a reload, restores its clock. Remote timestamps never advance the clock.
         self.stamp = self.stamp.max(stamp.unwrap_or_default());
     }
 
-    /// Like [`Self::note_merged`], for another replica's next operation, which ends at `last`.
+    /// Updates the version and the removal log after a fast-path merge of one remote operation, whose last dot is `last`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn note_next(&mut self, last: Dot, minute: Minute, removed: &[DotRun]) {
         let Dot { replica, seq } = last;
@@ -450,7 +451,8 @@ impl<S: DotStore> Replicated<S> {
         self.version.advance(replica, seq);
     }
 
-    /// Adds the live dots that the delta covers but lacks. The sender has removed them.
+    /// Adds to `removed` the locally live dots that are in the delta's version range but not in its payload. The
+    /// sender has deleted them.
     fn add_missing_from(&self, delta: &Delta<S::Items>, removed: &mut DotSet) {
         let overlap: VersionVector = delta
             .to

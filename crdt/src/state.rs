@@ -46,7 +46,7 @@ pub(crate) const ROOT: ContainerId = 0;
 #[derive(Clone, Debug)]
 pub(crate) struct Container {
     pub(crate) parent: ContainerId,
-    /// `None` for the root.
+    /// The container's key and kind in its parent, or `None` for the root.
     pub(crate) segment: Option<PathSegment>,
     pub(crate) body: Body,
     /// The child containers, sorted by path segment.
@@ -62,11 +62,11 @@ pub(crate) struct DocState {
     pub(crate) dot_index: DotIndex,
     pub(crate) recent_deletes: RecentDeletes,
     erasures: Erasures,
-    /// Whether erased containers keep their tombstones for concurrent changes.
+    /// Whether erased containers keep their tombstones, so that concurrent changes that reference them can still be merged.
     keeps_tombstones: bool,
     chunk_cache: ChunkCache,
     pub(crate) mark_cache: MarkCache,
-    /// The texts that stay hydrated.
+    /// The recently edited texts, which stay in their editable form instead of being packed to save memory.
     hot_texts: HotTexts,
     /// The last text edit, which lets the keystroke encoder skip a search.
     pub(crate) replaced: Option<LastTextEdit>,
@@ -107,7 +107,7 @@ impl DocState {
         &mut self.containers.arena[id].body
     }
 
-    /// Returns the most recently changed container, if it is a hydrated, non-empty text.
+    /// Returns the most recently changed container, if it is a non-empty text in its editable (unpacked) form.
     #[inline]
     pub(crate) fn written_text(&self) -> Option<ContainerId> {
         self.hot_texts.last_text(&self.containers.arena)
@@ -123,8 +123,7 @@ impl DocState {
         }
     }
 
-    /// Returns an element's container if it has live content, which implies that its ancestors are
-    /// visible.
+    /// Returns the container that holds `element`, if that container has live content. Its ancestors are then visible too.
     #[inline]
     fn live_container_of(&mut self, element: Dot) -> Option<ContainerId> {
         let one = DotRun {
@@ -153,7 +152,7 @@ impl DocState {
         self.recount(id, before, events);
     }
 
-    /// Adds the items that are about to be deleted to the deletion cache.
+    /// Remembers the keys and values that are about to be deleted, so that `Doc::changes_since` can report them.
     pub(crate) fn record_deletes(&mut self, id: ContainerId, dots: &DotSet) {
         for (dot, what) in self.get(id).body.names_of(dots) {
             self.containers
@@ -203,7 +202,8 @@ impl DocState {
             Some((&Key::Element(element), &PathSegment { kind, .. })) => {
                 self.body_mut(parent).keep(element, kind, lives)
             }
-            // An unlinked container's key is visible only while it has live content.
+            // A container without an entry in its parent map is visible only while it has live content, so its key
+            // appears or disappears.
             Some((Key::Name(name), segment))
                 if !events.is_silent() && !self.containers.is_linked(parent, segment) =>
             {
@@ -219,15 +219,15 @@ impl DocState {
         }
     }
 
-    /// Hides the deferred elements that are still empty.
+    /// Hides the deleted list elements and tree nodes whose containers were emptied during the merge and are still empty.
     fn flush_deferred(&mut self, events: &mut EventLog) {
         for id in events.deferred_empty.take().into_iter().flatten() {
             self.propagate_liveness(id, false, events);
         }
     }
 
-    /// Drops removed dots that leave no tombstone from the dot index, optionally for one container
-    /// only.
+    /// Removes deleted dots from the dot-to-container index, unless they leave a tombstone. It can be restricted to
+    /// one container.
     pub(crate) fn unindex(
         &mut self,
         removed: impl Iterator<Item = DotRun>,
@@ -283,14 +283,14 @@ impl DocState {
                     .iter()
                     .map(|(part, _)| part.len)
                     .sum();
-                assert_eq!(known, run.len, "every live dot of {run:?} has a home");
+                assert_eq!(known, run.len, "every live dot of {run:?} is indexed");
             }
             if !container.body.is_sequence() {
                 let known = self.dot_index.count(id as ContainerId);
                 assert_eq!(
                     known,
                     container.body.live_len() as u64,
-                    "no dead dot has a home"
+                    "removed dots are not indexed"
                 );
             }
         }

@@ -11,8 +11,8 @@ pub use key::KeyPrefix;
 pub(crate) use key::KeyString;
 pub(crate) use slab::Slab;
 
-/// Hides an iterator's specializations in WebAssembly, so that adapters do not duplicate its code.
-/// Native builds return it unchanged.
+/// Wraps an iterator to hide its specialized methods, such as `fold`, which would otherwise be compiled again for
+/// each adapter. This reduces WebAssembly code size. Native builds return the iterator unchanged.
 #[cfg(target_arch = "wasm32")]
 pub(crate) fn plain<I: Iterator>(items: I) -> Opaque<I> {
     Opaque(items)

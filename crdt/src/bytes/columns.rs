@@ -1,7 +1,7 @@
 //! Columnar encoding, which groups similar fields so that they compress well.
 //!
-//! In a delta with few containers, each container has its own columns. In a wide delta, all
-//! containers share one set of columns.
+//! In a delta with few containers, each container has its own columns. In a delta with many containers, all of them
+//! share one set of columns.
 
 use super::{DecodeError, Reader, Writer};
 
@@ -34,7 +34,7 @@ const COLUMNS: usize = Column::Texts as usize + 1;
 #[derive(Default)]
 pub(crate) struct ColumnWriter {
     all: [Writer; COLUMNS],
-    /// The state of each delta-coded column.
+    /// The previous number of each column that stores numbers as differences.
     steps: [Option<DeltaCoder>; COLUMNS],
     /// Whether all containers share one set of columns.
     shared: bool,
@@ -68,7 +68,8 @@ impl ColumnWriter {
         steps.write(&mut self.all[column as usize], number);
     }
 
-    /// Writes a number with [`Self::step`] if columns are shared, or else relative to `start`.
+    /// Writes a number as a difference: from the column's previous number if all containers share the columns, and
+    /// otherwise from `start`.
     pub(crate) fn count_from(&mut self, column: Column, start: u64, number: u64) {
         if self.shared {
             self.step(column, start, number);
@@ -82,7 +83,7 @@ impl ColumnWriter {
         self.steps[column as usize] = Some(DeltaCoder::from(number));
     }
 
-    /// Ends a container's section, which flushes the columns unless they are shared.
+    /// Ends a container's data. Moves the columns to `out`, unless all containers share one set of columns.
     pub(crate) fn end_part(&mut self, out: &mut Writer) {
         if !self.shared {
             for column in &mut self.all {
@@ -111,7 +112,8 @@ pub(crate) struct ColumnCursor<'a> {
     steps: Option<DeltaCoder>,
 }
 
-/// Access to shared columns. Without them, switching is a no-op because fields are sequential.
+/// Methods for reading columns that all containers share. If each container has its own columns, the fields are
+/// stored in reading order, so switching columns does nothing.
 impl Reader<'_> {
     /// Locates the shared columns, which start at the current position.
     ///
@@ -176,7 +178,8 @@ impl Reader<'_> {
         self.elsewhere -= self.remaining();
     }
 
-    /// Switches to a delta-coded column, resuming from its last value or from `start`.
+    /// Switches to a column of differences and returns its decoder, which continues from the column's last number
+    /// or from `start`.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     pub(crate) fn switch_to_deltas(&mut self, column: Column, start: u64) -> DeltaCoder {
         self.switch_to(column);

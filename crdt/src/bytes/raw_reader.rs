@@ -95,7 +95,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn zeros_skips_only_zero_bytes(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
+        fn skipping_zeros_stops_at_nonzero_byte(bytes in prop::collection::vec(prop_oneof![9 => Just(0), 1 => any::<u8>()], 0..20)) {
             let mut input = RawReader(&bytes);
             let count = input.zeros();
             prop_assert_eq!(input.0, &bytes[count..]);
@@ -107,7 +107,7 @@ mod tests {
         }
 
         #[test]
-        fn varints_match_reader(
+        fn raw_reader_decodes_same_varints_as_general_reader(
             bytes in prop::collection::vec(prop_oneof![any::<u8>(), Just(0), Just(0x80), 0x80..=0xffu8], 0..11),
         ) {
             let mut reader = Reader::new(&bytes);

@@ -18,7 +18,7 @@ pub struct Removal {
 /// Removals, keyed by the dot of the removing change.
 pub type Removals = BTreeMap<Dot, Removal>;
 
-/// A run that a local change removed.
+/// A range of dots that a local change removed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RemovedRun {
     /// The sequence number of the removing change.
@@ -26,7 +26,7 @@ pub(crate) struct RemovedRun {
     pub(crate) run: DotRun,
 }
 
-/// The largest capacity of the removal list that is kept for the next edit.
+/// The largest capacity of the `removals` buffer that is reused for the next edit.
 const KEPT_CAPACITY_MAX: usize = 64;
 
 /// An edit in progress. Every write, including a deletion, allocates its dots from it and records
@@ -43,8 +43,8 @@ pub struct Change {
     pub(crate) full: Option<Limit>,
     /// The text marks that the current write removed, if the edit is recorded for undo.
     pub(crate) dropped_marks: Option<Vec<(MarkSpan, Sibling<Value>)>>,
-    /// The live dots that the current write created, if the write reports them. Otherwise they are
-    /// looked up in the container.
+    /// The live dots that the current write created, if the write sets this field. If it is `None`, the caller
+    /// searches the container for them.
     pub(crate) made: Option<DotRun>,
     /// Whether to refuse a write whose container, or an ancestor of it, would replace a plain
     /// value.
@@ -108,7 +108,10 @@ impl Change {
     /// Records that the change `by` removed `runs`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub fn removed(&mut self, by: Dot, runs: impl IntoIterator<Item = DotRun>) {
-        debug_assert_eq!(by.replica, self.replica, "it is a change of this edit");
+        debug_assert_eq!(
+            by.replica, self.replica,
+            "the removing change belongs to this edit"
+        );
         for run in runs {
             self.removals.push(RemovedRun { by: by.seq, run });
         }
@@ -119,7 +122,7 @@ impl Change {
         self.removals.len()
     }
 
-    /// Returns the runs from index `len` on that changes after sequence number `last` removed.
+    /// Returns the removed dot ranges, skipping the first `len` records and those of changes up to sequence number `last`.
     pub(crate) fn removed_after(&self, len: usize, last: u64) -> impl Iterator<Item = DotRun> + '_ {
         let payload = self.removals[len..].iter();
         let after = payload.filter(move |gone| gone.by > last);

@@ -11,16 +11,16 @@ use crate::util::{ChunkedVec, Position};
 /// The layout of a log entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Direction {
-    /// One change removed a run.
+    /// One change removed a range of consecutive dots.
     Run,
-    /// Consecutive changes removed ascending dots.
+    /// Consecutive changes each removed one dot, in ascending order, as with the Delete key.
     Up,
-    /// Consecutive changes removed descending dots.
+    /// Consecutive changes each removed one dot, in descending order, as with the Backspace key.
     Down,
 }
 
-/// A 32-byte entry: one change that removed a run, or consecutive changes that each removed the
-/// next dot.
+/// A 32-byte log entry. It describes either one change that removed a range of dots, or consecutive changes that
+/// each removed one dot, adjacent to the previous one.
 #[derive(Clone, Copy, Debug)]
 struct LogEntry {
     /// The sequence number of the first change.
@@ -30,8 +30,8 @@ struct LogEntry {
     /// The number of removed dots, with the [`Direction`] in the low two bits.
     many: u64,
     minute: Minute,
-    /// The [`Agent`] of the removed dots. It is widened to `u32` so that the entry has no padding
-    /// and is cheaper to copy.
+    /// The replica that created the removed dots, as an [`Agent`] index. It is widened to `u32` so that the entry
+    /// has no padding and is cheaper to copy.
     whose: u32,
 }
 
@@ -100,22 +100,22 @@ impl LogEntry {
     }
 }
 
-/// A cache of recent removals. A peer that is behind its oldest entry receives the whole state.
+/// A log of recent removals. A peer that needs removals older than the oldest entry receives the whole state instead.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RemovalLog {
     /// The replicas that made a removal or authored a removed dot.
     names: Agents,
-    /// The entries of each agent, sorted by removing change.
+    /// The log entries of each replica, indexed by `Agent` and sorted by the sequence number of the removing change.
     entries: Vec<ChunkedVec<LogEntry>>,
     /// The total number of entries.
     len: usize,
-    /// The eviction queue, oldest first: an agent and its number of consecutively added entries.
+    /// The eviction queue, oldest first. Each item is a replica index and the number of entries that it added in a row.
     order: VecDeque<(Agent, usize)>,
     /// Removals by changes up to this version may be missing.
     floor: VersionVector,
-    /// The intervals whose transient removals are unknown.
+    /// The version ranges for which a merged delta omitted the removals of dots that were created within the same range.
     gaps: Gaps,
-    /// The change at which the last eviction stopped because its entry had to be kept.
+    /// The change at which the last eviction stopped, because `trim` was asked to keep that change's entry.
     kept: Option<Dot>,
 }
 
@@ -128,8 +128,8 @@ const EVICTION_BATCH: usize = 64;
 /// The maximum number of changes per entry, since entries are evicted whole.
 const COUNT_MAX: u64 = 256;
 
-/// [`RemovalLog::with_aliases`] stops after finding this many runs, because an erasure stores the
-/// result permanently.
+/// The maximum number of dot ranges that [`RemovalLog::with_aliases`] collects. It is limited because `Edit::erase`
+/// stores the result in the document permanently.
 const ALIASES_MAX: usize = 1_024;
 
 impl RemovalLog {
@@ -145,7 +145,7 @@ impl RemovalLog {
         self.len == 0
     }
 
-    /// Logs removals by the replica `of`. They usually follow its existing entries.
+    /// Logs removals made by the replica `of`. They are usually newer than all logged entries of that replica.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn push(
         &mut self,
@@ -204,8 +204,8 @@ impl RemovalLog {
         }
     }
 
-    /// Evicts the oldest entries if the log is over its limit. Entries by `kept`'s replica that end
-    /// after `kept` are never evicted.
+    /// Evicts the oldest entries if the log is over its limit. Never evicts an entry with changes that come after
+    /// the dot `kept` on the same replica.
     #[inline]
     pub(crate) fn trim(&mut self, kept: Dot) {
         let is_kept = |last: Dot| last.replica == kept.replica && last.seq > kept.seq;
@@ -250,14 +250,14 @@ impl RemovalLog {
         }
     }
 
-    /// Records that a delta omitted the transient removals of an interval.
+    /// Records that a merged delta omitted the removals of dots that were both created and removed within `interval`.
     pub(crate) fn leave_gap(&mut self, interval: Interval<'_>) {
         if let Some(oldest) = self.gaps.add(interval) {
             self.floor.merge(&oldest);
         }
     }
 
-    /// Whether no gap ends after `since`, so that the logged removals include all transient ones.
+    /// Whether the log has every removal after `since`, even of dots that one merged delta both created and removed.
     pub(crate) fn has_all_since(&self, since: &VersionVector) -> bool {
         !self.gaps.are_after(since)
     }
@@ -302,17 +302,18 @@ impl RemovalLog {
         DotRun { start, len }
     }
 
-    /// Returns the removal of a replica's latest change, if it is a single run. O(1).
+    /// Returns the time and the removed dots of `by`, if `by` is its replica's last logged change and removed a
+    /// single range. O(1).
     #[inline(always)]
     pub(crate) fn only_of(&self, by: Dot) -> Option<(Minute, DotRun)> {
         let (last, before) = self.entries_of(by.replica)?.tail().split_last()?;
-        // Another run of the same change would be in the previous entry.
+        // If the change had removed a second range, that range would be in the previous entry.
         let is_only = last.last() == by.seq && (last.count() > 1 || before.last()?.last() < by.seq);
         is_only.then(|| (last.minute, self.removed_by(last, by.seq)))
     }
 
-    /// Returns the removals of the last change in a run, or `None` if an earlier one removed
-    /// anything.
+    /// Returns the time and the removed dots of the last change in `changes`, or `None` if an earlier change in
+    /// that range also removed dots.
     pub(crate) fn by_last_of(&self, changes: DotRun) -> Option<(Minute, SmallVec<[DotRun; 1]>)> {
         let last = changes.start.plus(changes.len - 1);
         if let Some((minute, run)) = self.only_of(last).filter(|_| changes.len == 1) {
@@ -345,11 +346,11 @@ impl RemovalLog {
         });
     }
 
-    /// Returns `runs` and, transitively, the dots that they replaced, such as earlier values of a
-    /// map key. Replacements that the log has evicted are missing.
+    /// Returns `runs` and, transitively, the dots that they replaced, such as earlier values of a map key.
+    /// Replacements that the log has evicted are missing.
     ///
-    /// A sequence element replaces only the ID that it had before it was restored. A restored run
-    /// maps to the removed run element by element.
+    /// A text or list element replaces a dot only if undo restored it: the replaced dot is its ID before the
+    /// deletion. The nth element of a restored run replaces the nth dot of the removed run.
     pub(crate) fn with_aliases(&self, runs: &[DotRun], is_element: impl Fn(Dot) -> bool) -> DotSet {
         let mut all: DotSet = runs.iter().copied().collect();
         let mut open = runs.to_vec();
@@ -375,7 +376,7 @@ impl RemovalLog {
         all
     }
 
-    /// Extends `run` backwards to the last earlier change that removed something.
+    /// Extends a range of changes backwards, to include the same replica's last earlier change that removed something.
     fn with_before(&self, run: DotRun) -> DotRun {
         let DotRun { start, len } = run;
         let before = self.entries_of(start.replica).and_then(|entries| {
@@ -394,8 +395,8 @@ impl RemovalLog {
         since.includes(&self.floor) && !self.gaps.have(since)
     }
 
-    /// Returns the removals after `since`, or `None` if the log does not reach back that far.
-    /// Transient removals may be missing. O(replicas + result).
+    /// Returns the removals after `since`, or `None` if the log does not reach back that far. Dots that one merged
+    /// delta both created and removed may be missing. O(replicas + result).
     pub(crate) fn since(&self, since: &VersionVector, now: &VersionVector) -> Option<Removals> {
         if !self.reaches(since) {
             return None;
@@ -408,28 +409,28 @@ impl RemovalLog {
     }
 }
 
-/// The maximum number of gaps. Small in debug builds, so that tests reach it.
+/// The maximum number of version ranges in `Gaps`. Small in debug builds, so that tests reach it.
 const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// Intervals whose transient removals are unknown. They matter only to a peer whose version is
-/// strictly inside one.
+/// The version ranges for which the log is incomplete: a merged delta omitted the removals of dots created within
+/// its own range. Only a peer whose version lies strictly inside such a range needs those removals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Gaps(Vec<(VersionVector, VersionVector)>);
 
 impl Gaps {
-    /// Adds a gap. If that exceeds the limit, evicts the oldest gap and returns its end.
+    /// Adds an incompletely logged version range. If there are too many, evicts the oldest range and returns its end version.
     pub(super) fn add(&mut self, interval: Interval<'_>) -> Option<VersionVector> {
         let Interval { from, to } = interval;
         let replicas = to.iter().map(|(replica, _)| (replica, from.get(replica)));
         let from: VersionVector = replicas.filter(|&(_, seq)| seq > 0).collect();
-        // The new gap subsumes the gaps inside it.
+        // Drop the ranges that the new range contains.
         self.0
             .retain(|(start, end)| !(start.includes(&from) && to.includes(end)));
         self.0.push((from, to.clone()));
         (self.0.len() > GAPS_MAX).then(|| self.0.remove(0).1)
     }
 
-    /// Whether `version` covers some but not all changes of a gap.
+    /// Whether `version` covers some but not all changes of an incompletely logged range.
     pub(super) fn have(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(from, to)| {
             let mut replicas = to.iter();
@@ -438,7 +439,7 @@ impl Gaps {
         })
     }
 
-    /// Whether a gap has changes that `version` lacks.
+    /// Whether an incompletely logged range has changes that `version` lacks.
     fn are_after(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(_, to)| !version.includes(to))
     }
@@ -461,7 +462,7 @@ mod tests {
         /// Each step is a replica, a number of changes to skip, the start and length of the removed
         /// run, a direction, a repeat count and a minute.
         #[test]
-        fn removal_log_matches_model(
+        fn removal_log_returns_same_removals_as_reference_model(
             steps in prop::collection::vec((0..2u64, 0..3u64, 1..40u64, 1..3u64, 0..3u64, 1..9u64, 0..2u32), 0..40),
             looks in prop::collection::vec((0..200u64, 0..200u64), 8),
         ) {
@@ -497,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn trim_spares_protected_entries() {
+    fn trimming_keeps_entries_after_the_given_dot() {
         let mut log = RemovalLog::default();
         let all = 2 * RECORDS_MAX as u64;
         for seq in 1..=all {
@@ -525,7 +526,7 @@ mod tests {
     }
 
     #[test]
-    fn evicts_in_arrival_order_across_replicas() {
+    fn oldest_entries_are_evicted_first_regardless_of_replica() {
         let mut log = RemovalLog::default();
         let mut heard = Vec::new();
         let mut now = VersionVector::new();
@@ -549,7 +550,9 @@ mod tests {
             .iter()
             .map(|(by, _)| (by.replica, by.seq))
             .collect();
-        let since = log.since(&floor, &now).expect("all since then is there");
+        let since = log
+            .since(&floor, &now)
+            .expect("the log reaches back to its floor");
         let payload: Vec<_> = since
             .iter()
             .map(|(&by, removal)| (by, removal.runs[0]))
@@ -562,7 +565,11 @@ mod tests {
                 .iter()
                 .map(|(replica, seq)| (replica, seq - u64::from(replica == forgotten)));
             let before = one_less.collect();
-            assert_eq!(log.since(&before, &now), None, "one more is forgotten");
+            assert_eq!(
+                log.since(&before, &now),
+                None,
+                "the log does not reach back before its floor"
+            );
         }
     }
 }

@@ -323,7 +323,7 @@ impl fmt::Debug for ReplicaId {
     }
 }
 
-/// Sorts items by their distinct dots.
+/// Sorts items by dot. No two items may have the same dot.
 pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     if items.is_sorted_by_key(&dot) {
         return;
@@ -332,7 +332,8 @@ pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
         return sort_by_key(items, dot);
     }
     sort_bits(items, |item| dot(item).seq);
-    // Replica IDs differ in all 64 bits but are few, so sort by their ranks to save radix passes.
+    // Replica IDs use all 64 bits, but there are few of them. Sorting by each ID's index in sorted order needs
+    // fewer radix passes.
     let mut all = std::collections::BTreeSet::new();
     let mut recent = [None; 2];
     for replica in items.iter().map(|item| Some(dot(item).replica)) {
@@ -358,7 +359,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn dot_set_matches_model(runs in prop::collection::vec((0u64..3, 1u64..40, 1u64..6), 0..30)) {
+        fn dot_set_behaves_like_reference_set(runs in prop::collection::vec((0u64..3, 1u64..40, 1u64..6), 0..30)) {
             let mut set = DotSet::new();
             let mut model = BTreeSet::new();
             for (replica, seq, len) in runs {

@@ -16,20 +16,20 @@ pub(crate) struct DotMap {
     runs: ChunkedVec<PackedRun>,
     /// The position of the last written entry, which the next insertion usually extends.
     last: Position,
-    /// The dots that can still extend that entry, and its number, if known.
+    /// The unmapped dots that can be appended to the last written entry, and that entry's value, if known.
     room: Option<(DotRun, u32)>,
     /// The position of the last lookup.
     near: Position,
 }
 
-/// A callback that receives runs of dots and their number.
+/// A callback that receives runs of dots and the `u32` value to map them to.
 pub(crate) type Insert<'a> = &'a mut dyn FnMut(&[DotRun], u32);
 
 /// A replica index in the high bits and a sequence number in the low bits.
 type PackedDot = u128;
 
-/// A first dot, a number and a length in 128 bits. The length is a count with an exponent in units
-/// of [`STEP`] bits, so any run needs only a few entries.
+/// A map entry packed into 128 bits: the first dot, the `u32` value and the length. The length is a count shifted
+/// left by a multiple of [`STEP`] bits, so even a very long run needs only a few entries.
 #[derive(Clone, Copy, Debug)]
 struct PackedRun(u128);
 
@@ -43,14 +43,14 @@ const COUNT_MAX: u64 = (1 << COUNT_BITS) - 1;
 
 const STEP: u32 = if cfg!(debug_assertions) { 5 } else { 14 };
 
-/// The longest length that needs no exponent. Small in debug builds, for test coverage.
+/// The longest run length that an entry stores exactly, without a shift. Small in debug builds, for test coverage.
 const LEN_MAX: u64 = if cfg!(debug_assertions) {
     32
 } else {
     COUNT_MAX
 };
 
-/// Input with up to this many sorted parts is merge-sorted. Other input is radix-sorted.
+/// Input that consists of up to this many ascending sequences is merge-sorted. Other input is radix-sorted.
 const PARTS_MAX: usize = 4;
 
 /// A bulk insertion reinserts up to this many existing entries one by one. With more, it sorts them
@@ -69,17 +69,17 @@ impl PackedRun {
         Self::short(start, number, len)
     }
 
-    /// Creates an entry whose length field is `len`, without any conversion.
+    /// Creates an entry for a run of at most `LEN_MAX` dots, whose length is stored without a shift.
     fn short(start: PackedDot, number: u32, len: u64) -> Self {
         Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
     }
 
-    /// Returns a bound above all entries that start before `dot`.
+    /// Returns a search key that is greater than exactly those entries that start before `dot`.
     fn before(dot: PackedDot) -> u128 {
         dot << (u32::BITS + LEN_BITS)
     }
 
-    /// Compares in 64-bit halves, which avoids an unpredictable branch in binary search.
+    /// Whether the entry is less than `limit`. Comparing 64-bit halves avoids an unpredictable branch in binary search.
     fn is_below(self, limit: u128) -> bool {
         let borrow = u64::from((self.0 as u64) < limit as u64);
         ((self.0 >> 64) as u64) < (limit >> 64) as u64 + borrow
@@ -164,7 +164,10 @@ impl DotMap {
             {
                 room.start.seq += run.len;
                 room.len -= run.len;
-                let last = self.runs.get_mut(self.last).expect("it has the room");
+                let last = self
+                    .runs
+                    .get_mut(self.last)
+                    .expect("the entry that `room` refers to exists");
                 last.0 += PackedDot::from(run.len);
             }
             _ if run.len == 0 => {}
@@ -204,8 +207,8 @@ impl DotMap {
     /// Inserts in bulk all runs that `more` passes to its callback. Returns a dot that was mapped
     /// twice, if there is one.
     pub(crate) fn insert_all(&mut self, more: &mut dyn FnMut(Insert<'_>)) -> Option<Dot> {
-        // Set a few existing entries aside, so that replicas are numbered in the order of the new
-        // runs. Input in dot order then needs no sort.
+        // If the map has few entries, take them out and reinsert them afterwards. Replica indexes are then assigned
+        // in the order of the new runs, so input in dot order needs no sort.
         let is_few = self.runs.len() <= REINSERT_MAX;
         let few = is_few.then(|| std::mem::take(self));
         let mut entries = Vec::new();
@@ -254,7 +257,8 @@ impl DotMap {
         twice.map(|dot| self.dot(dot))
     }
 
-    /// Counts the leading runs that are short, belong to one replica and ascend without touching.
+    /// Counts the leading runs that can each be stored as one entry: they are short, of one replica, ascending and
+    /// not adjacent.
     fn count_plain(runs: &[DotRun]) -> usize {
         let mut free = 0;
         let is_plain = |run: &&DotRun| {
@@ -343,7 +347,8 @@ impl DotMap {
         }
         let skip = (gone.start - whole.start()) as u64;
         let rest = whole.end().saturating_sub(gone.end) as u64;
-        // `room` stays valid only if the entry just loses a prefix, which leaves its end unchanged.
+        // `room` caches the free dots after the last written entry. It stays valid only if the removal leaves the
+        // entry's end unchanged.
         if skip > 0 || rest == 0 || whole.len() > LEN_MAX {
             self.room = None;
         }
@@ -409,7 +414,7 @@ impl DotMap {
 
     /// Returns the position of the entry that contains `dot`, or else of the next entry.
     fn first_from(&self, dot: PackedDot) -> Position {
-        // Try the last lookup and the last write first.
+        // Try the cached positions of the last lookup and the last write before searching.
         if self.has(self.near, dot) {
             return self.near;
         }
@@ -510,12 +515,12 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn dot_map_matches_model(steps in runs()) {
+        fn dot_map_behaves_like_reference_map(steps in runs()) {
             is_a_map(steps);
         }
 
-        /// Each run is a replica, the gap before the run and its length. The number of old runs
-        /// falls on either side of `REINSERT_MAX`.
+        /// Each generated run is (replica, gap before the run, length). The number of existing runs varies from
+        /// below to above `REINSERT_MAX`, to cover both insertion strategies.
         #[test]
         fn bulk_insert_keeps_existing_entries(
             old in prop::collection::vec((0..2u64, 0..300u64, 1..4u64), 0..2 * REINSERT_MAX),
@@ -556,7 +561,7 @@ mod tests {
 
     /// The cached position is at the end of a chunk that shrinks before the removal.
     #[test]
-    fn remove_handles_stale_cached_position() {
+    fn remove_succeeds_when_cached_position_is_stale() {
         let run = |number: u64| DotRun {
             start: Dot::new(ReplicaId::new(1), 4 * number + 1),
             len: 3,

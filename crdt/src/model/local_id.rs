@@ -6,7 +6,7 @@ use crate::util::plain;
 /// The index of a replica within one sequence or log.
 pub(crate) type Agent = u16;
 
-/// A dot whose replica is an index.
+/// A dot that stores a 16-bit replica index instead of the replica ID.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LocalId {
     pub(crate) agent: Agent,
@@ -22,11 +22,11 @@ impl LocalId {
     }
 }
 
-/// Assigns an [`Agent`] to each replica, in order of arrival.
+/// Assigns a 16-bit index, an [`Agent`], to each replica ID in order of first use.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct Agents {
     replicas: Vec<ReplicaId>,
-    /// The agents, sorted by replica ID.
+    /// The replica indexes, sorted by replica ID.
     sorted: Vec<Agent>,
 }
 
@@ -40,7 +40,7 @@ impl Agents {
     }
 
     fn search(&self, replica: ReplicaId) -> Result<usize, usize> {
-        // Loading adds replicas in ascending order.
+        // Fast path for appending: loading a snapshot adds replica IDs in ascending order.
         if self
             .sorted
             .last()
@@ -64,7 +64,7 @@ impl Agents {
 
     #[inline(never)]
     fn find_later(&self, replica: ReplicaId) -> Option<Agent> {
-        // A new replica is looked up repeatedly.
+        // Check the most recently added replica first, because it is often looked up several times in a row.
         if self.replicas.last() == Some(&replica) {
             return Some((self.replicas.len() - 1) as Agent);
         }
@@ -78,8 +78,8 @@ impl Agents {
         })
     }
 
-    /// Returns the agent of a replica, assigning one if needed. The replica limit ensures that it
-    /// fits.
+    /// Returns the index of a replica, assigning one if needed. The limit on replicas per document ensures that it
+    /// fits in 16 bits.
     #[inline]
     pub(crate) fn add(&mut self, replica: ReplicaId) -> Agent {
         self.find(replica).unwrap_or_else(|| self.add_new(replica))
@@ -100,7 +100,7 @@ impl Agents {
         agent
     }
 
-    /// Returns each agent's rank in replica ID order, indexed by agent.
+    /// Returns a table that maps each replica index to the position of its replica ID in sorted order.
     pub(crate) fn ranks(&self) -> Vec<u16> {
         let mut ranks = vec![0; self.sorted.len()];
         for (rank, &agent) in (0..).zip(&self.sorted) {
@@ -109,7 +109,7 @@ impl Agents {
         ranks
     }
 
-    /// Iterates over the agents in replica ID order.
+    /// Iterates over the replica indexes in replica ID order.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = Agent> + '_ {
         plain(self.sorted.iter().copied())
     }

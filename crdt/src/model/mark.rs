@@ -22,7 +22,8 @@ pub(crate) struct Anchor {
     pub(crate) side: Side,
 }
 
-/// The name, range and level of a mark.
+/// The name, range and level of a formatting mark. Among overlapping marks with the same name, the highest level
+/// wins.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct MarkSpan {
     pub(crate) name: String,

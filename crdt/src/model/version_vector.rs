@@ -30,7 +30,7 @@ pub struct VersionVector {
     /// The entry with the lowest replica ID. Most deltas have only one entry, so storing it inline
     /// avoids an allocation.
     first: Option<(ReplicaId, u64)>,
-    /// The remaining entries, sorted and non-zero. The replica limit keeps insertion cheap.
+    /// All entries except the first, sorted by replica ID and non-zero. The limit on replicas bounds the cost of an insertion.
     rest: Vec<(ReplicaId, u64)>,
 }
 
@@ -297,7 +297,7 @@ mod tests {
 
     /// Without clamping, computing the next sequence number would overflow.
     #[test]
-    fn sequence_numbers_are_clamped() {
+    fn sequence_numbers_are_clamped_to_the_limit() {
         let all = (0..3_000).map(|id| (ReplicaId::new(id), u64::MAX));
         let version: VersionVector = all.collect();
         assert_eq!(version.get(ReplicaId::new(1)), limits::SEQ_MAX);
@@ -315,7 +315,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn advance_matches_model(raised in prop::collection::vec((0u64..12, 0u64..9), 0..60)) {
+        fn advancing_entries_gives_same_result_as_reference_map(raised in prop::collection::vec((0u64..12, 0u64..9), 0..60)) {
             let mut version = VersionVector::new();
             let mut model = BTreeMap::new();
             for (replica, seq) in raised {
@@ -335,7 +335,7 @@ mod tests {
         }
 
         #[test]
-        fn comparisons_match_model(
+        fn version_comparisons_agree_with_reference_model(
             mine in prop::collection::btree_map(0u64..90, 1u64..4, 0..70),
             theirs in prop::collection::btree_map(0u64..90, 1u64..4, 0..70),
         ) {

@@ -19,11 +19,12 @@ pub struct Delta<I = DeltaPayload> {
     pub(crate) complete: bool,
 }
 
-/// The bounds of the budget for transient runs. Sending a few lets the receiver serve intermediate
-/// versions without sending its whole state.
+/// The lower and upper bound on how many removal records a delta keeps for dots that it both creates and removes.
+/// With those records, the receiver can update a peer at an intermediate version without sending its whole state.
 const TRANSIENT: (u64, u64) = (4, 128);
 
-/// Within those bounds, the budget is one run per this many changes in the document.
+/// A delta may keep one removal record for dots that it both creates and removes per this many changes in the
+/// document, within the bounds of `TRANSIENT`.
 const CHANGES_PER_TRANSIENT: u64 = 128;
 
 impl<I> Delta<I> {
@@ -42,11 +43,11 @@ impl<I> Delta<I> {
         }
     }
 
-    /// Omits transient removals unless they are few relative to `all`, the document's version. They
-    /// would dominate a delta after long offline work.
+    /// Omits the removal records of dots that the delta both creates and removes, unless they are few relative to
+    /// `all`, the document's version. They would dominate a delta after long offline work.
     pub(crate) fn omit_transient_removals(&mut self, all: &VersionVector) {
         let Self { from, to, .. } = self;
-        // Dots older than the delta form a prefix of the run.
+        // Count the dots of a removed run that were created before this delta. They are always at the start of the run.
         let older = |run: &DotRun| {
             let DotRun { start, len } = *run;
             match to.get(start.replica) {

@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn children_stay_sorted_at_every_size() {
+    fn child_list_stays_sorted_as_it_grows_and_shrinks() {
         for count in (1..9).chain([1_100]) {
             against_a_vector(count);
         }

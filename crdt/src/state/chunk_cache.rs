@@ -16,10 +16,9 @@ pub(super) struct ChunkCache(Mutex<CachedChunks>);
 
 #[derive(Clone, Default, Debug)]
 struct CachedChunks {
-    /// The chunks of texts and lists, which have one each.
+    /// The cached encodings of texts and lists. Each of these containers is encoded as a single chunk.
     lone: Vec<(ContainerId, Arc<Chunk>)>,
-    /// The last invalidated container, which has no entry in `lone`. The next write usually targets
-    /// it too.
+    /// The most recently invalidated container. It has no cached chunk, so further writes to it can skip the invalidation.
     written: Option<ContainerId>,
     /// The chunks of maps. They detect changes by version, so they need no invalidation.
     maps: Vec<(ContainerId, MapChunks)>,
@@ -138,7 +137,7 @@ impl MapChunks {
     fn write_changed(&mut self, map: &LwwMap<KeyString, Value>, version: &VersionVector) {
         let before = std::mem::take(&mut self.chunks);
         if before.is_empty() {
-            // Encode everything. Looking for new keys would build the map's dot index for nothing.
+            // No chunks are cached, so encode all keys. Searching for changed keys would needlessly build the map's dot index.
             return self.write(map, 0..map.len());
         }
         let mut is_new = vec![false; before.len()];
@@ -154,7 +153,7 @@ impl MapChunks {
         let starts = starts.map(|chunk| map.count_before(&chunk.first));
         let mut ends: Vec<usize> = starts.collect();
         ends.push(map.len());
-        // The pending range ends before the next unchanged chunk.
+        // The range of changed keys that still have to be encoded. It grows until the next unchanged chunk.
         let mut open = 0..0;
         for ((chunk, is_new), end) in before.into_iter().zip(is_new).zip(&ends) {
             let keys = open.end..*end;
@@ -162,7 +161,8 @@ impl MapChunks {
                 && keys.len() == chunk.keys
                 && (chunk.values == chunk.keys
                     || map.entries_in(keys.clone()).count() == chunk.values);
-            // A short pending range absorbs the next chunk, which avoids tiny chunks.
+            // Reuse an unchanged chunk, unless only a few changed keys precede it. Then encode them together, to
+            // avoid tiny chunks.
             if is_same && (open.is_empty() || open.len() >= KEYS_MAX / 4) {
                 self.write(map, open);
                 self.chunks.push(chunk);
@@ -210,7 +210,7 @@ mod tests {
         });
     }
 
-    /// Returns the number of chunks, and how many are new.
+    /// Updates the cached chunks. Returns their total number and how many were encoded again.
     fn renewed(chunks: &mut MapChunks, map: &Values) -> (usize, usize) {
         let before: Vec<_> = chunks
             .chunks
@@ -230,17 +230,25 @@ mod tests {
         assert_eq!(renewed(&mut chunks, &map), (20, 20));
         assert_eq!(renewed(&mut chunks, &map), (20, 0));
         set(&mut map, KEYS);
-        assert_eq!(renewed(&mut chunks, &map), (20, 1), "an old key");
+        assert_eq!(
+            renewed(&mut chunks, &map),
+            (20, 1),
+            "an existing key is overwritten"
+        );
         delete(&mut map, KEYS);
-        assert_eq!(renewed(&mut chunks, &map), (20, 1), "a key less");
+        assert_eq!(renewed(&mut chunks, &map), (20, 1), "a key is deleted");
         delete(&mut map, 0);
         set(&mut map, 1);
-        assert_eq!(renewed(&mut chunks, &map), (20, 1), "one for another");
+        assert_eq!(
+            renewed(&mut chunks, &map),
+            (20, 1),
+            "a key is replaced by another"
+        );
         set(&mut map, 2 * KEYS);
         assert_eq!(
             renewed(&mut chunks, &map),
             (21, 2),
-            "one too many at the end"
+            "the last chunk overflows"
         );
         (0..KEYS / 2)
             .filter(|key| key % KEYS != 0 && 2 * key != KEYS)

@@ -1,4 +1,4 @@
-//! Selects the containers that a snapshot stores as chunks, and loads such chunks.
+//! Selects the large containers that a snapshot stores as separately encoded chunks, and loads such chunks.
 
 use std::sync::Arc;
 
@@ -16,14 +16,15 @@ use crate::sequence::Extent;
 use crate::types::LwwMap;
 use crate::util::KeyString;
 
-/// Whether lists and maps are written as chunks. WebAssembly only reads those, to reduce code size.
+/// Whether snapshots store large lists and maps as separate chunks. To reduce code size, WebAssembly builds do not write them.
 const WRITES_ALL: bool = !cfg!(target_arch = "wasm32");
 
-/// The container table, the unchunked payloads and the chunks.
+/// The parts of a snapshot: the container table, the content stored inline, and the separately encoded chunks.
 type SnapshotParts<'a> = (Tabulated<PayloadView<'a>>, Vec<(u32, Arc<Chunk>)>);
 
 impl DocState {
-    /// Appends the whole state. Large texts are chunked, and with `all_kinds` also lists and maps.
+    /// Appends the encoding of the whole state. Large texts are written as separate, lazily decoded chunks. If
+    /// `all_kinds` is set, so are large lists and maps.
     pub(crate) fn encode_chunked(&self, head: Delta, all_kinds: bool, out: &mut Vec<u8>) {
         let Some(((table, bodies), chunks)) = self.chunked(head.interval(), all_kinds) else {
             return self.encode_with(head, out);
@@ -37,7 +38,8 @@ impl DocState {
         rest.encode_into(out);
     }
 
-    /// Splits the state into payloads and chunks, or returns `None` if there are no chunks.
+    /// Splits the state into inline content and separately encoded chunks, or returns `None` if no container is
+    /// stored as chunks.
     fn chunked<'a>(&'a self, all: Interval<'a>, all_kinds: bool) -> Option<SnapshotParts<'a>> {
         let ids = || 0..self.containers.arena.len() as ContainerId;
         if !ids().any(|id| self.may_have_chunks(all_kinds, id)) {
@@ -98,8 +100,8 @@ impl DocState {
         payload.has(1).then_some(payload)
     }
 
-    /// Whether a container is large and plain enough for chunks. All its ancestors must be maps,
-    /// because content inside a list or tree affects the visibility of elements.
+    /// Whether a snapshot stores this container as separate chunks. It must be large and simple, and all its
+    /// ancestors must be maps, because content inside a list or tree affects the visibility of elements.
     fn has_chunks(&self, id: ContainerId) -> bool {
         let container = self.get(id);
         let is_large = match &container.body {
@@ -144,7 +146,7 @@ impl DocState {
         }
     }
 
-    /// Returns a sequence's loaded or cached chunk, or encodes one.
+    /// Returns the encoded chunk of a text or list. Reuses the chunk that it was loaded from, or a cached one, if possible.
     fn chunk_of(
         &self,
         id: ContainerId,

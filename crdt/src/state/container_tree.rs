@@ -101,7 +101,7 @@ impl ContainerTree {
         all
     }
 
-    /// Whether a map has a child at `segment` that is linked or has live content.
+    /// Whether a map has a visible child container at `segment`: one that has a live map entry or live content.
     pub(crate) fn has_slot(&self, map: ContainerId, segment: &PathSegment) -> bool {
         let lives = self
             .child(map, segment)
@@ -173,8 +173,8 @@ impl ContainerTree {
         }
     }
 
-    /// Counts the consecutive unlinked containers from `id` upwards, stopping before a direct child
-    /// of `outer`.
+    /// Counts the consecutive containers, from `id` upwards, that have no live entry or element in their parent.
+    /// Stops before a direct child of `outer`.
     pub(crate) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
         let mut count = 0;
         loop {
@@ -233,8 +233,8 @@ impl ContainerTree {
         found
     }
 
-    /// Returns a child's position or insertion point, and its ID if it exists. O(1) if it is at
-    /// `likely`.
+    /// Searches a child list. Returns the child's position or insertion point, and its ID if it exists. O(1) if the
+    /// position hint `likely` is correct.
     fn search_children(
         &self,
         children: &Children,
@@ -262,7 +262,7 @@ impl ContainerTree {
     #[inline]
     pub(super) fn segment_of(&self, id: ContainerId) -> &PathSegment {
         let segment = self.get(id).segment.as_ref();
-        segment.expect("all but the top have one")
+        segment.expect("every container except the root has a path segment")
     }
 
     #[inline]
@@ -271,7 +271,7 @@ impl ContainerTree {
         (key.borrowed(), *kind)
     }
 
-    /// Finds or allocates the containers of a table and returns their IDs, root first.
+    /// Finds or allocates the containers listed in a delta's container table. Returns their IDs, root first.
     pub(super) fn ensure_all(&mut self, table: &[TableEntry]) -> Vec<ContainerId> {
         let mut ids = Vec::with_capacity(table.len() + 1);
         ids.push(ROOT);
@@ -407,25 +407,30 @@ impl ContainerTree {
         let (&Container { parent, .. }, (key, kind)) = (self.get(id), self.name_of(id));
         let children = &self.get(parent).children;
         let place = self.place_in(children, key, kind);
-        debug_assert_eq!(children.get(place), Some(id), "every container is listed");
+        debug_assert_eq!(
+            children.get(place),
+            Some(id),
+            "every container is in its parent's child list"
+        );
         self.arena[parent].children.remove(place);
         self.arena.remove(id);
         self.ready = None;
         self.gc_candidates.push(parent);
     }
 
-    /// Whether the container is known to be writable, and linked all the way up to the root.
+    /// Whether the container is cached as writable: it was written last, and it and all its ancestors exist in their parents.
     pub(crate) fn is_ready(&self, id: ContainerId) -> bool {
         self.ready == Some(id)
     }
 
-    /// Records that a container was just written and its ancestors were linked.
+    /// Caches that a container was just written and that all its ancestors exist, so that the next write can skip those checks.
     pub(crate) fn set_ready(&mut self, id: ContainerId) {
         self.ready = Some(id);
     }
 
-    /// Returns the ancestors not shared with the [ready](Self::is_ready) container. The result is
-    /// valid until another container is written. O(depth).
+    /// Returns the part of the path from `from` to the root that a write must validate. Ancestors shared with the
+    /// [last written](Self::is_ready) container are skipped, so the result is valid only until another container is
+    /// written. O(depth).
     pub(crate) fn unchecked_ancestors(&self, from: ContainerId) -> Ancestors {
         let mut chain = self.all_ancestors(from);
         let Some(ready) = self.ready else {
@@ -447,7 +452,7 @@ impl ContainerTree {
         Ancestors { from, len, depth }
     }
 
-    /// Iterates upwards over a chain's segments, each with its parent.
+    /// Iterates upwards over the containers in `Ancestors`, yielding each one's parent ID and path segment.
     fn segments(
         &self,
         Ancestors { from, len, .. }: Ancestors,
@@ -460,7 +465,7 @@ impl ContainerTree {
         )
     }
 
-    /// Checks that the first container of a chain can be written.
+    /// Checks that the innermost container of `chain` can be written: its path is valid, not too deep and not deleted.
     pub(crate) fn check_writable(&self, chain: Ancestors) -> Result<(), EditError> {
         if chain.depth > limits::DEPTH_MAX {
             return Err(Limit::ContainerDepth.edit_error());
@@ -483,7 +488,7 @@ impl ContainerTree {
         Ok(())
     }
 
-    /// Returns the segments of a chain that their parent maps do not link yet.
+    /// Returns the containers in `chain` that have no entry in their parent map yet, as (parent ID, path segment).
     pub(crate) fn unmarked(&self, chain: Ancestors) -> Vec<(ContainerId, PathSegment)> {
         let mut unmarked = Vec::new();
         for (parent, segment) in self.segments(chain) {
@@ -496,7 +501,7 @@ impl ContainerTree {
         unmarked
     }
 
-    /// Whether linking the chain's [unlinked](Self::unmarked) segments would replace a plain value.
+    /// Whether creating the [missing map entries](Self::unmarked) for the containers in `chain` would replace a plain value.
     pub(crate) fn hides_value(&self, chain: Ancestors) -> bool {
         self.segments(chain)
             .any(|(parent, PathSegment { key, kind })| {
@@ -507,8 +512,8 @@ impl ContainerTree {
             })
     }
 
-    /// Whether the container and each of its ancestors that is in a map is linked or has live
-    /// content.
+    /// Whether the container and all its ancestors are visible in their parent maps, through a live map entry or
+    /// live content. Containers inside lists and trees are not checked.
     pub(crate) fn is_present(&self, id: ContainerId) -> bool {
         self.ancestors(id).all(|container| {
             let Some(PathSegment {
@@ -598,7 +603,7 @@ impl ContainerTree {
             .collect()
     }
 
-    /// Returns a child of a map with its precedence, if it is linked or has live content.
+    /// Returns a map's child container with its rank among the items at its key, if it has a live map entry or live content.
     fn container_at<'m>(
         &self,
         kind: Kind,
@@ -628,7 +633,7 @@ pub(crate) enum Visible<'a> {
     Container(ContainerId),
 }
 
-/// Ranks the items at a key, and the greatest is visible. An unlinked container ranks lowest.
+/// The sort key of the items at one map key; the greatest item is visible. A container without a live map entry ranks lowest.
 type Precedence = (Option<(Timestamp, Dot)>, Option<Kind>);
 
 fn value_in(register: &MvRegister<Value>) -> Option<(Precedence, Visible<'_>)> {

@@ -36,7 +36,7 @@ impl Erasures {
         own.map(|(&by, runs)| (by, runs.clone())).collect()
     }
 
-    /// Returns the dots of the erasing changes, which count as live.
+    /// Returns the dots of the erase operations themselves. They count as live dots, because erasures are never removed.
     pub(super) fn dots_of_records(&self) -> DotSet {
         self.records.keys().copied().collect()
     }
@@ -48,7 +48,7 @@ impl Erasures {
 }
 
 impl DotStore for Erasures {
-    /// Sorted by the dot of the erasing change.
+    /// Each erase operation's dot with the dots that it erased, sorted by the operation's dot.
     type Items = Vec<(Dot, Vec<DotRun>)>;
     type Effects = ();
     type Plan = ();
@@ -88,7 +88,7 @@ impl DotStore for Erasures {
     }
 
     fn remove(&mut self, dots: &DotSet, (): &mut ()) {
-        // An honest peer never removes an erasure.
+        // Erasures are permanent, so only a faulty or hostile peer lists the dot of an erase operation as removed.
         let has_one = |run: DotRun| {
             self.records
                 .range(run.start..)

@@ -12,9 +12,9 @@ use crate::util::ChunkedVec;
 pub(crate) struct EventLog {
     /// The events by container ID, or `None` if events are off.
     containers: Option<ChunkedVec<(ContainerId, Box<ChangeKind>)>>,
-    /// The emptied containers whose deleted elements were visible only because of that content.
-    /// Hiding them is deferred, because a merge usually adds a replacement for what it removes.
-    /// `None` if nothing is being deferred.
+    /// The containers that became empty during the merge and lie inside a deleted element, which must now be
+    /// hidden. Hiding is deferred, because a merge usually adds a replacement for what it removes. `None` if hiding
+    /// is immediate.
     pub(super) deferred_empty: Option<BTreeSet<ContainerId>>,
 }
 
@@ -38,7 +38,7 @@ impl EventLog {
         }
     }
 
-    /// Defers hiding deleted elements that lose their last content until
+    /// Starts deferring visibility updates: a deleted element that loses its last live content stays visible until
     /// `DocState::flush_deferred`.
     pub(super) fn defer_empty(&mut self) {
         self.deferred_empty = Some(BTreeSet::new());
@@ -69,9 +69,8 @@ impl EventLog {
 }
 
 impl ContainerTree {
-    /// Defers the hiding of an emptied container's deleted element, or cancels that if the
-    /// container has live content again. Returns whether the caller should skip updating the
-    /// ancestors.
+    /// Handles a container inside a deleted element. If it became empty, defers hiding the element; if it has live
+    /// content again, cancels that. Returns whether the caller should skip updating the ancestors.
     pub(super) fn defer_liveness(
         &self,
         id: ContainerId,
@@ -96,7 +95,7 @@ impl ContainerTree {
         is_kept
     }
 
-    /// Records an event, and queues the containers that it may have made unneeded.
+    /// Records a change event, and queues the containers that the change may have made unneeded for garbage collection.
     pub(crate) fn note(&mut self, id: ContainerId, change: ChangeKind, events: &mut EventLog) {
         self.queue_gc_touched(id, &change);
         events.add(id, change);
@@ -111,7 +110,7 @@ impl ContainerTree {
         }
     }
 
-    /// Like [`Self::report`], with one more event. It is optimized for that being the only event.
+    /// Converts the logged events and one more event to the public `Changes`. Optimized for the case that the log is empty.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn report_with(
         &self,
@@ -139,7 +138,7 @@ impl ContainerTree {
         Changes::new(entries)
     }
 
-    /// Returns a container's node in a report, or `None` for the document root.
+    /// Builds a container's node in the tree of change events, or returns `None` for the document root.
     #[inline]
     fn event_node(&self, number: ContainerId, change: Option<ChangeKind>) -> Option<EventNode> {
         let container = self.get(number);
@@ -151,7 +150,8 @@ impl ContainerTree {
         })
     }
 
-    /// Resolves the events to paths. Call this before sweeping.
+    /// Converts the logged events to the public `Changes`, resolving container IDs to paths. Call this before
+    /// `sweep` frees containers.
     pub(crate) fn report(&self, events: EventLog) -> Changes {
         let Some(containers) = events.containers else {
             return Changes::default();

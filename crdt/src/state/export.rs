@@ -10,7 +10,7 @@ use crate::replica::Delta;
 use crate::util::ordered;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// A container table, and a value for some of its indexes.
+/// A delta's container table, and a list of (table index, `T`) for some of its containers.
 pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
 
 /// If more than `1 / SCAN_DIVISOR` of all containers are involved, scanning the arena beats looking
@@ -18,9 +18,9 @@ pub(super) type Tabulated<T> = (Vec<TableEntry>, Vec<(u32, T)>);
 const SCAN_DIVISOR: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
 impl DocState {
-    /// Builds the container table for `ids` and their ancestors, in path order. `ids` must be
-    /// sorted. Also returns, for each of them, its number in the table and its index in `ids`. The
-    /// cost depends on the result and not on the size of the enclosing maps.
+    /// Builds a delta's container table for `ids` and their ancestors, in path order. `ids` must be sorted. Also
+    /// returns (table index, index in `ids`) for each of `ids`. The cost depends on the result, not on the size of
+    /// the enclosing maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
         let named = self.named(ids);
         // When most containers are involved, precompute where each parent's children start in
@@ -38,8 +38,8 @@ impl DocState {
         let mut open: Vec<(usize, u32)> = Vec::new();
         let (mut id, mut number) = (ROOT, 0);
         loop {
-            // `ids` is sorted and distinct, so the index of `id` is at most `others` below `id`
-            // itself.
+            // Narrow the binary search: `ids` is sorted, has no duplicates and omits only `others` IDs, so the
+            // index of `id` lies in `id - others..=id`.
             let first = (id as usize).saturating_sub(others).min(ids.len());
             let end = ids.len().min(id as usize + 1);
             if let Ok(at) = ids[first..end].binary_search(&id) {
@@ -108,8 +108,8 @@ impl DocState {
         }
     }
 
-    /// Encodes directly from the state, copying only partially covered containers. Returns `false`
-    /// without output if the delta may be compact.
+    /// Encodes a delta directly from the state, copying only containers that are partly in its version range.
+    /// Returns `false` and writes nothing if the delta might qualify for the compact single-operation encoding.
     fn encode_in_place(&self, head: &Delta, out: &mut Vec<u8>) -> bool {
         let interval = head.interval();
         let mut ids = self.containers_in(interval);
@@ -117,7 +117,8 @@ impl DocState {
         if ids.len() < 2 && !is_all {
             return false;
         }
-        // A compact delta touches one path, with one item per container.
+        // The single-operation encoding covers only the containers on one path, with one item each. Anything larger
+        // needs the full format.
         let mut is_full_delta = ids.len() > limits::DEPTH_MAX;
         let mut copies: Vec<(ContainerId, BodyPayload)> = Vec::new();
         ids.retain(|&id| {

@@ -14,8 +14,8 @@ use crate::util::ordered::BTreeSet;
 use crate::util::KeyString;
 
 impl DocState {
-    /// Writes a container's path and returns the index of its last segment, or `None` if it has a
-    /// remote element.
+    /// Encodes a container's path and returns the index of its last segment. Returns `None` if the path contains an
+    /// element that `op` cannot reference, such as one created by another replica.
     pub(crate) fn write_path(
         &self,
         id: ContainerId,
@@ -37,7 +37,8 @@ impl DocState {
         Some(at)
     }
 
-    /// Returns the ancestors that these dots link, or `None` if the dots do anything else.
+    /// Returns the containers on the path to `id` whose map entries were created by `dots`, or `None` if any of the
+    /// dots has another purpose.
     pub(crate) fn marked(
         &self,
         mut id: ContainerId,
@@ -70,7 +71,7 @@ impl DocState {
         (dots.len == 0).then_some(made)
     }
 
-    /// Applies a keystroke within one text, or returns `None` without changes.
+    /// Applies a keystroke that affects a single text. Returns `None` and changes nothing if it needs the general merge path.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn apply_keystroke(
         &mut self,
@@ -78,7 +79,8 @@ impl DocState {
         events: &mut EventLog,
     ) -> Option<(ContainerId, Splice)> {
         let new = keystroke.new.as_ref();
-        // Try the last edited text first. It declines dots of other containers.
+        // Try the last edited text first. A wrong guess is harmless, because a text rejects a keystroke that
+        // references another container's dots.
         let mut guess = self.written_text();
         let (id, splice) = loop {
             let id = guess.or_else(|| self.keystroke_container(keystroke))?;
@@ -132,7 +134,8 @@ impl DocState {
         self.common_container(keystroke.removed, named)
     }
 
-    /// Applies an operation within one container, or returns `None` without changes.
+    /// Applies an operation that affects a single container. Returns `None` and changes nothing if it needs the
+    /// general merge path.
     pub(crate) fn apply_op(&mut self, op: &SingleOp<'_>, mut events: EventLog) -> Option<Changes> {
         let &SingleOp {
             removed,
@@ -190,7 +193,8 @@ impl DocState {
         })?
     }
 
-    /// Whether the container and its ancestors can each take another concurrent link.
+    /// Whether the map entries of the container and its ancestors are below the limit on concurrent values, so that
+    /// each can take one more.
     fn has_room_for_links(&self, mut id: ContainerId) -> bool {
         while let (
             parent,
@@ -210,7 +214,8 @@ impl DocState {
         true
     }
 
-    /// Links the created containers on a path of length `depth`, with dots from `dot` on.
+    /// Writes the parent map entries of the containers that an operation creates on its path of length `depth`. The
+    /// entries take consecutive dots from `dot` on.
     fn link_created(
         &mut self,
         mut id: ContainerId,
@@ -232,14 +237,17 @@ impl DocState {
             };
             let before = self.get(id).body.live_len();
             let Body::Map(map) = self.body_mut(id) else {
-                unreachable!("only maps have names for containers")
+                unreachable!("only maps have named children")
             };
             let touched = Touched::one(String::from(&key.0));
             let value = ();
             let taken =
                 map.children
                     .try_apply(None, &key, &Sibling { dot, stamp, value }, Clone::clone);
-            debug_assert!(taken.is_some(), "there was room");
+            debug_assert!(
+                taken.is_some(),
+                "the limit on concurrent values was checked"
+            );
             self.containers.note(id, ChangeKind::Map(touched), events);
             self.dot_index.insert(id, [DotRun { start: dot, len: 1 }]);
             self.recount(id, before, events);
@@ -257,7 +265,7 @@ impl DocState {
             in_element |= matches!(segment.key, Key::Element(_));
             id = self.containers.seek_child(id, segment)?;
         }
-        // Live content keeps its element visible.
+        // Inside a list element or tree node, require live content, which guarantees that the enclosing element is visible.
         (!in_element || self.containers.has_live_dots(id)).then_some(id)
     }
 }
@@ -267,14 +275,14 @@ impl DocState {
 pub(crate) struct LastTextEdit {
     /// The dots of the inserted characters, possibly none.
     pub(crate) made: DotRun,
-    /// Whether the following dot is a deletion.
+    /// Whether the edit also deleted text. The deletion has the dot after those of the inserted characters.
     pub(crate) has_deleted: bool,
     /// The character and its time, if one ASCII character was appended.
     pub(crate) letter: Option<(u8, Timestamp)>,
 }
 
 impl LastTextEdit {
-    /// Describes the replacement made after sequence number `seq`.
+    /// Describes the text replacement that `change` made after sequence number `seq`.
     #[inline(always)]
     pub(crate) fn since(seq: u64, change: &Change, deleted: Extent) -> Self {
         let has_deleted = deleted.chars > 0;
@@ -289,7 +297,7 @@ impl LastTextEdit {
         }
     }
 
-    /// Like [`Self::since`], for text appended at an insertion cursor.
+    /// Describes an insertion, made after sequence number `seq`, that directly continues the previous insertion.
     #[inline(always)]
     pub(crate) fn appended(seq: u64, change: &Change, text: &str) -> Self {
         let letter = match *text.as_bytes() {
@@ -307,7 +315,8 @@ impl LastTextEdit {
 pub(crate) struct SingleOp<'a> {
     pub(crate) removed: &'a [DotRun],
     pub(crate) new: OpContent<'a>,
-    /// The container's path. Empty if the parent element implies it or nothing is inserted.
+    /// The container's path. It is empty if nothing is inserted, or if the container can be found from the
+    /// insertion's parent element.
     pub(crate) path: &'a [TableEntry],
     /// The containers on the path that the operation creates.
     pub(crate) made: CreatedContainers,
@@ -346,8 +355,8 @@ impl<'a> SingleOp<'a> {
 }
 
 impl Body {
-    /// Applies an operation and returns its event, or `None` without changes if it needs the
-    /// general path.
+    /// Applies an operation and returns its change event. Returns `None` and changes nothing if it needs the
+    /// general merge path.
     fn try_apply(
         &mut self,
         removed: &[DotRun],

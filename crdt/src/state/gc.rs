@@ -4,7 +4,7 @@ use super::{Container, ContainerId, DocState};
 use crate::model::{Dot, DotRun, DotSet, Key};
 use crate::util::ordered::BTreeSet;
 
-/// The capacity of the candidate list that is kept for the next edit.
+/// The capacity of the `gc_candidates` buffer that is retained for the next edit.
 const CANDIDATES_KEPT: usize = 16;
 
 impl DocState {
@@ -50,8 +50,8 @@ impl DocState {
         }
     }
 
-    /// Returns a set of live dots that includes every live dot in `dots`. It holds all live dots of
-    /// their containers, and the dots of all erasing changes.
+    /// Returns a superset of the live dots in `dots`: all live dots of the containers that hold them, and the dots
+    /// of all erase operations.
     pub(crate) fn living_of(&self, dots: &DotSet) -> DotSet {
         let dot_index = dots.runs().flat_map(|run| self.dot_index.of(run));
         let dot_index: BTreeSet<ContainerId> = dot_index.map(|(_, id)| id).collect();
@@ -80,7 +80,8 @@ impl DocState {
         self.containers.arena.trim();
     }
 
-    /// Whether a container has live content, is linked, or has tombstones that peers may reference.
+    /// Whether a container must stay allocated: it has live content, a live entry in its parent, or tombstones that
+    /// peers may reference.
     fn is_needed(&self, id: ContainerId) -> bool {
         let Some(Container {
             segment: Some(segment),
@@ -94,8 +95,7 @@ impl DocState {
             return true;
         }
         let held = self.containers.is_linked(container.parent, segment);
-        // An empty container in a live element is needed only while the deletion cache refers to
-        // it.
+        // An empty container inside a live list element or tree node is needed only while `recent_deletes` refers to it.
         if held && (matches!(segment.key, Key::Name(_)) || self.recent_deletes.any_in(id).is_some())
         {
             return true;

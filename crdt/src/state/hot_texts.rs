@@ -1,10 +1,10 @@
-//! Keeps recently edited texts hydrated and freezes other short texts to save memory.
+//! Keeps recently edited texts in their editable form, and packs other short texts to save memory.
 
 use super::arena::Arena;
 use super::{ContainerId, ROOT};
 use crate::container::{Body, LazyText};
 
-/// The number of texts that stay hydrated. Small in debug builds, so that small tests freeze some.
+/// The number of texts that stay in their editable (unpacked) form. Small in debug builds, so that small tests pack some.
 const HYDRATED_MAX: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 #[derive(Clone, Debug)]
@@ -25,7 +25,7 @@ impl Default for HotTexts {
 }
 
 impl HotTexts {
-    /// Returns the last changed container if it is a hydrated text with live content.
+    /// Returns the last changed container if it is a text in its editable (unpacked) form and has live content.
     #[inline]
     pub(super) fn last_text(&self, arena: &Arena) -> Option<ContainerId> {
         let last = arena.get(self.last)?;
@@ -33,8 +33,8 @@ impl HotTexts {
         (is_text && last.live > 0).then_some(self.last)
     }
 
-    /// Makes `id` the last changed container. If the previous one is a text, it enters the cache,
-    /// and the text that it evicts is frozen if it is short and has no marks.
+    /// Makes `id` the last changed container. If the previous one is a text, it enters the cache of editable texts.
+    /// The evicted text is packed to save memory if it is short and has no formatting marks.
     #[inline(never)]
     pub(super) fn switch_to(&mut self, id: ContainerId, arena: &mut Arena) {
         let left = std::mem::replace(&mut self.last, id);

@@ -1,4 +1,4 @@
-//! Caches the mark positions of recently used texts.
+//! Caches the character offsets of the formatting marks of recently used texts.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -10,11 +10,12 @@ use crate::util::ordered::BTreeSet;
 /// The maximum number of cached texts. Small in debug builds, so that small tests evict some.
 const TEXTS_MAX: usize = if cfg!(debug_assertions) { 2 } else { 8 };
 
-/// A merge drops the cached positions if more than this many characters lie between its patches.
+/// A merge drops the cached mark offsets, instead of updating them, if more than this many unchanged characters lie
+/// between its edits.
 const BETWEEN_MAX: usize = 1_024;
 
-/// The cached positions are dropped after this many merges without a use, since each update may
-/// scan all marks.
+/// The cached mark offsets are dropped after this many merges without a read, because updating them on each merge
+/// may scan all marks.
 const UNUSED_MAX: u32 = 32;
 
 /// An LRU cache of mark positions. A writer takes a text's entry and may put it back updated.
@@ -76,8 +77,8 @@ impl MarkCache {
     /// Caches the mark positions of a text, unless it has no marks.
     pub(crate) fn put(&self, text: ContainerId, places: MarkPositions) {
         self.with(|all| {
-            // A concurrent reader may have cached the same text. It is replaced under the same lock,
-            // because a writer invalidates only one entry.
+            // A concurrent reader may have cached the same text. Remove that entry under the same lock: a write
+            // invalidates only one entry, so a duplicate would become stale.
             all.retain(|(other, _)| *other != text);
             if places.is_empty() {
                 return;
@@ -89,7 +90,7 @@ impl MarkCache {
         });
     }
 
-    /// Updates positions that were taken before `change` and caches them again. `new` holds the
+    /// Adjusts mark offsets that were taken from the cache before `change`, and caches them again. `new` holds the
     /// marks that the change may have added.
     #[inline(never)]
     pub(super) fn put_shifted(
@@ -134,7 +135,7 @@ mod tests {
 
     #[cfg(not(target_arch = "wasm32"))]
     #[test]
-    fn concurrent_readers_cache_a_text_once() {
+    fn concurrent_readers_do_not_create_duplicate_cache_entries() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(0);
         let mut text = edit.text("t");
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_survives_merges_until_unused() {
+    fn cache_is_kept_across_merges_and_dropped_when_unused() {
         let [mut ann, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         let mut edit = ann.edit(0);
         let mut text = edit.text("t");

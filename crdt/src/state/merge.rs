@@ -14,15 +14,17 @@ use crate::types::MapItem;
 use crate::util::ordered;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
-/// A plan with fewer runs is discarded, because it is cheap to rebuild.
+/// The minimum number of runs for which a sequence built during validation is kept for the merge. Smaller ones are
+/// cheap to rebuild.
 const KEPT_MIN: usize = 8;
 
 /// The results of validation that the merge reuses.
 #[derive(Default)]
 pub(crate) struct MergePlans {
-    /// The result of [`DeltaPayload::wanted`].
+    /// The elements that each list must contain after the merge, at least as tombstones; see
+    /// [`DeltaPayload::wanted`].
     wanted: BTreeMap<u32, Vec<Dot>>,
-    /// The prebuilt sequences for containers that are still empty, by table number.
+    /// The sequences that validation built for containers that are still empty, by container table index.
     each: Vec<(u32, MergePlan)>,
 }
 
@@ -31,7 +33,7 @@ pub(crate) struct MergePlans {
 const BULK_THRESHOLD: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 
 impl DocState {
-    /// Adds the container path to a payload that omits it, or else returns `None`.
+    /// Returns a copy of the payload with its container path filled in, or `None` if the payload already has its path.
     pub(crate) fn with_explicit_path(
         &self,
         items: &DeltaPayload,
@@ -40,8 +42,8 @@ impl DocState {
             return Ok(None);
         };
         let Some((_, id)) = self.dot_index.first_of(DotRun { start, len: 1 }) else {
-            // Report all missing anchors at once. Separate requests would never supply them
-            // together.
+            // Report all missing elements in one error. The sender's reply includes only the requested elements, so
+            // separate requests would never deliver all of them in one delta.
             let again = items.bodies[0].1.restored_elements();
             let anchors = [start].into_iter().chain(again).collect();
             return Err(MergeError::MissingAnchors { anchors });
@@ -53,8 +55,8 @@ impl DocState {
         Ok(Some(self.tabulate_one(id, body)))
     }
 
-    /// Checks that no element with an already seen dot belongs to another container, or is a mark
-    /// of this text.
+    /// Detects reused dots: an incoming element with an already seen dot must not belong to another container or to
+    /// a formatting mark.
     fn check_dot_owners(
         &self,
         items: &BodyPayload,
@@ -99,7 +101,7 @@ impl DocState {
                             settle(&[new], id);
                         }
                     };
-                    // `insert_all` sorts anyway, but presorting a large map usually merges its dots
+                    // `insert_all` sorts its input anyway, but sorting a large map's dots first usually joins them
                     // into a few runs.
                     if body.run_count() > BULK_THRESHOLD {
                         body.for_each_sorted_run(&mut each);
@@ -108,12 +110,12 @@ impl DocState {
                     }
                 }
             });
-            debug_assert_eq!(twice, None, "the items were checked");
+            debug_assert_eq!(twice, None, "validation rejects duplicate dots");
         }
         (ids, is_first)
     }
 
-    /// Merges each container's payload, moving the owned ones.
+    /// Merges each container's payload into the container. Owned payloads are moved instead of copied.
     fn join_each(
         &mut self,
         items: &DeltaPayload,
@@ -131,13 +133,14 @@ impl DocState {
             let container = self.get(id);
             let before = container.body.live_len();
             let counted = container.body.counted(&items);
-            // Changed map keys are needed to find containers that become unneeded.
+            // A non-empty container needs change events even if events are off: the changed map keys show which
+            // children to garbage-collect.
             let emits_events = !events.is_silent() || container.live > 0;
             if !are_indexed {
                 items.for_each_sorted_run(&mut |run| self.dot_index.insert(id, new_of(run, seen)));
             }
-            // The join consumes an owned payload, so allocate its children first. For a borrowed
-            // payload, allocating them afterwards uses less memory.
+            // Merging consumes an owned payload, so allocate its child containers first. For a borrowed payload,
+            // allocating them afterwards uses less memory.
             let kept = match &items {
                 Cow::Borrowed(items) => Some(*items),
                 Cow::Owned(items) => {
@@ -168,7 +171,7 @@ impl DocState {
                 self.ensure_children(id, items);
             }
         }
-        // These lists have no payload themselves, but containers in their elements do.
+        // Restore the needed tombstones in lists that have no payload in this delta but contain containers that do.
         for (number, wanted) in wanted {
             let id = ids[number as usize];
             let nothing = Cow::Owned(BodyPayload::none(Kind::List));
@@ -187,8 +190,8 @@ impl DocState {
         self.flush_deferred(events);
     }
 
-    /// Adds the collected list elements that the payload can restore. In a journal, later deltas
-    /// may reference them even if the content that needed them was erased.
+    /// Marks for restoration the garbage-collected list elements that the payload contains. When a `Journal` is
+    /// replayed, later deltas may reference them even if the content that needed them was erased.
     fn request_tombstones(
         &self,
         items: &DeltaPayload,
@@ -212,11 +215,11 @@ impl DocState {
         }
     }
 
-    /// Allocates the child containers that a map payload links.
+    /// Allocates a child container for each container entry in a map's payload.
     fn ensure_children(&mut self, id: ContainerId, items: &BodyPayload) {
         if let BodyPayload::Map { children, .. } = items {
-            // A linked container may be empty and have no payload of its own. Several concurrent
-            // links may refer to one container.
+            // A child container may be empty and have no payload of its own. Concurrent entries for the same
+            // container are grouped.
             let mut next = ChildCursor::default();
             for payload in children.chunk_by(|a, b| a.key == b.key) {
                 let (name, kind) = &payload[0].key;
@@ -249,7 +252,8 @@ impl DocState {
         let mut ids = Vec::new();
         let mut result = Ok(false);
         for (number, body) in &items.bodies {
-            // Each element of a run is the parent of the next, so the last one implies the rest.
+            // In the Fugue tree, each element of a run is the parent of the next, so restoring the last one
+            // restores the whole run.
             let mut wanted = Vec::new();
             body.for_each_element_run(|run| {
                 let start = run.start.plus(run.len - 1);
@@ -306,7 +310,7 @@ fn new_of(run: DotRun, seen: &VersionVector) -> Option<DotRun> {
     Some(DotRun { start, len })
 }
 
-/// Returns the spans of the new marks.
+/// Returns the name and range of each formatting mark in `items` that is not in `seen`.
 fn new_spans(items: &BodyPayload, seen: &VersionVector) -> BTreeSet<MarkSpan> {
     let mut spans = BTreeSet::new();
     if let BodyPayload::Text(text) = items {
@@ -427,7 +431,7 @@ impl DotStore for DocState {
             self.dot_index
                 .each_of(run, |part, id| parts.push((id, part)));
         }
-        // Remove children first, or they would briefly keep their parent visible.
+        // Remove the dots of child containers first. A container with live content keeps its deleted parent visible.
         ordered::sort_by_key(&mut parts, |&(id, run)| {
             (std::cmp::Reverse(self.containers.depth(id)), id, run.start)
         });

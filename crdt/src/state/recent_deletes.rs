@@ -58,7 +58,7 @@ impl RecentDeletes {
             self.by_container.remove(&(container, dot));
             self.dots.remove(&dot);
         }
-        // Its dots stay in `order` until they are evicted, which is harmless.
+        // The container's dots stay in the eviction queue `order` until their turn, which is harmless.
     }
 
     /// Clears the cache, so that no erased key remains, and queues its containers for collection.

@@ -6,7 +6,7 @@ use crate::sequence::{Chars, Content, RestorePoint, Sequence, Visibility};
 use crate::types::{MapItem, Tally};
 use crate::util::{ordered, plain};
 
-/// One write: its effect on its container, then on the containers that it deleted.
+/// The undo record of one write: its effect on the written container, followed by its effect on each container that it deleted.
 #[derive(Clone, Debug)]
 pub(crate) struct RecordedWrite {
     pub(crate) parts: Vec<ContainerWrite>,
@@ -23,9 +23,9 @@ pub(crate) struct ContainerWrite {
     /// Whether the write made the container invisible by emptying it. Undo may refill such a
     /// container, unlike one that another replica deleted.
     pub(crate) vanished: bool,
-    /// If the write deleted an ancestor: the number of consecutive containers, from this one
-    /// upwards, that were visible only because of their content. Undo may refill this container
-    /// once the next ancestor above them is visible again.
+    /// Set if the write deleted an ancestor container. It counts the containers, from this one upwards, that were
+    /// already deleted and stayed visible only because of their content. Undo may refill this container once the
+    /// ancestor above those is visible again.
     pub(crate) kept: u8,
 }
 
@@ -102,18 +102,18 @@ impl ContainerWrite {
 pub(crate) enum RemovedContent {
     #[default]
     Nothing,
-    /// Entries in ascending precedence.
+    /// The removed map entries, ordered so that the winner among concurrent values comes last.
     Map(Vec<RemovedEntry>),
     Cells {
         cells: Vec<(RestorePoint, Cell)>,
-        /// The remaining live positions of the elements that lost one.
+        /// For elements that had a move removed: the dots of their remaining live positions.
         beside: Vec<Dot>,
     },
     Text {
         pieces: Vec<(RestorePoint, Chars)>,
         marks: Vec<MapItem<MarkSpan, Value>>,
-        /// Sorted fallback anchors, on the nearest live character inside the mark, for boundaries
-        /// on older tombstones. A recreated text lacks those tombstones.
+        /// A sorted table that maps a mark boundary on an older tombstone to the nearest live character inside the
+        /// mark. Undo uses it if it has to recreate the text, which then lacks that tombstone.
         inner: Vec<(Anchor, Anchor)>,
     },
     Set(Vec<(Dot, Value)>),
@@ -131,7 +131,7 @@ pub(crate) struct RemovedEntry {
     pub(crate) stamp: Timestamp,
     pub(crate) key: String,
     pub(crate) what: EntryContent,
-    /// The dots that remained at the key.
+    /// The dots of the other entries at the same key, which the write did not remove.
     pub(crate) beside: Vec<Dot>,
 }
 
@@ -258,14 +258,14 @@ impl RemovedContent {
 }
 
 impl RestorePoint {
-    /// Iterates over the dots of `len` elements at this point, and of its neighbours.
+    /// Iterates over the dots of the `len` deleted elements that start here, and the dots of their left and right neighbours.
     fn dots(self, len: u64) -> impl Iterator<Item = Dot> {
         let own = (0..len).map(move |i| self.dot.plus(i));
         plain(own.chain(self.left).chain(self.right))
     }
 
-    /// Returns the restore points of runs that are in document order. Adjacent runs share the right
-    /// neighbour of the last one, because undo restores them from left to right.
+    /// Returns the position at which undo would reinsert each run. `runs` must be in document order. Adjacent runs
+    /// all use the right neighbour of the last one, because undo restores them from left to right.
     fn all<C: Content>(sequence: &Sequence<C>, runs: &[DotRun]) -> Vec<Self> {
         let mut spots: Vec<Self> = Vec::with_capacity(runs.len());
         for run in runs.iter().rev() {
@@ -291,12 +291,12 @@ fn in_order<C: Content>(sequence: &Sequence<C>, dots: &DotSet) -> Vec<DotRun> {
     let mut runs: Vec<DotRun> = runs.collect();
     ordered::sort_by(&mut runs, |a, b| {
         let order = sequence.compare(a.start, b.start);
-        order.expect("what is alive has a place")
+        order.expect("a live element has a position")
     });
     runs
 }
 
-/// Returns the parts of a piece that are not erased.
+/// Splits a piece of deleted text around its erased characters, and returns the remaining parts.
 fn without((spot, chars): (RestorePoint, Chars), erased: &DotSet) -> Vec<(RestorePoint, Chars)> {
     let mut left: Vec<(RestorePoint, String)> = Vec::new();
     let (mut before, mut joins) = (spot.left, false);
@@ -383,7 +383,7 @@ pub(crate) struct UndoRecord {
 }
 
 impl UndoRecord {
-    /// Takes the effect of the current write on its container.
+    /// Removes the data recorded for the current write to the container at `at`, and returns it as a `ContainerWrite`.
     pub(crate) fn take_part(&mut self, at: Path, made: DotSet) -> ContainerWrite {
         let mut lost = std::mem::take(&mut self.lost);
         if !self.marks.is_empty() {

@@ -15,7 +15,8 @@ pub(crate) struct ChunkedVec<T, const CHUNK_BYTES: usize = 4_096> {
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 pub(crate) struct Position {
     chunk: usize,
-    /// A search returns the end of the previous chunk instead of index 0 of a later one.
+    /// The index within the chunk. At a chunk boundary, a search returns the end of the earlier chunk, not index 0
+    /// of the later one.
     index: usize,
 }
 
@@ -225,7 +226,8 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         }
         let next = chunk + 1;
         if index == entries.len() {
-            // Ascending inserts leave full chunks behind. Descending ones share the next chunk.
+            // The chunk is full. Leave it unsplit, so that ascending inserts fill chunks completely. Use the next
+            // chunk if it has room, so that descending inserts do not each create a chunk.
             match self.chunks.get_mut(next) {
                 Some(after) if after.len() < Self::CHUNK_MAX / 2 => after.insert(0, entry),
                 after => {
@@ -431,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn descending_inserts_after_a_full_chunk_share_chunks() {
+    fn descending_inserts_do_not_create_one_chunk_per_entry() {
         let mut sorted: ChunkedVec<Wide> = (0..8).map(wide).collect();
         for entry in (8..408).rev() {
             put(&mut sorted, entry);
@@ -444,7 +446,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn append_fills_chunks(counts in prop::collection::vec(0u32..20, 0..20)) {
+        fn append_fills_each_chunk_before_starting_the_next(counts in prop::collection::vec(0u32..20, 0..20)) {
             let (mut sorted, mut model) = (ChunkedVec::default(), BTreeSet::new());
             for count in counts {
                 let more = (0..count).map(|at| model.len() as u32 + at).collect::<Vec<_>>();
@@ -499,7 +501,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn galloping_search_accepts_any_guess(
+        fn galloping_search_is_correct_from_any_starting_index(
             mut all in prop::collection::vec(0..300_u64, 0..60),
             number in 0..300_u64,
             guess in 0..99_usize,

@@ -78,7 +78,7 @@ ranked!(bool, char, u8, u16, u32, u64);
 #[cfg(not(target_arch = "wasm32"))]
 pub(crate) type KeyString = ecow::EcoString;
 
-/// WebAssembly uses `String` to reduce code size.
+/// A map key. WebAssembly uses `String` instead of `EcoString` to reduce code size.
 #[cfg(target_arch = "wasm32")]
 pub(crate) type KeyString = String;
 
@@ -133,12 +133,12 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn value_prefix_preserves_order(a in values(), b in values()) {
+        fn integer_prefix_of_values_preserves_sort_order(a in values(), b in values()) {
             prop_assert!(a > b || a.rank() <= b.rank());
         }
 
         #[test]
-        fn key_prefix_preserves_order(a in "[a-c\u{0}é]{0,12}", b in "[a-c\u{0}é]{0,12}") {
+        fn integer_prefix_of_keys_preserves_sort_order(a in "[a-c\u{0}é]{0,12}", b in "[a-c\u{0}é]{0,12}") {
             if a <= b {
                 prop_assert!(a.rank() <= b.rank());
                 prop_assert!((a.as_str(), 1).rank() <= (b.as_str(), 0).rank());

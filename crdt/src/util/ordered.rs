@@ -120,7 +120,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn sort_bits_matches_std_sort(seeds in prop::collection::vec((any::<u64>(), 0u32..50), 0..9), many in 1u32..200) {
+        fn radix_sort_matches_std_sort(seeds in prop::collection::vec((any::<u64>(), 0u32..50), 0..9), many in 1u32..200) {
             let numbers = seeds.iter().flat_map(|&(seed, shift)| {
                 (0..many).map(move |i| seed.rotate_left(i) >> shift)
             });
@@ -132,7 +132,7 @@ mod tests {
         }
 
         #[test]
-        fn sort_dots_matches_std_sort(seeds in prop::collection::vec(any::<u64>(), 1..9), many in 1u64..900) {
+        fn sorting_by_dot_matches_std_sort(seeds in prop::collection::vec(any::<u64>(), 1..9), many in 1u64..900) {
             let of = |i: u64| ReplicaId::new(seeds[i as usize * 31 % seeds.len()]);
             let mut dots: Vec<Dot> = (0..many).map(|i| Dot::new(of(i), i * 7_919 % 1_009)).collect();
             let mut expected = dots.clone();

@@ -21,17 +21,17 @@ impl<T> Default for Slab<T> {
 }
 
 impl<T> Slab<T> {
-    /// How many slots there are.
+    /// Returns the number of slots, including vacant ones.
     pub(crate) fn len(&self) -> usize {
         self.chunks.iter().map(Vec::len).sum()
     }
 
-    /// The values, in the order of their numbers.
+    /// Iterates over the values in index order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         plain(self.chunks.iter().flatten().flatten())
     }
 
-    /// Puts a value in and gives its number: the one after the last, unless one is free.
+    /// Inserts a value and returns its index. A vacant slot is reused if there is one.
     pub(crate) fn insert(&mut self, value: T) -> u32 {
         if let Some(slot) = self.free.pop() {
             *self.slot(slot) = Some(value);
@@ -43,11 +43,11 @@ impl<T> Slab<T> {
         (before * CHUNK + last.len() - 1) as u32
     }
 
-    /// Which chunk the next slot is in; that is made if need be.
+    /// Returns the index of the last chunk, after adding a new chunk if the last one is full.
     #[inline(always)]
     fn open_chunk(&mut self) -> usize {
         if self.chunks.last().is_none_or(|last| last.len() == CHUNK) {
-            // Many have one value and never another.
+            // The first chunk starts small, because many slabs only ever hold one value.
             let mut room = CHUNK;
             if self.chunks.is_empty() {
                 self.chunks.reserve_exact(1);
@@ -58,14 +58,14 @@ impl<T> Slab<T> {
         self.chunks.len() - 1
     }
 
-    /// Makes room for so many more, as far as one chunk has it.
+    /// Reserves capacity for `more` values, up to the size limit of the last chunk.
     pub(crate) fn reserve(&mut self, more: usize) {
         let last = self.open_chunk();
         let last = &mut self.chunks[last];
         last.reserve_exact(more.min(CHUNK - last.len()));
     }
 
-    /// Gives back the room that was made for more.
+    /// Releases the spare capacity of the last chunk.
     pub(crate) fn shrink_to_fit(&mut self) {
         if let Some(last) = self.chunks.last_mut() {
             last.shrink_to_fit();
@@ -76,14 +76,13 @@ impl<T> Slab<T> {
         &mut self.chunks[slot as usize / CHUNK][slot as usize % CHUNK]
     }
 
-    /// The value of a number that [`Self::insert`] gave.
+    /// Returns the value at an index from [`Self::insert`]. Panics if the slot is vacant.
     pub(crate) fn get(&self, slot: u32) -> &T {
         let slot = &self.chunks[slot as usize / CHUNK][slot as usize % CHUNK];
-        slot.as_ref()
-            .expect("a slot is free only once it is not known any more")
+        slot.as_ref().expect("the slot is occupied")
     }
 
-    /// The value of any number, if it has one.
+    /// Returns the value at an index, or `None` if the slot is vacant or out of range.
     pub(crate) fn find(&self, slot: u32) -> Option<&T> {
         let chunk = self.chunks.get(slot as usize / CHUNK)?;
         chunk.get(slot as usize % CHUNK)?.as_ref()
@@ -91,17 +90,16 @@ impl<T> Slab<T> {
 
     pub(crate) fn get_mut(&mut self, slot: u32) -> &mut T {
         let slot = self.slot(slot);
-        slot.as_mut()
-            .expect("a slot is free only once it is not known any more")
+        slot.as_mut().expect("the slot is occupied")
     }
 
-    /// Takes a value out; its number may be given to another.
+    /// Removes and returns a value. A later insertion may reuse its index.
     pub(crate) fn remove(&mut self, slot: u32) -> T {
         let value = self.slot(slot).take();
         self.free.push(slot);
         if self.free.len() > CHUNK && self.free.len() == self.len() {
             *self = Self::default();
         }
-        value.expect("a slot is free only once it is not known any more")
+        value.expect("the slot is occupied")
     }
 }

@@ -153,7 +153,7 @@ impl<K, V> Map<K, V> {
             entries.insert(index, entry);
             return EntryPos { chunk, index };
         }
-        // Ascending inserts leave full chunks behind.
+        // Split a full chunk in half, except when inserting at its end, so that ascending inserts fill chunks completely.
         let half = if index == CHUNK { CHUNK } else { CHUNK / 2 };
         let mut right = entries.split_off(half);
         let place = if let Some(index) = index.checked_sub(half) {

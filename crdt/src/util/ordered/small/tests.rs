@@ -96,7 +96,7 @@ proptest! {
     }
 
     #[test]
-    fn sorts_nearly_sorted_runs(
+    fn nearly_sorted_input_is_sorted_correctly(
         parts in prop::collection::vec((0u32..90, prop::collection::vec(0u32..9, 0..40)), 0..5),
         most in 0u32..12,
     ) {
