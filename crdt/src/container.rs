@@ -48,18 +48,19 @@ pub(crate) enum Body {
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MapBody {
     pub(crate) values: LwwMap<KeyString, Value>,
-    /// The links to child containers. A child is linked by its first write, and exists even while it is empty.
+    /// The entries that link child containers into this map. A child's first write adds its entry, so the child exists
+    /// even while it is empty.
     pub(crate) children: LwwMap<(KeyString, Kind), ()>,
 }
 
 impl MapBody {
-    /// Returns the link to the child of this kind at `key`.
+    /// Returns the map entry that links the child container of this kind at `key`.
     pub(crate) fn mark<'a>(&'a self, key: &'a str, kind: Kind) -> Option<&'a MvRegister<()>> {
         let mut marks = self.marks_at(key);
         marks.find_map(|(of, mark)| (of == kind).then_some(mark))
     }
 
-    /// Iterates over the child links at `key`, with their kinds.
+    /// Iterates over the entries that link child containers at `key`, with each child's kind.
     fn marks_at<'a>(&'a self, key: &'a str) -> impl Iterator<Item = (Kind, &'a MvRegister<()>)> {
         let from = self
             .children
@@ -68,7 +69,7 @@ impl MapBody {
         plain(at_key.map(|((_, kind), mark)| (*kind, mark)))
     }
 
-    /// Removes all child links at `key` and returns their dots.
+    /// Removes all entries that link child containers at `key`, and returns their dots.
     pub(crate) fn take_marks(&mut self, key: &str) -> Vec<DotRun> {
         let kinds: Vec<Kind> = self.marks_at(key).map(|(kind, _)| kind).collect();
         let marks = kinds.into_iter();
@@ -124,19 +125,19 @@ impl Body {
         }
     }
 
-    /// Takes the garbage-collected elements that the last join restored as tombstones.
+    /// Takes the garbage-collected elements that the last merge restored as tombstones.
     pub(crate) fn take_restored(&mut self) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.take_restored(),
-            // Restoring a tombstone hydrates the text, so a frozen text has none to report.
+            // Restoring a tombstone builds the text's full sequence, so a text without one has no restored tombstones.
             Self::Text(LazyText::Built(text)) => text.chars.take_restored(),
             Self::Tree(tree) => tree.cells.take_restored(),
             Self::Text(_) | Self::Map(_) | Self::Set(_) | Self::Counter(_) => Vec::new(),
         }
     }
 
-    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones. `seen` must
-    /// cover all items.
+    /// Restores the garbage-collected elements in `wanted` and their ancestors from `items`, as tombstones. The version
+    /// `seen` must include all items.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &BodyPayload,
@@ -208,10 +209,10 @@ impl Body {
         }
     }
 
-    /// Returns the dots of a counter's incoming tallies and of the tallies that they may replace.
+    /// Returns the dots of a counter's incoming per-replica totals (`Tally`) and of the totals that they may replace.
     ///
-    /// Only a replica's newest tally survives a join. A hostile delta may not list the older one as removed,
-    /// so the caller checks which of these dots are still live.
+    /// Only a replica's newest total survives a merge. A malicious delta might not list the older one as removed, so
+    /// the caller checks which of these dots are still live.
     pub(crate) fn counted(&self, items: &BodyPayload) -> DotSet {
         let (Self::Counter(counter), BodyPayload::Counter(tallies)) = (self, items) else {
             return DotSet::new();
@@ -311,7 +312,8 @@ impl Body {
         }
     }
 
-    /// Records whether an element's container has live content, and returns the resulting event.
+    /// Records whether the container nested in `element` has live content, which keeps a deleted element visible.
+    /// Returns the resulting change event.
     pub(crate) fn keep(&mut self, element: Dot, kind: Kind, lives: bool) -> Option<ChangeKind> {
         match self {
             Self::List(list) => {
@@ -431,7 +433,7 @@ impl Body {
     /// Whether every deletion leaves a tombstone. That holds for sequences, except for texts with marks.
     pub(crate) fn keeps_deleted_ids(&self) -> bool {
         match self {
-            // A frozen or empty text has no marks.
+            // Only a text with a fully built sequence can have formatting marks.
             Self::Text(LazyText::Built(text)) => text.marks.is_empty(),
             Self::List(_) | Self::Tree(_) | Self::Text(_) => true,
             Self::Map(_) | Self::Set(_) | Self::Counter(_) => false,
@@ -443,7 +445,8 @@ impl Body {
         matches!(self, Self::List(_) | Self::Text(_) | Self::Tree(_))
     }
 
-    /// Describes the live dots whose meaning would be lost once they are deleted.
+    /// Returns the map key, set element, list element or tree node behind each live dot in `dots`. Call it before
+    /// deleting the dots, because that information is lost afterwards.
     pub(crate) fn names_of(&self, dots: &DotSet) -> Vec<(Dot, DeletedItem)> {
         match self {
             Self::Map(map) => {
@@ -518,10 +521,10 @@ pub(crate) enum DeletedItem {
     Key(String),
     /// An element of a set.
     Element(Value),
-    /// A restored tree node.
+    /// The ID of the tree node that the dot had restored.
     Node(Dot),
-    /// A moved element, with its visible position.
+    /// A list element that had been moved. Holds the dot of the move or restore that gave it its visible position.
     Moved(Dot),
-    /// An invisible cell.
+    /// A list or tree item with no visible content of its own, such as a move operation.
     Nothing,
 }

@@ -95,20 +95,20 @@ pub struct Patch<C: Content> {
 pub struct Sequence<C> {
     runs: RunStore,
     index: SpanTree<C>,
-    /// Built on lookups by ID, and dropped when it goes unused.
+    /// Maps element IDs to span tree leaves. It is built for lookups by ID, and dropped when it goes unused.
     id_index: LazyIdIndex,
     /// The offset of the last local insertion minus its sequence number. This hint lets the delta
     /// encoder find the insertion without `id_index`.
     shift: usize,
-    /// The number of runs inserted locally since an insertion or deletion last looked up elements
-    /// by ID. Long tombstone scans reduce it.
+    /// The number of runs inserted locally since an edit last looked up an element by ID. It decides when to drop
+    /// `id_index`, and is also spent as a budget for long tombstone scans.
     idle: usize,
-    /// The number of runs inserted since the child index was last used.
+    /// The number of runs inserted since the parent-to-children index in `runs` was last used.
     unused_for: usize,
     /// The left neighbour and first element of a series of insertions at one position. It lets
     /// repeated prepending find its parent without climbing the tree.
     last_insert: Option<Box<(Option<LocalId>, LocalId)>>,
-    /// The collected tombstones that the last join restored.
+    /// The garbage-collected tombstones that the last merge restored.
     restored: Vec<DotRun>,
 }
 
@@ -134,7 +134,7 @@ impl<C: Content> Default for Sequence<C> {
 }
 
 impl<C: Content> Sequence<C> {
-    /// Returns the visible length in both units.
+    /// Returns the visible length in characters and in UTF-16 code units.
     pub fn extent(&self) -> Extent {
         self.index.extent()
     }
@@ -217,8 +217,8 @@ impl<C: Content> Sequence<C> {
         Some(places.then(a_within.cmp(&b_within)))
     }
 
-    /// Returns the content of up to `len` elements from `dot` on, stopping at the end of the span.
-    /// Hidden elements have content, and tombstones do not. O(log n).
+    /// Returns the content of up to `len` elements from `dot` on, stopping at the end of the span. Elements hidden by a
+    /// move have content, and tombstones do not. O(log n).
     pub(crate) fn content_of(&self, dot: Dot, len: usize) -> Option<C::View<'_>> {
         let (place, within) = self.locate_near(self.id(dot)?)?;
         let piece = self.index.piece(place);
@@ -266,7 +266,7 @@ impl<C: Content> Sequence<C> {
         )
     }
 
-    /// Converts an offset to both units.
+    /// Converts an offset in `unit` to both characters and UTF-16 code units.
     ///
     /// # Errors
     /// If the offset is out of bounds or splits a character.
@@ -304,7 +304,7 @@ impl<C: Content> Sequence<C> {
 
     /// Returns the span of an element or tombstone, and its offset within the span. O(log n).
     fn locate(&self, id: LocalId) -> Option<(SpanPos, u64)> {
-        // Most texts have a single leaf and never need the index.
+        // Most texts fit in a single B-tree leaf and never need the ID index.
         let leaf = match self.index.leaf_count() {
             1 => 0,
             _ => self.leaf_of(id)?,
@@ -315,7 +315,7 @@ impl<C: Content> Sequence<C> {
         Some((SpanPos { leaf, slot }, within))
     }
 
-    /// Returns the leaf of an element. The result is unspecified if the element is unknown.
+    /// Returns the B-tree leaf that holds an element. The result is unspecified if the element is unknown.
     fn leaf_of(&self, id: LocalId) -> Option<u32> {
         if self.id_index.dot_index.get().is_none() {
             let likely = self
@@ -406,7 +406,7 @@ impl<C: Content> Sequence<C> {
         parts
     }
 
-    /// Appends a part, or extends the last part if it has the same author and minute.
+    /// Appends a range to the authorship list, or extends the last range if it has the same author and minute.
     fn blame_part(&self, parts: &mut Vec<Blame>, dot: Dot, start: Extent, end: Extent) {
         let replica = dot.replica;
         let minute = self.minute_of(dot).expect("what is shown is in a run");

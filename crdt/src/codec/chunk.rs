@@ -19,7 +19,7 @@ use read::{ChunkColumns, ChunkSummary};
 /// The first byte of an uncompressed chunk.
 const CHUNK: u8 = 0;
 
-/// The weights of a run and of a piece.
+/// The weights (charges against the decoder's memory limit) of a run, and of each live or deleted part of a run.
 const RUN_BYTES: usize = 5;
 
 const PIECE_BYTES: usize = 2;
@@ -36,7 +36,7 @@ impl ChunkContent for Chars {
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let start = out.len();
         all.contents().for_each(|part| out.raw(part.as_bytes()));
-        // Account for the copy that the reader makes of the text.
+        // Charge the copy that the decoder makes of the text against the decoder's memory limit.
         out.weigh((out.len() - start) / compression::WEIGHT);
     }
 
@@ -69,13 +69,13 @@ impl Chunk {
         unpacked.map_or(Cow::Borrowed(&self.bytes), |(plain, _)| Cow::Owned(plain))
     }
 
-    /// Returns the part of the memory cost that the compressed length does not cover.
+    /// Returns how many bytes of decoding memory the chunk needs beyond the expansion limit for its compressed length.
     pub(super) fn excess(&self) -> usize {
         compression::excess(self.cost, &self.bytes)
     }
 
-    /// Returns the bytes, padded to fit the reader's remaining memory allowance, and the new
-    /// allowance.
+    /// Returns the chunk's bytes and the rest of `free`, the memory that the decoder allows beyond its expansion limit.
+    /// If the chunk needs more than `free`, the bytes are padded or left uncompressed.
     pub(super) fn within(&self, free: usize) -> (Cow<'_, [u8]>, usize) {
         if let Some(left) = free.checked_sub(self.excess()) {
             return (Cow::Borrowed(&self.bytes), left);
@@ -149,7 +149,7 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
         counts.varint(count as u64);
     }
     let (mut pieces, mut is_too_long) = (0, false);
-    // One past the last dot of the previous run.
+    // The dot after the last dot of the previous run.
     let mut free = Dot::new(ReplicaId::new(0), 1);
     let mut minute = DeltaCoder::from(base);
     sequence.each_run(|run, its| {

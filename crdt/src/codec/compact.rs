@@ -28,20 +28,21 @@ use crate::util::plain;
 /// The bit in the first byte that marks a compact delta.
 const COMPACT: u8 = 0x80;
 
-/// Marks a compact delta that removes several runs. [`REMOVED`] is then implied, and [`OTHERS`] moves to its bit.
+/// The bit in the first byte that marks a compact delta with several removed runs. The [`REMOVED`] flag is then
+/// implied, and its bit holds the [`OTHERS`] flag instead.
 const SEVERAL: u8 = 0x40;
 
 /// Flag: a list of other replicas follows.
 const OTHERS: u8 = 0x40;
 
-/// Flag: the operation's last dot removes a run.
+/// Flag: the operation removes a run of dots. The operation's last dot identifies that removal.
 const REMOVED: u8 = 0x20;
 
 /// Flag: this is the replica's first change.
 const FIRST: u8 = 0x10;
 
-/// Content codes: list items, text or one character, each with a parent code, or a non-sequence
-/// write.
+/// The bits of the first byte that select the inserted content: list items, text or one character. They are zero if the
+/// operation inserts nothing into a sequence.
 const SEQUENCE: u8 = 0x0c;
 
 const LIST: u8 = 0x04;
@@ -62,8 +63,8 @@ const TALLY: u8 = 3;
 
 const CONTENT: u8 = SEQUENCE | PLACE;
 
-/// The path code for "the container of the parent element". It is free because no root container
-/// has an element key.
+/// The path code that means "the container that holds the Fugue parent". This value would otherwise start a path with a
+/// list element or tree node, which is never valid.
 const IMPLICIT_PATH: u64 = 2;
 
 /// Whether this first byte starts a compact delta.
@@ -71,7 +72,8 @@ pub(super) fn is_compact(first: u8) -> bool {
     first & (COMPACT | SEVERAL) != 0
 }
 
-/// Returns the flags in their single-removal layout, and whether several runs are removed.
+/// Normalizes the first byte of a compact delta to the flag layout for one removed run. Also returns whether the delta
+/// removes several runs.
 #[inline]
 fn flags_of(first: u8) -> (u8, bool) {
     if first & COMPACT != 0 {
@@ -89,7 +91,7 @@ const MINUTES: u32 = 1 << 24;
 /// The content that an operation writes.
 #[derive(Clone, Copy)]
 pub(crate) enum OpContent<'a> {
-    /// The operation only removes.
+    /// The operation is a deletion and writes no content.
     Nothing,
     Text(RunLink, &'a str),
     List(RunLink, CellsView<'a>),
@@ -98,12 +100,12 @@ pub(crate) enum OpContent<'a> {
     Tally(&'a Tally),
 }
 
-/// An operation in the compact encoding, which is its only canonical encoding.
+/// A single operation that fits the compact encoding. Such an operation has no other canonical encoding.
 pub(crate) struct CompactOp<'a> {
     context: OpContext,
     minute: Minute,
     removed: Option<DotRun>,
-    /// The removed runs after the first.
+    /// The second and later runs that the operation removes.
     more: &'a [DotRun],
     op_content: OpContent<'a>,
     made: CreatedContainers,
@@ -208,7 +210,8 @@ impl<'a> CompactOp<'a> {
         Some(step)
     }
 
-    /// Iterates over the last dot of each removed run, and the explicit Fugue parent. Dots in the path are excluded.
+    /// Iterates over the dots that the operation references outside its path: the last dot of each removed run, and the
+    /// Fugue parent if it is encoded explicitly.
     fn dependencies(&self) -> impl Iterator<Item = Dot> + '_ {
         let removed = self.removed.iter().chain(self.more);
         let removed = removed.map(|run| run.start.plus(run.len - 1));
@@ -223,18 +226,19 @@ impl<'a> CompactOp<'a> {
         plain(self.dependencies().chain(elements))
     }
 
-    /// Whether stored data may hold this operation in the full encoding.
+    /// Whether the operation creates containers or removes several runs. Stored data may hold such an operation in the
+    /// full (non-compact) encoding, so the decoder accepts both forms.
     pub(super) fn is_new(&self) -> bool {
         self.made.len() > 0 || !self.more.is_empty()
     }
 
-    /// Whether a dot can be encoded without listing another replica.
+    /// Whether `dot` is an earlier dot of the operation's author, and so needs no entry in the dependency list.
     pub(crate) fn can_name(&self, dot: Dot) -> bool {
         dot.replica == self.context.own && self.context.knows(dot)
     }
 
-    /// Lists the other replicas that the operation references or that `from` includes. Returns whether all
-    /// references can be encoded. The path must not contain elements of other replicas.
+    /// Fills the dependency list with the other replicas that the operation references or that `from` includes. Returns
+    /// whether all references can be encoded. The path must not contain elements of other replicas.
     pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
         let own = self.context.own;
         if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
@@ -314,10 +318,10 @@ impl<'a> OpContent<'a> {
         })
     }
 
-    /// Returns the first dot, the number of dots and the minute. A pure removal takes one dot.
+    /// Returns the content's first dot, number of dots and time in minutes. A deletion without content takes one dot.
     fn dots(self) -> Option<(Option<Dot>, u64, Option<Minute>)> {
         fn of_stamp<V>(sibling: &Sibling<V>) -> Option<(Option<Dot>, u64, Option<Minute>)> {
-            // Later minutes saturate at `u32::MAX`, so that value cannot be the base of a timestamp.
+            // A `Minute` saturates at `u32::MAX`, so a timestamp cannot be encoded as an offset from that minute.
             let minute = Minute::from(sibling.stamp);
             let fits = minute.get() < u32::MAX;
             fits.then_some((Some(sibling.dot), 1, Some(minute)))
@@ -379,19 +383,20 @@ fn is_one(text: &str) -> bool {
     chars.next().is_some() && chars.next().is_none()
 }
 
-/// The prefix of a value count. No single value starts with this byte.
+/// The marker byte that precedes the count when several list values follow. No value's encoding starts with this byte.
 const MANY: u8 = 0x10;
 
-/// The minimum size of a dependency.
+/// The minimum encoded size of a dependency: a replica ID and a sequence number.
 const OTHER_BYTES: usize = 9;
 
 impl OpContext {
-    /// Whether a dot can be encoded. The author's dots must precede the operation.
+    /// Whether the operation may reference `dot`: it belongs to another replica, or to an earlier operation of the author.
     fn knows(&self, dot: Dot) -> bool {
         dot.replica != self.own || dot.seq <= self.seen
     }
 
-    /// Returns the replica index and sequence number, which counts backwards for the author's dots.
+    /// Returns the encoded form of a dot: a replica index and a sequence number. For the author's own dots, the number
+    /// is the distance back from the author's previous dot.
     fn short(&self, dot: Dot) -> (u64, u64) {
         if dot.replica == self.own {
             return (0, self.seen - dot.seq);
@@ -558,8 +563,8 @@ impl CompactOp<'_> {
     }
 }
 
-/// Writes a timestamp's milliseconds within its minute. A nonzero counter is rare, so it precedes them behind
-/// the out-of-range escape value [`MINUTE`].
+/// Writes a timestamp as milliseconds since the start of its minute. A nonzero HLC counter is rare, so it is written
+/// only when needed: first the escape value [`MINUTE`], then the counter, then the milliseconds.
 fn write_stamp(out: &mut Writer, stamp: Timestamp) {
     let within = (stamp.millis() % u64::from(MINUTE)) as u16;
     if stamp.counter() > 0 {
@@ -569,8 +574,8 @@ fn write_stamp(out: &mut Writer, stamp: Timestamp) {
     out.raw(&within.to_le_bytes());
 }
 
-/// The containers on an operation's path that it creates. Their links take the dots after the
-/// content, innermost first, and share one timestamp.
+/// The containers that an operation creates along its path. Each is linked into its parent map by an entry with its own
+/// dot. These dots follow the content's dots, innermost container first, and share one timestamp.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct CreatedContainers {
     /// One bit per path segment, with the root container in the lowest bit.
@@ -596,12 +601,13 @@ impl CreatedContainers {
         at < limits::DEPTH_MAX && self.places >> at & 1 != 0
     }
 
-    /// Returns the timestamp of the links, or `None` if no container is created.
+    /// Returns the timestamp at which the containers are created, or `None` if there are none.
     pub(crate) fn stamp(self) -> Option<Timestamp> {
         (self.places != 0).then_some(self.stamp)
     }
 
-    /// Adds a container, or returns `None` if its timestamp differs or it cannot be encoded.
+    /// Records that the container at path index `at` is created. Returns `None` if its timestamp differs from that of
+    /// the containers already added, or if it cannot be encoded.
     pub(crate) fn add(&mut self, at: usize, key: &Key, stamp: Timestamp) -> Option<()> {
         let Key::Name(name) = key else { return None };
         let fits = at < limits::DEPTH_MAX && !name.is_empty() && !self.has(at);
@@ -612,8 +618,8 @@ impl CreatedContainers {
         })
     }
 
-    /// Derives the created containers from the payloads of the parent maps on `path`. `first` is the dot of
-    /// the innermost link. Returns `None` if the payloads hold anything but those links.
+    /// Derives the created containers from the payloads of the maps on `path`. `first` is the dot of the map entry that
+    /// links the innermost created container. Returns `None` if the payloads hold anything except such link entries.
     pub(crate) fn of(
         items: &[(u32, BodyPayload)],
         path: &[TableEntry],
@@ -641,14 +647,14 @@ impl CreatedContainers {
         Some(made)
     }
 
-    /// Returns the payloads of the parent maps. `after` is the operation's last dot.
+    /// Returns the payloads that link each created container into its parent map. `after` is the operation's last dot.
     pub(super) fn items(
         self,
         path: &[TableEntry],
         after: Dot,
     ) -> impl Iterator<Item = (u32, BodyPayload)> + '_ {
         let made = plain(path.iter().enumerate().filter(move |&(at, _)| self.has(at)));
-        // The outermost link has the last dot.
+        // The map entry that links the outermost created container has the operation's last dot.
         made.enumerate().map(move |(outer, (at, place))| {
             let Key::Name(name) = &place.segment.key else {
                 unreachable!("only names are made")

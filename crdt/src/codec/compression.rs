@@ -8,24 +8,25 @@ mod huffman;
 
 use crate::bytes::{DecodeError, Reader, Writer};
 
-/// The first byte of a delta: what follows is how long it is, and that delta compressed.
+/// The first byte of a compressed delta. The uncompressed length and the Huffman-coded LZ4 streams follow.
 const PACKED: u8 = 0x11;
 
-/// The same with the LZ4 block as it is: so it was written once.
+/// The first byte of a delta in the legacy compressed format, a plain LZ4 block. It is read but never written.
 const BLOCK: u8 = 0x10;
 
 /// The largest delta that is never compressed.
 pub(super) const PLAIN_MAX: usize = 1_023;
 
-/// Bytes of memory that a compressed byte may come to, and what any input may.
+/// The expansion limit: decoding may use `FACTOR` bytes of memory per compressed byte, plus `FREE` bytes for any input.
 const FACTOR: usize = 64;
 
 pub(super) const FREE: usize = 512 << 10;
 
-/// Bytes of memory for a byte of what is counted.
+/// The estimated bytes of memory per unit of weight. The decoder charges weight for each item that it allocates.
 pub(super) const WEIGHT: usize = 24;
 
-/// What may be counted in `plain` bytes that came out of `packed`; `None` when there are too many.
+/// Returns the weight (charge for allocated items) that the decoder may spend on `plain` bytes that were decompressed
+/// from `packed` bytes. Returns `None` if `plain` alone exceeds the expansion limit.
 ///
 /// Uncompressed input is bounded by its length, but compressed input needs this explicit limit.
 fn room(plain: usize, packed: usize) -> Option<usize> {
@@ -33,12 +34,13 @@ fn room(plain: usize, packed: usize) -> Option<usize> {
     Some(most.checked_sub(plain)? / WEIGHT)
 }
 
-/// What so many bytes that count `weight` may take of memory.
+/// Estimates the memory needed to decode `plain` uncompressed bytes whose items are charged `weight` in total.
 pub(super) fn cost(plain: usize, weight: usize) -> usize {
     plain.saturating_add(weight.saturating_mul(WEIGHT))
 }
 
-/// How much of a cost compressed bytes do not account for; several that are read together have [`FREE`] once.
+/// Returns the part of the memory `cost` above [`FACTOR`] times the compressed length. Inputs that are decoded together
+/// share one [`FREE`] allowance for this excess.
 pub(super) fn excess(cost: usize, packed: &[u8]) -> usize {
     if !is_packed(packed) {
         return 0;
@@ -51,7 +53,8 @@ pub(super) fn is_packed(bytes: &[u8]) -> bool {
     matches!(bytes.first(), Some(&(PACKED | BLOCK)))
 }
 
-/// Compresses what begins at `start` and counts `weight`, if it is large and gets smaller.
+/// Compresses `out[start..]` in place if it is large and compression shrinks it. `weight` is the decoder's memory
+/// charge for its items.
 pub(super) fn pack(out: &mut Vec<u8>, start: usize, weight: usize) {
     let plain = &out[start..];
     if let Some(packed) = compress(plain, cost(plain.len(), weight), FREE) {
@@ -60,16 +63,16 @@ pub(super) fn pack(out: &mut Vec<u8>, start: usize, weight: usize) {
     }
 }
 
-/// Bytes compressed, for a reader who takes so much of a cost for nothing; `None` if they are few or get no smaller.
+/// Compresses `plain`, or returns `None` if it is short or does not shrink. O(n).
 ///
-/// What gets too small for its cost is made longer again. O(n).
+/// The output is padded with zeros until the decoding memory `cost` is within the expansion limit plus `free` bytes.
 pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     let least = least(cost, free);
     if plain.len() <= PLAIN_MAX.max(least) {
         return None;
     }
     let parts = split(&lz4_flex::block::compress(plain))?;
-    // Memory that is new costs more than most that is done with it: this has room where the block was.
+    // Fresh memory is slow to touch, so request a size that fits into the allocation of the LZ4 block just freed.
     let mut packed = Writer::after(Vec::with_capacity(parts.iter().map(Vec::len).sum()));
     packed.byte(PACKED);
     packed.varint(plain.len() as u64);
@@ -80,8 +83,8 @@ pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>
     (packed.len() < plain.len()).then(|| packed.into_vec())
 }
 
-/// What [`compress`] gave for a reader who takes more for nothing, as it would give it for this one; `None` also if it is
-/// in the form that was written once, which cannot be made longer.
+/// Pads the output of [`compress`] with zeros, as if it had been compressed with this smaller memory allowance `free`.
+/// Returns `None` if that saves no space, or if the input is a legacy LZ4 block, which cannot be padded.
 pub(super) fn pad(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     let plain = Reader::new(packed.strip_prefix(&[PACKED])?).varint().ok()?;
     let len = packed.len().max(least(cost, free));
@@ -91,7 +94,7 @@ pub(super) fn pad(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     ((len as u64) < plain).then(|| filled.into_vec())
 }
 
-/// The fewest compressed bytes that account for a cost.
+/// Returns the minimum compressed length at which the decoding memory `cost` is within the expansion limit plus `free`.
 fn least(cost: usize, free: usize) -> usize {
     cost.saturating_sub(free).div_ceil(FACTOR)
 }
@@ -105,7 +108,8 @@ pub(super) fn plain_len(bytes: &[u8]) -> usize {
     usize::try_from(len).unwrap_or(usize::MAX)
 }
 
-/// Decompresses a delta, and returns the weight that its reader may count. `None` if it is not compressed.
+/// Decompresses a delta, or returns `None` if it is not compressed. Also returns the remaining memory budget for
+/// decoding the delta, in units of [`WEIGHT`] bytes.
 pub(super) fn unpack(bytes: &[u8]) -> Result<Option<(Vec<u8>, usize)>, DecodeError> {
     unpack_prefix(bytes, usize::MAX)
 }
@@ -144,10 +148,10 @@ pub(super) fn unpack_prefix(
     Ok(Some((plain, room)))
 }
 
-/// The parts of a block that comes to `len` bytes.
+/// Decodes the Huffman-coded streams of an LZ4 block whose uncompressed length is `len`.
 fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Lz4Streams, DecodeError> {
     let mut parts = Lz4Streams::default();
-    // With nothing to copy it is a little longer than that.
+    // The LZ4 block of incompressible data is slightly longer than the data.
     let mut left = len + len / 255 + 2;
     let mut codes = Vec::new();
     for part in &mut parts {
@@ -160,21 +164,22 @@ fn read_parts(input: &mut Reader<'_>, len: usize) -> Result<Lz4Streams, DecodeEr
     Ok(parts)
 }
 
-/// From here on a length goes on in bytes of its own, up to one that is not full.
+/// The length in an LZ4 token that signals extension bytes. They are added to the length, and end with the first byte
+/// below 255.
 const LONG: usize = 15;
 
-/// The fewest bytes that are copied from before.
+/// The minimum length of an LZ4 match.
 const COPIED_MIN: usize = 4;
 
-/// The fixed copy width. Later output overwrites any excess.
+/// Short copies always move this many bytes, which is faster than an exact copy. Later output overwrites the excess.
 const AT_ONCE: usize = 16;
 
 /// The fields of an LZ4 block: tokens, length extensions, literals, and low and high offset bytes.
 pub(super) type Lz4Streams = [Vec<u8>; 5];
 
-/// The parts of a block; `None` if it is none.
+/// Splits an LZ4 block into one stream per field. Returns `None` if the block is malformed.
 pub(super) fn split(mut block: &[u8]) -> Option<Lz4Streams> {
-    // A token and an offset are three bytes.
+    // Each LZ4 sequence except the last takes at least three bytes: a token and an offset.
     let most = block.len() / 3 + 1;
     let [mut tokens, mut low, mut high] = [(); 3].map(|()| vec![0; most]);
     let (mut lens, mut literals) = (Vec::new(), vec![0; block.len() + AT_ONCE]);
@@ -186,7 +191,7 @@ pub(super) fn split(mut block: &[u8]) -> Option<Lz4Streams> {
         let literal = take_len(token >> 4, &mut block, &mut lens)?;
         block = put(block, literal, literals.get_mut(at..)?)?;
         at += literal;
-        // The last literal is followed by nothing.
+        // The last LZ4 sequence has only literals and no match offset.
         let [first, second, rest @ ..] = block else {
             break;
         };
@@ -204,7 +209,7 @@ pub(super) fn split(mut block: &[u8]) -> Option<Lz4Streams> {
         .then_some([tokens, lens, literals, low, high])
 }
 
-/// Reads a length, and notes how it goes on.
+/// Reads an LZ4 length whose token nibble is `first`, and copies its extension bytes to `lens`.
 #[inline(always)]
 fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
     let before = *rest;
@@ -215,7 +220,7 @@ fn take_len(first: u8, rest: &mut &[u8], lens: &mut Vec<u8>) -> Option<usize> {
     Some(len)
 }
 
-/// The `len` bytes that a block of these parts comes to; `None` if it comes to others.
+/// Decompresses the streams of an LZ4 block. Returns `None` if they are malformed or do not yield exactly `len` bytes.
 pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
     let mut all = vec![0; len + AT_ONCE];
@@ -235,7 +240,7 @@ pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
         }
         at += count;
     }
-    // The last literal is followed by nothing.
+    // The last LZ4 sequence has only literals and no match offset.
     if let Some(token) = tokens.get(low.len().min(high.len())) {
         let literal = read_len(token >> 4, &mut lens)?;
         literals = put(literals, literal, out.get_mut(at..)?)?;
@@ -245,7 +250,7 @@ pub(super) fn join(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     (at == len && literals.is_empty() && lens.is_empty()).then_some(all)
 }
 
-/// The first `len` bytes of a longer block's output; `None` if the block is invalid.
+/// Decompresses only the first `len` bytes of an LZ4 block. Returns `None` if the block is malformed or too short.
 fn join_prefix(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     let [tokens, mut lens, mut literals, low, high] = parts.each_ref().map(|part| &part[..]);
     let mut out = Vec::with_capacity(len);
@@ -265,7 +270,8 @@ fn join_prefix(parts: &Lz4Streams, len: usize) -> Option<Vec<u8>> {
     None
 }
 
-/// Copies the first so many bytes, and maybe some more; gives the rest. `None` if there are fewer, or there is no room.
+/// Copies `count` bytes from `from` to `to` and returns the rest of `from`. It may overwrite further bytes of `to`.
+/// Returns `None` if either slice is shorter than `count`.
 #[inline(always)]
 fn put<'a>(from: &'a [u8], count: usize, to: &mut [u8]) -> Option<&'a [u8]> {
     match (from.first_chunk::<AT_ONCE>(), to.first_chunk_mut()) {
@@ -275,13 +281,13 @@ fn put<'a>(from: &'a [u8], count: usize, to: &mut [u8]) -> Option<&'a [u8]> {
     from.get(count..)
 }
 
-/// Lets so many more bytes follow the first `step`, each as the one that far before it, and maybe some more; `None` if there
-/// is no room for these.
+/// Expands an LZ4 match: writes `count` bytes at `out[step..]`, each a copy of the byte `step` positions earlier. It
+/// may overwrite up to [`AT_ONCE`] further bytes, and returns `None` if `out` has no room for them.
 #[inline(never)]
 fn repeat(out: &mut [u8], step: usize, count: usize) -> Option<()> {
     let end = step.checked_add(count).filter(|_| step > 0)?;
     let out = out.get_mut(..end.checked_add(AT_ONCE)?)?;
-    // What there is repeats itself, and so gets longer with each copy.
+    // The output repeats with period `step`, so each copy can double the filled prefix.
     let mut to = step;
     while to < end {
         let more = to.min(end - to);
@@ -296,7 +302,7 @@ fn repeat(out: &mut [u8], step: usize, count: usize) -> Option<()> {
     Some(())
 }
 
-/// A length of which a token has the first part.
+/// Reads an LZ4 length from its token nibble `first` and any extension bytes in `rest`.
 #[inline(always)]
 fn read_len(first: u8, rest: &mut &[u8]) -> Option<usize> {
     let mut len = usize::from(first);
@@ -319,7 +325,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Whatever it costs, it comes back, a reader takes it, and it has no more bytes than he asks for.
+        /// For any decoding memory cost, the output round-trips, stays within the decoder's limit and has no excess padding.
         #[test]
         fn what_gets_too_small_is_made_longer(
             words in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..900), 1..9),
@@ -358,7 +364,7 @@ mod tests {
             prop_assert_eq!(&prefix, &plain[..max.min(plain.len())]);
         }
 
-        /// LZ4 finds nothing in them, and makes them a little longer.
+        /// LZ4 finds no matches in random letters and slightly expands them, so the saving comes from Huffman coding.
         #[test]
         fn letters_at_random_get_smaller(letters in prop::collection::vec(b'a'..=b'p', 2_000..9_000)) {
             let packed = compress(&letters, 0, 0).unwrap();

@@ -9,7 +9,7 @@ use crate::container::{DeltaPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
 use crate::model::{Key, KeyRef, Kind, PathSegment};
 
-/// The number of containers from which a delta uses shared columns.
+/// A delta with at least this many containers stores their fields in columns that all containers share.
 pub(super) const WIDE_MIN: usize = 8;
 
 const NAME: u8 = 0x00;
@@ -34,7 +34,7 @@ pub(crate) fn write(
 ) {
     let FullDelta { table, bodies, .. } = full;
     let top = match bodies[..] {
-        // An implicit container's payload is listed under the root, whose flags carry its kind.
+        // If the path is omitted, the payload is listed under the document root, and the root's flags hold the container kind.
         [(0, PayloadView::Text { .. })] => Kind::Text,
         [(0, PayloadView::List(_))] => Kind::List,
         _ => Kind::Map,
@@ -129,7 +129,8 @@ pub(crate) fn read(
         let is_chunked = chunked.next_if_eq(&(table.len() as u32 + 1)).is_some();
         let fits = match place.segment.kind {
             Kind::Text | Kind::List => flags & HAS_ITEMS == 0,
-            // A map's chunks hold only its values, so it may still have a payload of child links.
+            // A map's snapshot chunks hold only plain values, so the map may also have a payload that links its child
+            // containers.
             kind => kind == Kind::Map,
         };
         if is_chunked && !fits {
@@ -207,12 +208,12 @@ fn read_place(
     Ok(TableEntry { parent, segment })
 }
 
-/// Checks that containers are in path order and that none is unused. O(depth) each.
+/// Checks that a delta's containers are in path order and that none is unused. O(depth) per container.
 #[derive(Default)]
 pub(crate) struct OrderCheck {
     /// The indexes on the path from the root to the last container, inclusive.
     way: Vec<u32>,
-    /// Whether the last container has a payload or a chunk.
+    /// Whether the last container has content: a payload in the delta, or a snapshot chunk.
     used: bool,
 }
 

@@ -14,22 +14,22 @@ use crate::limits::{self, Limit};
 use crate::model::{Dot, DotRun, Key, Minute, ReplicaId, Timestamp, VersionVector};
 use crate::replica::Delta;
 
-/// The first byte of a delta: that it is written in full, and the flags below.
+/// The first byte of a delta in the full (non-compact) encoding. It is combined with the flag bits below.
 const FULL: u8 = 0x08;
 
-/// Like [`FULL`], with shared columns.
+/// The first byte of a full (non-compact) delta whose containers share their columns.
 const WIDE: u8 = 0x18;
 
-/// Flag: `removals` says all that was removed.
+/// Flag: `removals` is complete, so it also lists the dots that were both created and removed within the delta.
 const COMPLETE: u8 = 1;
 
-/// Flag: the header has a base minute.
+/// Flag: the header has a base time in minutes, to which the delta's other times are relative.
 const TIMED: u8 = 2;
 
-/// Flag: dots were erased; which ones comes at the end.
+/// Flag: the delta ends with a list of erasures (permanent removals of content).
 const ERASED: u8 = 4;
 
-/// Room for the bytes of a keystroke, or of a number at a short key.
+/// A buffer size in bytes that fits the delta of a keystroke, or of setting a short map key to a number.
 pub(crate) const KEYSTROKE_BYTES: usize = 40;
 
 /// An upper bound for the header of the full encoding: a replica table and two version vectors.
@@ -70,7 +70,7 @@ impl Delta {
             bytes = snapshot::skip_chunks(&mut Reader::new(bytes))?;
         }
         let mut unpacked = compression::unpack_prefix(bytes, HEADER_BYTES_MAX)?;
-        // The span of a compact delta depends on its content.
+        // The end version of a compact delta depends on its content, so decompress the whole delta.
         if let Some((plain, _)) = &unpacked {
             if plain.len() == HEADER_BYTES_MAX && compact::is_compact(plain[0]) {
                 unpacked = compression::unpack(bytes)?;
@@ -113,7 +113,7 @@ impl Delta {
     }
 }
 
-/// Compresses what begins at `start`, where that makes it smaller.
+/// Moves the bytes of `plain` into `out`, and compresses those from `start` on if that makes them smaller.
 pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
     let weight = plain.weight();
     *out = plain.into_vec();
@@ -122,7 +122,8 @@ pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
     compression::pack(out, start, weight);
 }
 
-/// Asserts that writer and reader compute the same weight. Otherwise a snapshot could fail to load.
+/// Asserts that the encoder and the decoder compute the same memory charge (`weight`). Otherwise a snapshot could
+/// exceed the decoder's memory limit and fail to load.
 #[cfg(debug_assertions)]
 fn check_weight(plain: &[u8], weight: usize) {
     let mut input = Reader::new(plain);
@@ -131,7 +132,7 @@ fn check_weight(plain: &[u8], weight: usize) {
     }
 }
 
-/// Decodes a delta, given the indexes of the containers that are stored in chunks.
+/// Decodes a delta. `chunked` lists the indexes of the containers whose content is in separate snapshot chunks.
 pub(crate) fn read_unchunked(
     bytes: &[u8],
     chunked: &[u32],
@@ -148,7 +149,7 @@ fn read_all(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeErro
     let mut delta = read(input, chunked)?;
     input.finish()?;
     if chunked.is_empty() {
-        // Once it was said all the same, and is in stores and journals.
+        // Older stored deltas include the path even where the Fugue parent implies it. Normalize them.
         delta.items.omit_path();
     }
     Ok(delta)
@@ -166,7 +167,7 @@ fn write(out: &mut Writer, delta: &Delta, may_be_wide: bool) {
 
 /// A borrowed delta for the full encoding.
 pub(crate) struct FullDelta<'a> {
-    /// All but what it says of containers.
+    /// The delta's versions, removals and erasures. The containers come from `table` and `bodies` instead.
     pub(crate) head: &'a Delta,
     pub(crate) table: &'a [TableEntry],
     pub(crate) bodies: Vec<(u32, PayloadView<'a>)>,
@@ -184,12 +185,12 @@ impl<'a> FullDelta<'a> {
         }
     }
 
-    /// Whether the delta has enough containers for shared columns.
+    /// Whether the delta has enough containers to encode them in columns that they all share.
     fn is_wide(&self) -> bool {
         self.table.len() >= WIDE_MIN
     }
 
-    /// Appends its bytes, compressed where that makes them fewer.
+    /// Appends the encoded delta to `out`, compressed if that makes it smaller.
     pub(crate) fn encode_into(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let mut plain = Writer::after(std::mem::take(out));
@@ -239,11 +240,12 @@ fn write_dot_runs(out: &mut Writer, runs: &[DotRun], names: &ReplicaTable) {
     }
 }
 
-/// The first minute of what the delta brings and removes, from which its times are counted, and every replica that it names,
-/// in order.
+/// Returns the earliest minute of the delta's items and removals, which is the base for its encoded times. Also returns
+/// all replicas that the delta references, sorted by ID.
 pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>) {
     let delta = full.head;
-    // Those that made changes come first and in order, and neighbours are mostly of one replica.
+    // Insertion is cheap: the version vectors supply most replicas in sorted order, and consecutive dots usually have
+    // the same replica.
     let mut names: Vec<ReplicaId> = Vec::with_capacity(delta.from.len() + delta.to.len());
     names.extend(delta.from.iter().map(|(replica, _)| replica));
     let mut last = None;
@@ -260,7 +262,7 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     let removals = delta.removals.values().map(|removal| removal.minute);
     let mut first = removals.min();
     for (_, payload) in &full.bodies {
-        // One pass does both, because each container is a cache miss.
+        // Collect the earliest minute and the replicas in one pass, because visiting each container is a cache miss.
         first = first.into_iter().chain(payload::min_minute(payload)).min();
         payload::replicas(payload, &mut note);
     }
@@ -283,7 +285,7 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     (first, names)
 }
 
-/// The entries of a version, counted from those of another that it is not behind.
+/// Writes a version vector, with each entry as a difference from `after`. No entry may be lower than in `after`.
 fn write_version(
     out: &mut Writer,
     version: &VersionVector,
@@ -320,12 +322,12 @@ fn read_version(
     Ok(version)
 }
 
-/// The fewest bytes of a replica's id and of its part of a version.
+/// The minimum encoded sizes of a replica ID and of a version vector entry.
 const REPLICA_BYTES: usize = 8;
 
 const ENTRY_BYTES: usize = 1;
 
-/// The fewest bytes of an erasure.
+/// The minimum encoded size of an erasure record.
 const ERASURE_BYTES: usize = 4;
 
 fn read_span(input: &mut Reader<'_>) -> Result<(VersionVector, VersionVector), DecodeError> {
@@ -346,7 +348,7 @@ struct Header {
     to: VersionVector,
 }
 
-/// Whether this is the first byte of a delta that is written in full.
+/// Whether this is the first byte of a delta in the full (non-compact) encoding.
 fn is_full(flags: u8) -> bool {
     matches!(flags & !(COMPLETE | TIMED | ERASED), FULL | WIDE)
 }
@@ -409,7 +411,7 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         complete: flags & COMPLETE != 0,
     };
     validate::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
-    // Stores and journals may hold some single operations in the full encoding.
+    // A single operation must use the compact encoding, except for the kinds that stored data may hold in the full encoding.
     if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));
     }
@@ -447,7 +449,7 @@ fn read_erasures(
             return Err(input.error("erasures out of order"));
         }
         let runs = read_dot_runs(input, names)?;
-        // One encoding: runs that touch are one run.
+        // The canonical encoding merges adjacent runs, so reject runs that touch or overlap.
         if runs
             .windows(2)
             .any(|pair| pair[0].start.plus(pair[0].len) >= pair[1].start)

@@ -12,7 +12,7 @@ use crate::util::{key, KeyPrefix, KeyString};
 /// The minimum encoded size of an entry: two bytes for the key, and one each for sequence number, time and counter.
 pub(super) const ENTRY_BYTES: usize = 5;
 
-/// The minimum encoded size of a mark: two bytes for the value, and one each for name, both anchors, level,
+/// The minimum encoded size of a formatting mark: two bytes for the value, and one each for name, both anchors, level,
 /// sequence number, time and counter.
 pub(super) const MARK_BYTES: usize = 9;
 
@@ -21,7 +21,7 @@ const SHARED_MAX: usize = 64;
 
 const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
 
-/// The number of shared prefix bytes that count as one unit of weight.
+/// The decoder's memory limit is charged one unit of weight per this many bytes copied from the previous key.
 const SHARED_WEIGHT: usize = 24;
 
 /// Writes a key as the length of the prefix shared with the previous key, followed by the suffix.
@@ -119,7 +119,7 @@ pub(crate) fn read<'a, K: Ord, V: Default>(
     mut key: impl FnMut(&mut Reader<'a>, Option<&K>) -> Result<K, DecodeError>,
     values: impl FnOnce(&mut Reader<'a>, &mut [MapItem<K, V>]) -> Result<(), DecodeError>,
 ) -> Result<Vec<MapItem<K, V>>, DecodeError> {
-    // The replica column is omitted if the table has one replica.
+    // The replica column is omitted if the delta references only one replica.
     let only = match names.replicas[..] {
         [only] => Some(only),
         _ => None,

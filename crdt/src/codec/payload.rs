@@ -90,7 +90,7 @@ pub(crate) fn write(
 }
 
 impl ContentCodec for Cells {
-    /// Writes the type codes of all cells, then their contents.
+    /// Writes the type codes of all list or tree items (`Cell`s), then their contents.
     fn write(columns: &mut ColumnWriter, views: &[CellsView<'_>], names: &ReplicaTable) {
         let codes = columns.at(Column::Codes);
         let before = codes.len();
@@ -223,7 +223,7 @@ fn read_cells(
     Ok(shapes.with(cells, |at, cells| at + cells))
 }
 
-/// Reads `count` live cells: all type codes, then all contents.
+/// Reads `count` live list or tree items (`Cell`s): all type codes, then all contents.
 fn read_living(
     input: &mut Reader<'_>,
     kind: Kind,
@@ -245,10 +245,10 @@ fn read_living(
     Ok(Cells::Any(cells))
 }
 
-/// The minimum encoded size of a cell.
+/// The minimum encoded size of a list or tree item (`Cell`).
 const CELL_BYTES: usize = 2;
 
-/// The extra weight of a cell that references another.
+/// The extra charge against the decoder's memory limit for a move or restore, which references another element.
 const PLACE_WEIGHT: usize = 3;
 
 const TALLY_BYTES: usize = 4;
@@ -259,7 +259,7 @@ const NODE: u8 = 0x20;
 
 const PLACE: u8 = 0x30;
 
-/// Flag on a cell's type code: the cell restores a deleted element or node.
+/// Flag on the type code of a list or tree item: the item restores a deleted element or node.
 const AGAIN: u8 = 0x40;
 
 /// Flag of a tree node or move: a parent's dot follows.
@@ -275,7 +275,7 @@ fn cell_code(cell: &Cell) -> u8 {
     }
 }
 
-/// Writes a cell's content. Its type code is written separately.
+/// Writes the content of a list or tree item. Its type code is written separately.
 fn write_cell(out: &mut Writer, cell: &Cell, names: &ReplicaTable) {
     let write_under = |out: &mut Writer, under: &Option<Dot>| {
         out.byte(if under.is_some() { UNDER } else { 0 });
@@ -301,7 +301,7 @@ fn write_cell(out: &mut Writer, cell: &Cell, names: &ReplicaTable) {
     }
 }
 
-/// Reads the content of a list or tree cell whose type code is `code`.
+/// Reads the content of a list or tree item whose type code is `code`.
 fn read_cell(
     input: &mut Reader<'_>,
     kind: Kind,
@@ -357,7 +357,7 @@ fn read_made(
     })))
 }
 
-/// Anchor flags: the anchor is after its character, and a character's dot follows.
+/// Flags for the anchor of a formatting mark. `AFTER`: the anchor is after its character. `AT`: the character's dot follows.
 const AFTER: u8 = 1;
 
 const AT: u8 = 2;

@@ -1,4 +1,4 @@
-//! Encodes removals as columns of dots, minutes, run counts and runs.
+//! Encodes a delta's removal records as columns: their dots, times in minutes, run counts and removed runs of dots.
 
 use super::replica_table::ReplicaTable;
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};

@@ -1,10 +1,10 @@
-//! A delta's replica table and base minute, against which its dots and times are encoded.
+//! A delta's replica table and base time. Dots are encoded with an index into the table, and times as offsets from the base.
 
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::limits;
 use crate::model::{Dot, Minute, ReplicaId, Timestamp};
 
-/// The replicas that a delta references, and its base minute.
+/// The replicas that a delta references, and the base minute to which its times are relative.
 #[derive(Debug)]
 pub(crate) struct ReplicaTable {
     pub(super) replicas: Vec<ReplicaId>,
@@ -58,7 +58,8 @@ impl ReplicaTable {
         Ok(Dot::new(self.read_replica(input)?, input.seq()?))
     }
 
-    /// Like [`Self::write_dot`], but into columns. It suits dots that mostly occur once per container.
+    /// Like [`Self::write_dot`], but writes the replica and the sequence number to separate columns. Use it for a field
+    /// that usually occurs once per container.
     pub(super) fn write_lone_dot(&self, columns: &mut ColumnWriter, dot: Dot) {
         self.write_replica(columns.at(Column::Replicas), dot.replica);
         columns.count_from(Column::Seqs, 0, dot.seq);

@@ -8,25 +8,26 @@ use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::sequence::RunTable;
 use crate::sequence::{content, Chars, Content, Piece, RunHeader, RunItems, RunLink, RunSink};
 
-/// The minimum encoded size of a run: piece count, one piece length, gap, parent code and minute.
+/// The minimum encoded size of a run: one byte each for its piece count, one piece length, the gap to the previous
+/// run's dots, its parent code and its time.
 const RUN_BYTES: usize = 5;
 
-/// The weight of a piece, excluding its length byte.
+/// The charge against the decoder's memory limit for each live or deleted part of a run, excluding its length byte.
 const PIECE_BYTES: usize = 2;
 
-/// Parent code: the root.
+/// Parent code: the run is a child of the Fugue tree's root.
 pub(super) const TOP: u8 = 0;
 
-/// Parent code: the right child of the element with the preceding dot.
+/// Parent code: the run is the right child of the element whose dot directly precedes the run's first dot.
 pub(super) const NEXT: u8 = 1;
 
-/// Parent code: the left child of an explicit parent.
+/// Parent code: the run is a left child, and its parent's dot is encoded explicitly.
 pub(super) const LEFT: u8 = 2;
 
-/// Parent code: the right child of an explicit parent.
+/// Parent code: the run is a right child, and its parent's dot is encoded explicitly.
 pub(super) const RIGHT: u8 = 3;
 
-/// Returns the parent code of a run.
+/// Returns the code that describes how a run is attached to its Fugue parent.
 pub(super) fn place(start: Dot, parent: Option<Dot>, side: Side) -> u8 {
     match (parent, side) {
         (None, _) => TOP,
@@ -116,7 +117,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
         if let Some(parent) = run.parent.filter(|_| place >= LEFT) {
             let parents = columns.at(Column::Parents);
             self.names.write_replica(parents, parent.replica);
-            // The parent is older than the run.
+            // A parent by the same replica is older than the run, so it is stored as a distance back.
             parents.varint(if parent.replica == start.replica {
                 start.seq - parent.seq
             } else {
@@ -130,7 +131,7 @@ impl<C: ContentCodec> RunSink<C> for RunWriter<'_> {
         counts.count(self.runs, RUN_BYTES);
         counts.weigh(self.pieces.saturating_mul(PIECE_BYTES));
         C::write(self.columns, views, self.names);
-        // The next container usually continues with the next dots.
+        // The next container's dots usually follow this container's, so encode them relative to the end of the last run.
         if let Some(free) = self.free {
             self.columns.step_from(Column::Seqs, free.seq);
         }
@@ -215,7 +216,7 @@ pub(crate) fn read(
     })
 }
 
-/// Reads the piece structure and lengths of the runs.
+/// Reads how each run divides into live and deleted pieces, and the length of each piece.
 fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<RunHeader>, Vec<Piece>), DecodeError> {
     input.switch_to(Column::Counts);
     let count = input.count(u32::MAX as usize, "too many runs", RUN_BYTES)?;

@@ -11,23 +11,23 @@ use super::snapshot;
 use crate::bytes::{DecodeError, Reader};
 use crate::replica::Delta;
 
-/// Raw text and bytes count twice, because decoding and encoding copy them more often than items.
+/// Text and binary data count twice towards the decoded size, because the codec copies them more often than other items.
 const COPIES: usize = 2;
 
-/// The charge for a container, in addition to its items and its table entry.
+/// The bytes that each container adds to the decoded size, in addition to its items and its table entry.
 const CONTAINER_BYTES: usize = 384;
 
-/// The charge for a delta. It covers the single item of a compact delta, which has no item count.
+/// The bytes that each delta adds to the decoded size. They cover the single item of a compact delta, which is not counted.
 const DELTA_BYTES: usize = 128;
 
-/// An upper bound of the decoded size of one uncompressed byte, apart from a delta's fixed charge.
+/// An upper bound on the decoded size (estimated memory) per uncompressed byte, excluding a fixed overhead per delta.
 pub const DECODED_PER_BYTE_MAX: usize = 128;
 
-/// The decoded size of the parts that were read so far, and its limit.
+/// Tracks the estimated memory use of the parts of a delta or snapshot decoded so far, and enforces a maximum.
 pub(crate) struct SizeLimit {
     used: usize,
     max: usize,
-    /// Whether this limit is tighter for the current part than the expansion limit of compression.
+    /// Whether `max`, and not the decompression ratio limit, is the tighter bound for the data being decoded.
     is_tighter: bool,
 }
 
@@ -44,7 +44,8 @@ impl SizeLimit {
         Self::new(usize::MAX)
     }
 
-    /// Decompresses a part if it fits. Returns its bytes and the weight that their reader may count.
+    /// Decompresses one part of a delta or snapshot if it fits the limit. Returns its bytes and the remaining memory
+    /// budget for decoding them, in units of `WEIGHT` bytes.
     pub(super) fn open<'a>(
         &mut self,
         bytes: &'a [u8],
@@ -63,7 +64,7 @@ impl SizeLimit {
         Ok((plain, left.min(room)))
     }
 
-    /// Counts a part that was read.
+    /// Adds the estimated memory use of a decoded delta or snapshot chunk to the total.
     pub(super) fn add(&mut self, plain_len: usize, weight: usize, containers: usize) {
         let containers = containers.saturating_mul(CONTAINER_BYTES);
         let cost =

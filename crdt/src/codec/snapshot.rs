@@ -16,7 +16,7 @@ use crate::replica::Delta;
 use crate::sequence::Chars;
 use crate::util::checksum::crc32;
 
-/// The format of a document that is its state and no more.
+/// The format number of a snapshot that holds only the document state.
 const FORMAT: u8 = 1;
 
 /// The newest format, in which a delta of removals precedes the state.
@@ -24,7 +24,7 @@ const FORMAT_REMOVALS: u8 = 2;
 
 const MAGIC: &[u8; 4] = b"DWD\x1a";
 
-/// The first byte of a whole-state delta with chunks.
+/// The first byte of a whole-state delta that stores its large containers in separate chunks.
 const CHUNKED: u8 = 0x20;
 
 /// The minimum size of a chunk.
@@ -44,7 +44,7 @@ pub(crate) enum ChunkBody {
 }
 
 impl ChunkBody {
-    /// The greatest stamp of a replica.
+    /// Returns the greatest timestamp that replica `of` wrote in this chunk.
     pub(crate) fn max_stamp(&self, of: ReplicaId) -> Option<Timestamp> {
         match self {
             Self::Map(values) => values.max_stamp(of),
@@ -56,7 +56,8 @@ impl ChunkBody {
 /// An undecoded chunk: container index, replica indexes and bytes.
 type RawChunk<'a> = (u32, Vec<u64>, &'a [u8]);
 
-/// Magic, format, checksum of what follows, a delta of nothing but removals if there is one, and the delta that `write` appends.
+/// Encodes a snapshot: the magic bytes, the format number, a checksum of the rest, an optional delta of removals, and
+/// the state delta that `write` appends.
 pub(crate) fn save(removals: Option<&Delta>, write: impl FnOnce(&mut Vec<u8>)) -> Vec<u8> {
     let mut saved = Writer::after(MAGIC.to_vec());
     saved.byte(removals.map_or(FORMAT, |_| FORMAT_REMOVALS));
@@ -191,7 +192,7 @@ pub(super) fn list_chunks<'a>(input: &mut Reader<'a>) -> Result<Vec<RawChunk<'a>
             let container = input.varint()?;
             let last = before.last().map_or(0, |&(last, ..)| last);
             let container = u32::try_from(container).ok();
-            // A map has some.
+            // Equal indexes are allowed, because a map may have several chunks.
             let container = container.filter(|&next| next > 0 && next >= last);
             let container = container.ok_or_else(|| input.error("snapshot chunks out of order"))?;
             Ok((container, read_replicas(input)?, input.bytes()?))
@@ -293,7 +294,7 @@ fn read_parts(
     Ok((whole, chunks))
 }
 
-/// Whether runs, which are in order of dot, are all in a version.
+/// Whether `version` includes every dot of `runs`, which must be sorted by dot.
 fn are_inside(mut runs: &[DotRun], version: &VersionVector) -> bool {
     while !runs.is_empty() {
         let (of_one, rest) = runs.split_at(DotRun::count_of_first(runs));

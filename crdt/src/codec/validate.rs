@@ -17,14 +17,14 @@ pub(super) fn check(
         let Dot { replica, seq } = run.start;
         seq > delta.from.get(replica) && end(run).seq <= delta.to.get(replica)
     };
-    // Tombstones may precede the interval, because requested anchors are included.
+    // A tombstone may be older than the delta's range, because a delta includes the Fugue parents that the receiver requested.
     let known = |dot: Dot| dot.seq <= delta.from.get(dot.replica).max(delta.to.get(dot.replica));
     let (mut disjoint, mut all_known, mut all_inside) = (true, true, true);
     let mut last = None;
     for_each_sorted_run(delta, |run| {
         disjoint &= last < Some(run.start);
         last = Some(end(&run));
-        // Dots inside the interval are known.
+        // A run inside the delta's range needs no separate check against the version vectors.
         let is_inside = inside(&run);
         all_known &= is_inside || known(end(&run));
         all_inside &= is_inside;
@@ -54,7 +54,7 @@ pub(super) fn check(
     if removes_what_is_there(delta) {
         return Err("item is both live and removed");
     }
-    // In the canonical encoding, the base is the earliest minute and the table has no unused replica.
+    // In the canonical encoding, the base time is the delta's earliest minute, and the replica table has no unused entry.
     let (first, named) = mentioned(&FullDelta::of(delta));
     if first != base {
         return Err("non-canonical base timestamp");
@@ -112,7 +112,7 @@ fn removes_what_is_there(delta: &Delta) -> bool {
     found
 }
 
-/// Iterates over the erasures' own dots, which count as live.
+/// Iterates over the dots that identify the delta's erasure operations. These dots count as live.
 fn erasing(delta: &Delta) -> impl Iterator<Item = DotRun> + '_ {
     let erasures = delta.items.erasures.iter();
     plain(erasures.map(|&(start, _)| DotRun { start, len: 1 }))

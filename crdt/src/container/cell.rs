@@ -12,9 +12,9 @@ use crate::util::{plain, ChunkedVec};
 pub(crate) enum Cell {
     /// An element of a list: a plain value.
     Value(Value),
-    /// A list element that holds a container, keyed by this cell's dot.
+    /// A list element that holds a nested container. The element's dot is that container's key.
     Child(Kind),
-    /// A tree node with its parent. Its ID is this cell's dot.
+    /// A tree node with its parent. The dot of this sequence element is the node's ID.
     Node { under: Option<Dot> },
     /// A move. Among live moves of one element, the greatest (timestamp, dot) wins.
     Place(Box<MoveOp>),
@@ -22,7 +22,7 @@ pub(crate) enum Cell {
     Restore(Box<RestoreOp>),
 }
 
-/// Moves an element or node to this cell's position.
+/// An operation that moves the list element or tree node `of` to the position at which the operation is stored.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct MoveOp {
     pub(crate) of: Dot,
@@ -35,7 +35,7 @@ pub(crate) struct MoveOp {
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct RestoreOp {
     pub(crate) of: Dot,
-    /// The cell that originally created the element. It is never a move or a restore.
+    /// The `Cell` that originally created the list element or tree node. It is never a move or a restore.
     pub(crate) cell: Cell,
 }
 
@@ -59,7 +59,7 @@ impl Cell {
         }
     }
 
-    /// Returns the cell that this one creates or restores, or `None` for a move.
+    /// Returns the `Cell` that defines the element's content: `self`, or the original for a restore. Returns `None` for a move.
     pub(crate) fn made(&self) -> Option<&Self> {
         match self {
             Self::Place(_) => None,
@@ -69,8 +69,8 @@ impl Cell {
     }
 }
 
-/// Live move or restore cells, sorted by (element, timestamp, cell), so an element's last entry
-/// wins.
+/// An index of live move or restore operations, sorted by (target element, timestamp, operation's dot). The last entry
+/// for an element wins.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MoveIndex {
     all: ChunkedVec<(Dot, Timestamp, Dot)>,
@@ -98,7 +98,7 @@ impl MoveIndex {
         self.of(element).last()
     }
 
-    /// Removes the entries of `element` whose cell satisfies `goes`.
+    /// Removes the moves or restores of `element` whose dot satisfies `goes`.
     pub(super) fn forget(&mut self, element: Dot, goes: &dyn Fn(Dot) -> bool) {
         let first = self.all.seek(|&(of, ..)| of < element);
         let all = self.all.iter_from(first);
@@ -117,8 +117,8 @@ impl Sequence<Cells> {
         self.content_of(dot, 1)?.iter().next()
     }
 
-    /// Iterates over the elements or nodes that would be deleted by removing `cells`, because no other live
-    /// cell creates or restores them. `again` indexes the restore cells.
+    /// Iterates over the list elements or tree nodes that removing the dots in `cells` would delete, because no other
+    /// live dot creates or restores them. `again` indexes the restore operations.
     pub(super) fn made_by<'a>(
         &'a self,
         cells: &'a DotSet,
@@ -184,10 +184,10 @@ pub(crate) fn named(cells: &Cells) -> impl Iterator<Item = Dot> + '_ {
     plain(cells.flat_map(|cell| cell.about().into_iter().chain(cell.under())))
 }
 
-/// The cells of a run, or of a leaf.
+/// Contiguous storage for the list or tree items (`Cell`s) of one run or one B-tree leaf.
 #[derive(Clone, Debug)]
 pub(crate) enum Cells {
-    /// Integers only, in a quarter of the memory.
+    /// The representation used when all items are integers. It takes a quarter of the memory.
     Ints(Vec<i64>),
     Any(Vec<Cell>),
 }
@@ -215,7 +215,7 @@ impl<'a> CellRef<'a> {
         }
     }
 
-    /// Like [`Cell::about`].
+    /// Returns the list element or tree node that this cell moves or restores.
     pub(crate) fn about(self) -> Option<Dot> {
         self.other()?.about()
     }
@@ -273,7 +273,7 @@ impl<'a> CellsView<'a> {
         others.all(|cell| matches!(cell, Cell::Value(_)))
     }
 
-    /// Returns the unboxed integers and the general cells. At least one of the slices is empty.
+    /// Returns the contents as a slice of plain integers and a slice of `Cell`s. At least one of the slices is empty.
     pub(super) fn both(self) -> (&'a [i64], &'a [Cell]) {
         match self {
             Self::Ints(ints) => (ints, &[]),
@@ -281,7 +281,7 @@ impl<'a> CellsView<'a> {
         }
     }
 
-    /// Returns the general cells, or an empty slice for unboxed integers.
+    /// Returns the contents as `Cell`s, or an empty slice if they are stored as plain integers.
     pub(super) fn others(self) -> &'a [Cell] {
         self.both().1
     }
@@ -300,7 +300,7 @@ impl Cells {
         }
     }
 
-    /// Converts unboxed integers to general cells and returns the cells.
+    /// Converts the storage from plain integers to `Cell`s if needed, and returns the vector.
     fn any(&mut self) -> &mut Vec<Cell> {
         if let Self::Ints(_) = self {
             *self = Self::Any(self.all().iter().map(CellRef::to_cell).collect());
@@ -448,7 +448,7 @@ impl Content for Cells {
         Some(offset)
     }
 
-    /// Moves and restores start hidden. The container shows one once it has determined the winner.
+    /// Move and restore operations are inserted as hidden. The list or tree later makes the winning one visible.
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
         let Self::Any(cells) = self else {
             return (elements.len(), true);
@@ -481,7 +481,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Unboxing integers must not change behaviour.
+        /// The compact storage for integers must behave exactly like a `Vec<Cell>`.
         #[test]
         fn cells_match_vec_model(
             steps in prop::collection::vec((0..6u8, 0..9usize, prop::collection::vec(0..12u8, 0..4)), 0..20),

@@ -23,7 +23,7 @@ pub struct TextPatch {
 }
 
 impl TextPatch {
-    /// Returns the pair of empty patches that delimits a range in which marks changed.
+    /// Returns the pair of empty patches that delimits a range in which formatting marks changed.
     pub(crate) fn of_marks((start, end): (Extent, Extent)) -> [Self; 2] {
         let at = |at| Self {
             at,
@@ -33,7 +33,7 @@ impl TextPatch {
         [at(start), at(end)]
     }
 
-    /// Returns `true` if the patch only delimits a change of marks.
+    /// Returns `true` if the patch changes no text and only delimits a range whose formatting marks changed.
     pub fn is_of_marks(&self) -> bool {
         self.deleted.chars == 0 && self.inserted.is_empty()
     }
@@ -85,7 +85,7 @@ impl ChangeKind {
             (Self::Map(keys), Self::Map(later)) => keys.extend(later),
             (Self::List(patches), Self::List(later)) => patches.extend(later),
             (Self::Text(patches), Self::Text(later)) => match (&mut patches[..], &later[..]) {
-                // Merge consecutive mark changes into one range.
+                // Merge consecutive formatting changes into one range.
                 ([.., start, end], [from, to]) if end.is_of_marks() && to.is_of_marks() => {
                     (start.at, end.at) = (start.at.min(from.at), end.at.max(to.at));
                 }
@@ -150,7 +150,7 @@ type EventNodeId = u32;
 const TOP: EventNodeId = 0;
 
 impl Changes {
-    /// Creates a report from the nodes of the changed containers and all their ancestors.
+    /// Creates the change events from one `EventNode` per changed container and per ancestor of one.
     pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
         // Sort in place, because a delta may change many containers.
         ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
@@ -158,7 +158,7 @@ impl Changes {
         Self { entries }
     }
 
-    /// Creates the report of a change in one root container.
+    /// Creates the change events for an edit that changed only one root container.
     #[inline]
     pub(crate) fn of_root(node: EventNode) -> Self {
         let entries = SmallVec::from_buf([node]);
@@ -248,7 +248,7 @@ impl Changes {
             .binary_search_by(|entry| entry.place().cmp(&place))
     }
 
-    /// Returns the range of a container's children.
+    /// Returns the index range in `entries` of a container's children.
     fn inside(&self, number: EventNodeId) -> Range<usize> {
         let start = self.entries.partition_point(|entry| entry.parent < number);
         let end = self.entries.partition_point(|entry| entry.parent <= number);

@@ -16,7 +16,7 @@ use crate::types::{OrSet, PnCounter};
 use crate::util::ordered::BTreeMap;
 use crate::util::{plain, KeyString};
 
-/// The separate encoding of an unformatted text, a list of plain values, or a range of a map.
+/// A separately encoded section of a snapshot: an unformatted text, a list of plain values, or a key range of a map.
 #[derive(Debug)]
 pub(crate) struct Chunk {
     /// The authors of the chunk's elements, in ascending order.
@@ -26,7 +26,7 @@ pub(crate) struct Chunk {
     pub(crate) cost: usize,
 }
 
-/// The chunk of a range of map keys.
+/// A snapshot chunk that holds one range of a map's keys.
 #[derive(Clone, Debug)]
 pub(crate) struct MapChunk {
     pub(crate) first: KeyString,
@@ -50,10 +50,11 @@ impl SequenceBody for ListBody {
     type Content = Cells;
 }
 
-/// The minimum number of elements in a chunk.
+/// The minimum number of elements for which a container is saved as a separate snapshot chunk.
 pub(crate) const CHUNK_MIN: usize = 1_024;
 
-/// A text or list that stays frozen until an edit, merge, slice or cursor needs its sequence.
+/// A text or list that stays *frozen*, holding only its visible content and encoded runs, until an edit, merge, slice
+/// or cursor needs the full `Sequence`.
 #[derive(Clone, Default, Debug)]
 pub(crate) enum Lazy<B: SequenceBody> {
     /// Nothing is allocated yet.
@@ -79,11 +80,11 @@ pub(crate) struct Frozen<B: SequenceBody> {
 pub(crate) enum FrozenSource<C> {
     /// A validated chunk and the function that decodes it.
     Chunk(Arc<Chunk>, fn(&Chunk, &C) -> Sequence<C>),
-    /// A single run at the root: its first dot and minute.
+    /// A single run whose parent is the Fugue root: its first dot and insertion time.
     Run(Dot, Minute),
     /// Runs whose dot order equals document order.
     Linear(PackedRuns),
-    /// Other runs, with their live content in dot order.
+    /// Runs whose dot order differs from document order, with their live content in dot order.
     Mixed(Box<(PackedRuns, C)>),
 }
 
@@ -168,7 +169,8 @@ impl<B: SequenceBody> Lazy<B> {
         }
     }
 
-    /// Returns the visible content of a frozen body. A frozen body has no marks and no moves.
+    /// Returns the visible content if the body is frozen (not expanded into a `Sequence`). Such a body has no
+    /// formatting marks and no moves.
     fn frozen(&self) -> Option<&B::Content> {
         match self {
             Self::Frozen(frozen) => Some(&frozen.shown),
@@ -190,7 +192,7 @@ impl LazyText {
         chars.unwrap_or_else(|| TextBody::live_len(self))
     }
 
-    /// Like [`TextBody::segments`], without hydrating the text.
+    /// Like [`TextBody::segments`], without building the text's full `Sequence`.
     pub(crate) fn segments(&self) -> Vec<Segment> {
         let Some(chars) = self.frozen() else {
             return TextBody::segments(self);
@@ -235,8 +237,8 @@ impl LazyList {
         }
     }
 
-    /// Iterates over a list, mapping unboxed integers with `int` and all else with `other`. It is
-    /// one loop because nested iterators are much slower.
+    /// Iterates over a list's visible elements, mapping compactly stored integers with `int` and all other elements
+    /// with `other`. It is a single loop because nested iterators are much slower.
     pub(crate) fn shown<'a, T>(
         list: Option<&'a Self>,
         int: impl Fn(i64) -> T + 'a,
@@ -245,7 +247,7 @@ impl LazyList {
         let frozen = list.and_then(Self::frozen).map(Cells::all);
         let built = list.filter(|_| frozen.is_none()).map(|list| &**list);
         let mut parts = built.map(|list| list.cells.shown());
-        // The rest of the current slice, and the dot of its next cell.
+        // The unread items of the current slice, and the dot of the next item.
         let (mut ints, mut cells) = frozen.map(CellsView::both).unwrap_or_default();
         let mut next: Option<Dot> = None;
         plain(std::iter::from_fn(move || {

@@ -28,7 +28,7 @@ pub(crate) enum Element<'a> {
 }
 
 impl<'a> Element<'a> {
-    /// Returns the element that a cell creates, unless it is a move.
+    /// Returns the list element that a stored `Cell` creates or restores, or `None` if the `Cell` is a move.
     pub(crate) fn of(cell: CellRef<'a>) -> Option<Self> {
         let cell = match cell {
             CellRef::Int(int) => return Some(Self::Int(int)),
@@ -54,11 +54,11 @@ impl<'a> Element<'a> {
 pub(crate) struct ListBody {
     pub(crate) cells: Sequence<Cells>,
     places: MoveIndex,
-    /// The live restore cells.
+    /// The live operations that restore a deleted element.
     again: MoveIndex,
-    /// The elements whose containers have live content. Such an element is kept when it is deleted.
+    /// The elements whose nested containers have live content. Such an element stays visible when it is deleted.
     inside: ChunkedVec<(Dot, Kind)>,
-    /// The number of live cells.
+    /// The number of live items in the sequence: elements, moves and restores.
     live: usize,
 }
 
@@ -118,7 +118,7 @@ impl ListBody {
         Some(self.cells.offset_of(place)?.chars)
     }
 
-    /// Returns the index before or after an element, or that of its gap if it is deleted.
+    /// Returns the index before or after an element. For a deleted element, returns the index at which it used to be.
     pub(crate) fn edge_of(&self, element: Dot, side: Side) -> Option<usize> {
         let place = self.place_of(element).unwrap_or(element);
         let (start, end) = self.cells.span_of(place)?;
@@ -128,7 +128,8 @@ impl ListBody {
         })
     }
 
-    /// Resolves a visible cell to its element's ID and content.
+    /// Returns the ID and content of the list element shown at the sequence item `dot`, following a move or restore to
+    /// its target.
     pub(super) fn element<'a>(&'a self, dot: Dot, cell: CellRef<'a>) -> Option<(Dot, Element<'a>)> {
         // Only a moved or restored element needs a lookup.
         match cell.about() {
@@ -137,19 +138,20 @@ impl ListBody {
         }
     }
 
-    /// Returns the cell that positions a moved or restored element: the winning move, or else the winning restore.
+    /// Returns the dot of the operation that positions a moved or restored element: the winning move, or else the
+    /// winning restore.
     fn place_of(&self, element: Dot) -> Option<Dot> {
         let place = self.places.last_of(element);
         place.or_else(|| self.again.last_of(element))
     }
 
-    /// Inserts cells at `index` and returns the first one's dot. The caller checks the bounds.
+    /// Inserts new elements at `index` and returns the first one's dot. The caller checks the bounds.
     pub(crate) fn insert(&mut self, index: usize, cells: Vec<Cell>, change: &mut Change) -> Dot {
         self.live += cells.len();
         self.cells.insert_at(index, cells.into(), change)
     }
 
-    /// Registers the newly inserted `cell` as a restore of the deleted element `of`, and shows the element.
+    /// Registers the newly inserted operation with dot `cell` as a restore of the deleted element `of`, and shows the element.
     pub(crate) fn show_restored(&mut self, cell: Dot, of: Dot) {
         self.again.insert(of, Timestamp::default(), cell);
         self.settle(of, &mut Vec::new());
@@ -182,7 +184,7 @@ impl ListBody {
         patches
     }
 
-    /// Returns the live dots of these elements: their original cells, moves and restores.
+    /// Returns the live dots of these elements: their original insertions, moves and restores.
     pub(crate) fn dots_of_elements(&self, elements: impl Iterator<Item = Dot>) -> DotSet {
         let mut dots = DotSet::new();
         for element in elements {
@@ -195,14 +197,14 @@ impl ListBody {
         dots
     }
 
-    /// Iterates over the live but hidden cells among `dots`.
+    /// Iterates over the `dots` that are live but hidden, such as losing moves and the original positions of moved elements.
     pub(super) fn hidden_of<'a>(&'a self, dots: &'a DotSet) -> impl Iterator<Item = Dot> + 'a {
         let all = Some(dots).filter(|_| !self.is_plain()).into_iter();
         let is_hidden = |dot: &Dot| self.cells.visibility_of(*dot) == Some(Visibility::Hidden);
         all.flat_map(DotSet::dots).filter(is_hidden)
     }
 
-    /// Describes a hidden live cell for the deletion cache.
+    /// Describes a live but hidden sequence item that is about to be deleted, so that later diffs can report the deletion.
     pub(super) fn deleted_item(&self, dot: Dot) -> DeletedItem {
         let place = self.place_of(dot);
         place.map_or(DeletedItem::Nothing, DeletedItem::Moved)
@@ -214,7 +216,7 @@ impl ListBody {
         places.collect()
     }
 
-    /// Returns the live `cells` that an undo should remove. A move is excluded if its element is gone, or if
+    /// Returns the live dots in `cells` that an undo should remove. A move is excluded if its element is deleted, or if
     /// the element's winning move is not in `cells`.
     pub(crate) fn movable_back(&self, cells: &DotSet) -> DotSet {
         let counts = |dot: &Dot| match self.cells.cell(*dot).and_then(CellRef::place) {
@@ -228,14 +230,14 @@ impl ListBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// Returns the moves of the elements that would disappear if `cells` were removed.
+    /// Returns the moves of the elements that would disappear if the dots in `cells` were removed.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let elements = self.cells.made_by(cells, &self.again);
         let gone = elements.filter(|&element| self.kept_kind(element).is_none());
         gone.flat_map(|of| self.places.of(of)).collect()
     }
 
-    /// Reinserts a cell at a deleted cell's position and returns the patches.
+    /// Reinserts a deleted element or move at its former position, for undo. Returns the patches.
     pub(crate) fn restore_element(
         &mut self,
         spot: RestorePoint,
@@ -259,7 +261,7 @@ impl ListBody {
         shown
     }
 
-    /// Indexes a new move or restore cell and returns its target element.
+    /// Indexes `cell` if it is a move or restore operation, and returns the element that it targets.
     fn learn_cell(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {
             Cell::Place(moved) => self.places.insert(moved.of, moved.stamp, dot),
@@ -300,9 +302,9 @@ impl ListBody {
         patches
     }
 
-    /// Indexes the new cells and returns the elements whose visibility must be recomputed.
+    /// Indexes the new moves and restores in `items`, and returns the elements whose visibility must be recomputed.
     fn learn(&mut self, items: &RunItems<Cells>, wanted: &[Dot], seen: &VersionVector) -> Vec<Dot> {
-        // Fast path: most lists have no moves, restores or kept elements.
+        // Fast path: most lists have no moves, no restores and no nested containers with live content.
         let is_new = items.links().all(|run| !seen.contains(run.dots.start));
         let are_made = items.others().all(|cell| cell.about().is_none());
         if self.is_plain() && is_new && are_made {
@@ -332,8 +334,7 @@ impl ListBody {
         }
     }
 
-    /// Inserts plain values, or returns `None` without changes if their parent is unknown. O(log
-    /// n).
+    /// Inserts plain values, or returns `None` without changes if their Fugue parent is unknown. O(log n).
     pub(crate) fn try_apply(&mut self, link: RunLink, content: CellsView<'_>) -> Option<ListPatch> {
         let is_known = |dot| self.place_of(dot).is_some() || self.kept_kind(dot).is_some();
         if self.len() == 0 || link.dots.dots().any(is_known) {
@@ -386,7 +387,7 @@ impl ListBody {
         patches
     }
 
-    /// Records whether an element's container has live content.
+    /// Records whether the container nested in `element` has live content, which keeps a deleted element visible.
     pub(crate) fn keep(&mut self, element: Dot, kind: Kind, lives: bool) -> Vec<ListPatch> {
         let place = self.inside.seek(|other| *other < (element, kind));
         let was = self.inside.get(place) == Some(&(element, kind));
@@ -408,7 +409,7 @@ impl ListBody {
         !self.is_alive(element)
     }
 
-    /// Whether an element's original cell or one of its restores is live.
+    /// Whether an element's original insertion or one of its restores is live.
     pub(crate) fn is_alive(&self, element: Dot) -> bool {
         self.cells.is_alive(element) || self.again.last_of(element).is_some()
     }
@@ -427,7 +428,7 @@ impl ListBody {
         patches.into_iter().map(ListPatch::from).collect()
     }
 
-    /// Recomputes the visibility of an element's cells, so that the element appears at most once.
+    /// Recomputes which of an element's positions (original, moved or restored) is visible, so that it appears at most once.
     fn settle(&mut self, element: Dot, patches: &mut Vec<ListPatch>) {
         let places = self.places.of(element).chain(self.again.of(element));
         let places: Vec<Dot> = places.collect();
@@ -436,7 +437,7 @@ impl ListBody {
             return;
         }
         if self.cells.cell(element).and_then(CellRef::about).is_some() {
-            // A hostile peer may try to move a move or restore cell. Those are not elements, so hide such moves.
+            // A malicious peer may send a move whose target is itself a move or restore and not an element. Hide such moves.
             for place in places {
                 let hidden = self.cells.set_visibility(place, Visibility::Hidden, None);
                 patches.extend(hidden.map(ListPatch::from));

@@ -12,7 +12,7 @@ use crate::model::{Dot, DotRun, DotSet, EditError, Interval, Minute, Side, Versi
 use crate::sequence::Unit;
 use crate::sequence::{Chars, Content, Extent, ParentGraph, Prebuilt, RunItems, RunLink, Sequence};
 
-/// Returns the link of a single run at the root.
+/// Returns the `RunLink` (dots, parent and time) for `content` as a single run under the Fugue root.
 pub(super) fn link<C: Content>(start: Dot, minute: Minute, content: &C) -> RunLink {
     let len = content.extent().chars as u64;
     RunLink {
@@ -30,7 +30,8 @@ impl TextPayload {
         self.marks.is_empty() && self.runs.links().all(is_seen)
     }
 
-    /// Whether the runs form a complete, new, short text with maximal runs.
+    /// Whether the payload can be stored without a `Sequence`: it has no marks, fewer than `CHUNK_MIN` live characters,
+    /// no dots in `seen`, and no adjacent runs that could be merged.
     fn are_short(&self, seen: &VersionVector) -> bool {
         let mut left = u32::MAX.into();
         let mut fits = |run: RunLink| {
@@ -61,7 +62,8 @@ impl TextPayload {
         parent_graph.is_some_and(|parent_graph| parent_graph.finish().1)
     }
 
-    /// Builds a frozen text from the runs, if they form a whole text. `built` is their sequence, if one exists.
+    /// Builds a frozen text (a string plus packed runs) if the runs form a whole text. `built` is their `Sequence`, if
+    /// one exists.
     fn frozen(&self, built: Option<&Sequence<Chars>>) -> Option<LazyText> {
         if self.are_linear() {
             let shown = self.runs.contents().next()?.clone();
@@ -86,7 +88,7 @@ impl TextPayload {
     }
 }
 
-/// A text with at least this many runs is not frozen, because rebuilding its sequence would be slow.
+/// A text with at least this many runs keeps its full `Sequence`, because rebuilding it from packed runs would be slow.
 const RUNS_MAX: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
 impl LazyText {
@@ -116,7 +118,7 @@ impl LazyText {
         }
     }
 
-    /// Returns the runs of a frozen text, unless it was loaded from a chunk.
+    /// Returns the runs of a text in packed form. Returns `None` if the text is not packed or was loaded from a snapshot chunk.
     pub(crate) fn runs(&self) -> Option<RunsView<'_, Chars>> {
         let Self::Frozen(frozen) = self else {
             return None;
@@ -148,7 +150,7 @@ impl LazyText {
         (are_in || are_out).then_some((runs, are_in))
     }
 
-    /// Like [`DotStore::collect`], but avoids hydrating the text if possible.
+    /// Like [`DotStore::collect`], but avoids building the text's full `Sequence` if possible.
     pub(crate) fn collect(&self, interval: Interval<'_>) -> TextPayload {
         match self.runs_in(interval) {
             None => TextPayload {
@@ -163,7 +165,7 @@ impl LazyText {
         }
     }
 
-    /// Like [`DotStore::live_in`], but avoids hydrating the text if possible.
+    /// Like [`DotStore::live_in`], but avoids building the text's full `Sequence` if possible.
     pub(crate) fn live_in(&self, interval: Interval<'_>) -> DotSet {
         match self.runs_in(interval) {
             None => {
@@ -176,8 +178,8 @@ impl LazyText {
         }
     }
 
-    /// Whether `items` are known to be valid without hydrating the text: either they hold nothing new, or
-    /// they form a whole short text and this one is empty.
+    /// Whether `items` are known to be valid without building the text's full `Sequence`: either they hold nothing new,
+    /// or they form a whole short text and this one is empty.
     pub(crate) fn takes(&self, items: &TextPayload, seen: &VersionVector) -> bool {
         match self {
             Self::Built(_) => false,
@@ -186,7 +188,7 @@ impl LazyText {
         }
     }
 
-    /// Like [`TextBody::replace`]. The first insertion may leave the text frozen.
+    /// Like [`TextBody::replace`]. The first insertion into an empty text may avoid building a full `Sequence`.
     pub(crate) fn replace(
         &mut self,
         unit: Unit,
@@ -207,7 +209,7 @@ impl LazyText {
         Ok(<(Extent, Extent)>::default())
     }
 
-    /// Like [`Sequence::typed`], without hydrating the text.
+    /// Returns the run metadata and text of `dots`, like [`Sequence::typed`], without building the full `Sequence`.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, &str)> {
         if let Self::Built(text) = self {
@@ -221,7 +223,7 @@ impl LazyText {
         }
     }
 
-    /// Like [`TextBody::join`], but leaves the text frozen if possible.
+    /// Merges a payload like [`TextBody::join`], but avoids building the text's full `Sequence` if possible.
     pub(crate) fn join(
         &mut self,
         items: &TextPayload,
@@ -322,7 +324,7 @@ mod tests {
         assert_eq!(text.to_string(), "beady");
     }
 
-    /// A hostile peer may split a run. A frozen text must rejoin it as a sequence would.
+    /// A malicious peer may send one run as two. The packed text must merge them, as a full `Sequence` would.
     #[test]
     fn split_run_is_rejoined() {
         let text = text(&[

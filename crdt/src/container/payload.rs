@@ -33,7 +33,7 @@ pub struct DeltaPayload {
 }
 
 impl DeltaPayload {
-    /// Returns the parent element that identifies the container when the path is omitted.
+    /// If the delta omits the container path, returns the Fugue parent of the inserted run, which identifies the container.
     pub(crate) fn beside(&self) -> Option<Dot> {
         match &self.bodies[..] {
             [(0, items)] if self.erasures.is_empty() => items.origin(),
@@ -41,7 +41,7 @@ impl DeltaPayload {
         }
     }
 
-    /// Omits the path if the parent element implies it.
+    /// Omits the container path if the payload is a single run whose Fugue parent identifies the container.
     pub(crate) fn omit_path(&mut self) {
         if let [(number, items)] = &mut self.bodies[..] {
             if self.erasures.is_empty() && items.origin().is_some() {
@@ -56,8 +56,8 @@ impl DeltaPayload {
         plain(self.bodies.iter().map(|(_, items)| items))
     }
 
-    /// Returns the elements that each list must know, at least as tombstones, by container index. These are
-    /// the restored elements and those whose containers have live content.
+    /// Returns the elements that each list must contain for the merge, at least as tombstones, by container index.
+    /// These are the restored elements and those whose containers have live content.
     pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
         let mut wanted: BTreeMap<u32, Vec<Dot>> = BTreeMap::new();
         for (number, items) in &self.bodies {
@@ -190,7 +190,7 @@ impl BodyPayload {
         }
     }
 
-    /// Copies a payload that has an [`Self::origin`].
+    /// Copies a payload that consists of a single text or list run (see [`Self::origin`]).
     pub(crate) fn lone(&self) -> Self {
         match self {
             Self::Text(text) => Self::Text(TextPayload {

@@ -31,12 +31,12 @@ pub(crate) enum PayloadView<'a> {
 
 /// The runs of a sequence, in order of dot.
 pub(crate) enum RunsView<'a, C: Content> {
-    /// At most one run of one piece, with its content if it is live.
+    /// At most one run, which is entirely live or entirely deleted. The content is present if it is live.
     Lone(Option<(RunLink, Option<&'a C>)>),
     /// Several runs with their live content.
     Many(&'a RunStructure, &'a C),
     Dense(&'a PackedRuns, &'a C),
-    /// A whole sequence, which lies within the interval.
+    /// A whole sequence from the document, with an interval that includes all its dots.
     Stored(&'a Sequence<C>, Interval<'a>),
 }
 
@@ -110,7 +110,7 @@ impl<C: Content> RunsView<'_, C> {
                 let parents = heads.iter().filter_map(RunHeader::parent);
                 parents.for_each(|parent| each(parent.replica));
             }
-            // A whole sequence contains all parents.
+            // A whole sequence contains every run's parent, so visiting the runs' authors covers the parents too.
             Self::Dense(runs, _) => runs.each(|run| each(run.dots.start.replica)),
             Self::Stored(sequence, _) => sequence.replicas().for_each(each),
         }
@@ -167,8 +167,8 @@ impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
 }
 
 impl Body {
-    /// Whether the whole container is known to lie in `interval`. Only maps and frozen short texts are
-    /// checked, because documents with many containers consist mostly of those.
+    /// Whether all dots of the container are known to lie in `interval`. Only maps and packed short texts are checked,
+    /// because documents with many containers consist mostly of those.
     pub(crate) fn is_in(&self, interval: Interval<'_>) -> bool {
         match self {
             Self::Map(map) => map.values.is_in(interval) && map.children.is_in(interval),

@@ -26,13 +26,13 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 use marks::AnchorIndex;
 
-/// The name of the marks that make a character an embed; no other mark may have it.
+/// The name of the marks that turn a character into an embedded object, such as an image. No other mark may have this name.
 pub(crate) const EMBED: &str = "";
 
-/// The character that stands for an embed.
+/// The placeholder character for an embedded object: U+FFFC OBJECT REPLACEMENT CHARACTER.
 pub(crate) const EMBED_CHAR: &str = "\u{fffc}";
 
-/// Beyond this many marks, an event reports the whole text as reformatted.
+/// If more than this many marks change, the change event reports the whole text as reformatted.
 const REACH_MAX: usize = 32;
 
 /// Whether a mark grows to include text typed at its boundaries.
@@ -80,8 +80,8 @@ pub(crate) struct TextBody {
     pub(crate) marks: LwwMap<MarkSpan, Value>,
     /// The marks, indexed by anchor character.
     anchored: AnchorIndex,
-    /// The sequence number of the last local character. While its insertion cursor is valid, no
-    /// mark ends among the tombstones after it.
+    /// The sequence number of the last locally typed character. While the cached insertion cursor after it is valid, no
+    /// mark ends among the following tombstones, so typing can use the fast path.
     typed: u64,
 }
 
@@ -184,7 +184,8 @@ impl TextBody {
         runs.flat_map(|run| self.anchored.within(run)).collect()
     }
 
-    /// Iterates over the spans of the marks anchored to a character, or to the text's start or end for `None`.
+    /// Iterates over the `MarkSpan`s (name and anchors) of the marks anchored to a character, or to the text's start or
+    /// end for `None`.
     fn spans_beside(&self, at: Option<Dot>) -> impl Iterator<Item = &MarkSpan> {
         let marks = self.anchored.beside(at);
         marks.filter_map(|mark| self.marks.key_of(mark))

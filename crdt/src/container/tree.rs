@@ -28,14 +28,14 @@ use hierarchy::Hierarchy;
 pub(crate) struct TreeBody {
     pub(crate) cells: Sequence<Cells>,
     places: MoveIndex,
-    /// The live restore cells.
+    /// The live operations that restore a deleted node.
     again: MoveIndex,
     /// The nodes whose data maps have live content. Such a node is *kept*: it stays visible when it is deleted.
     inside: BTreeSet<Dot>,
     live: usize,
     /// The cached hierarchy. It is rebuilt on the first read after it is invalidated.
     shape: OnceLock<Hierarchy>,
-    /// A wrapping count of the changes that were not applied to `shape` incrementally.
+    /// A wrapping count of the changes that invalidated the cached hierarchy (`shape`) instead of updating it.
     pub(crate) rebuild_count: u32,
 }
 
@@ -49,12 +49,12 @@ impl TreeBody {
         self.shape.get_or_init(|| self.compute())
     }
 
-    /// Returns the cell with this dot, if it still has content.
+    /// Returns the node creation, move or restore (`Cell`) with this dot, unless it is a tombstone.
     pub(crate) fn cell(&self, dot: Dot) -> Option<&Cell> {
         self.cells.cell(dot)?.other()
     }
 
-    /// Iterates over the live cells with their dots, in document order.
+    /// Iterates over the live node creations, moves and restores with their dots, in sequence order.
     fn living(&self) -> impl Iterator<Item = (Dot, &Cell)> {
         let cells = self.cells.living();
         cells.flat_map(|(start, cells)| (0..).map(move |i| start.plus(i)).zip(cells.others()))
@@ -143,7 +143,7 @@ impl TreeBody {
         false
     }
 
-    /// Returns the cell after which to insert child `index` of `under`. The node `without` is ignored.
+    /// Returns the dot in the tree's sequence after which to insert child `index` of `under`. The node `without` is ignored.
     fn left_of(
         &self,
         under: Option<Dot>,
@@ -159,8 +159,8 @@ impl TreeBody {
         let own = own.and_then(|node| siblings.iter().position(|&sibling| sibling == node));
         let len = siblings.len() - usize::from(own.is_some());
         let Some(before) = index.checked_sub(1) else {
-            // An only child goes right after its parent's cell. Any other first child goes at the start of
-            // the sequence.
+            // In the sequence that orders siblings, an only child goes right after its parent. Any other first child
+            // goes at the start.
             return Ok(under
                 .filter(|_| len == 0)
                 .and_then(|under| shape.cell_of(under)));
@@ -174,11 +174,11 @@ impl TreeBody {
         let last = before + usize::from(own.is_some_and(|own| own <= before));
         let left = siblings[..=last].iter().rev();
         let mut left = left.filter(|&&sibling| Some(sibling) != without);
-        // Kept nodes have no cell, so use the nearest earlier sibling that has one.
+        // A deleted node that is still shown has no position in the sequence, so use the nearest earlier sibling that has one.
         Ok(left.find_map(|&node| shape.cell_of(node)))
     }
 
-    /// Returns the live dots of these nodes: their original cells, restores and moves.
+    /// Returns the live dots of these nodes: their creations, restores and moves.
     pub(crate) fn dots_of_nodes(&self, nodes: &[Dot]) -> DotSet {
         let dots = nodes
             .iter()
@@ -186,18 +186,18 @@ impl TreeBody {
         dots.collect()
     }
 
-    /// Whether a node's original cell or one of its restores is live.
+    /// Whether a node's creation or one of its restores is live.
     pub(crate) fn is_alive(&self, node: Dot) -> bool {
         self.made(node).next().is_some()
     }
 
-    /// Iterates over the live cells that create or restore a node. The last one wins.
+    /// Iterates over the dots of the live operations that create or restore a node. The last one wins.
     fn made(&self, node: Dot) -> impl Iterator<Item = Dot> + '_ {
         let first = matches!(self.cell(node), Some(Cell::Node { .. }));
         first.then_some(node).into_iter().chain(self.again.of(node))
     }
 
-    /// Describes the move and restore cells among `dots` for the deletion cache.
+    /// Describes the move and restore operations among `dots` before they are deleted, so that later diffs can report them.
     pub(super) fn others_of<'a>(
         &'a self,
         dots: &'a DotSet,
@@ -214,8 +214,8 @@ impl TreeBody {
         self.places.of(node).collect()
     }
 
-    /// Returns the live `cells` that an undo should remove. A move is excluded unless the cell that positions
-    /// its node is in `cells`.
+    /// Returns the live dots in `cells` that an undo should remove. A move is excluded unless the operation that
+    /// currently positions its node is in `cells`.
     pub(crate) fn movable_back(&self, cells: &DotSet) -> DotSet {
         let counts = |dot: &Dot| match self.cell(*dot) {
             Some(Cell::Place(moved)) => {
@@ -227,14 +227,14 @@ impl TreeBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// Returns the moves of the nodes that would disappear if `cells` were removed.
+    /// Returns the moves of the nodes that would disappear if the dots in `cells` were removed.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let nodes = self.cells.made_by(cells, &self.again);
         let gone = nodes.filter(|node| !self.inside.contains(node));
         gone.flat_map(|node| self.places.of(node)).collect()
     }
 
-    /// Reinserts a cell at a deleted cell's position and returns the affected node.
+    /// Reinserts a deleted node or move at its former position in the sequence, for undo. Returns the affected node.
     pub(crate) fn restore_element(
         &mut self,
         spot: RestorePoint,
@@ -250,7 +250,7 @@ impl TreeBody {
         node
     }
 
-    /// Indexes a new cell and returns the affected node.
+    /// Indexes a new node creation, move or restore, and returns the affected node.
     fn learn(&mut self, dot: Dot, cell: &Cell) -> Option<Dot> {
         match cell {
             Cell::Node { .. } => Some(dot),
@@ -266,12 +266,12 @@ impl TreeBody {
         }
     }
 
-    /// Whether a live cell positions the node.
+    /// Whether a live creation, move or restore determines the node's position.
     pub(crate) fn has_cell(&self, node: Dot) -> bool {
         self.shape().cell_of(node).is_some()
     }
 
-    /// Merges the unseen cells and returns the affected nodes.
+    /// Merges the unseen node creations, moves and restores, and returns the affected nodes.
     pub(crate) fn join(
         &mut self,
         items: &RunItems<Cells>,

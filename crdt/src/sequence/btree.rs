@@ -261,8 +261,8 @@ impl<C: Content> SpanTree<C> {
         self.leaves.iter().map(|leaf| leaf.spans.len()).sum()
     }
 
-    /// Returns every span with its leaf and raw content offset. If `all` is set, offsets index the
-    /// result of [`Self::copied`], and otherwise the span's own leaf.
+    /// Returns every span with its leaf and the storage offset of its content. If `all` is set, the offsets point into
+    /// the concatenated content from [`Self::copied`]. Otherwise they point into the span's own leaf.
     pub(super) fn spots(&self, all: bool) -> Vec<LocatedSpan> {
         let mut spots = Vec::with_capacity(self.span_count());
         let mut start = 0;
@@ -307,7 +307,7 @@ impl<C: Content> SpanTree<C> {
         plain(leaves.flat_map(|id| {
             let leaf = &self.leaves[id as usize];
             let all = leaf.content.extent().chars;
-            // A leaf without hidden content is a single slice.
+            // If no element of the leaf is hidden by a move, its visible content is a single slice.
             let whole = (leaf.extent.chars == all).then(|| leaf.content.view(0..all));
             let parts = whole.is_none().then(|| {
                 let pieces = self.pieces_from(SpanPos { leaf: id, slot: 0 });
@@ -433,7 +433,8 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Returns the visible length before a leaf according to the nodes, without the pending update.
+    /// Returns the visible length before a leaf, summed from the lengths cached in inner nodes. These may lack the
+    /// latest edits to the most recently used leaf.
     fn cached_before(&self, leaf: u32) -> Extent {
         let leaf = &self.leaves[leaf as usize];
         let mut sum = Extent::default();
@@ -486,7 +487,7 @@ impl<C: Content> Leaf<C> {
         self.lead(LeafPrefix::default(), slot).shown
     }
 
-    /// Computes a span's prefix from the known prefix of an earlier span.
+    /// Computes the lengths that precede the span at `slot`, continuing from `from`, the known lengths before an earlier span.
     pub(super) fn lead(&self, from: LeafPrefix, slot: usize) -> LeafPrefix {
         let (spans, mut at) = (&self.spans[from.slot..slot], from.at);
         if self.is_even() {
@@ -527,7 +528,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Checks a tree that has no pending length update.
+    /// Checks the nodes and leaves. Any deferred update of the cached lengths must already be applied.
     fn assert_nodes(&self) {
         let mut layer = vec![self.root];
         assert!(self.height == 0 || self.nodes[self.root as usize].parent == NONE);

@@ -30,7 +30,7 @@ pub(super) fn build<C: Content>(items: &RunTableView<'_, C>) -> Option<Sequence<
 }
 
 impl<C: Content> RunItems<C> {
-    /// Returns the visible content without building a sequence. Fails in the same cases as
+    /// Returns the visible content without building a sequence. Returns `None` if a parent is missing or cyclic, like
     /// [`build`].
     pub(crate) fn shown(&self) -> Option<C> {
         let items = self.columns();
@@ -59,30 +59,30 @@ impl<C: Content> Sequence<C> {
 /// The runs and their child lists, before traversal.
 struct BuildPlan<'a> {
     agents: Agents,
-    /// The runs in dot order. No run continues the previous one.
+    /// The runs in dot order. Adjacent runs that could form one run are already merged.
     heads: Cow<'a, [RunHeader]>,
     /// The traversal data of each run, plus a sentinel that ends the last child range.
     runs: Vec<PlannedRun>,
-    /// Children by slot and then by parent. The root's children come last.
+    /// All child runs, grouped by `ChildSlot` (their side of the parent) and then by parent. The root's children come last.
     child_runs: Vec<ChildRun>,
     roots: ChildRange,
 }
 
-/// The data that traversal needs of a run. It is small because access is random.
+/// The fields of a run that the traversal needs. The struct is kept small because runs are accessed in random order.
 #[derive(Clone, Copy)]
 struct PlannedRun {
     seq: u64,
     len: u32,
-    /// The first child in each slot. The range ends at the next run's first child.
+    /// For each `ChildSlot`, the index of this run's first child. Its children end where those of the next run start.
     child_runs: [u32; 3],
-    /// The raw offset of the run's live content.
+    /// The storage offset (in bytes for text) of the run's live content.
     at: u32,
     agent: Agent,
     shape: RunShape,
     child_flags: ChildFlags,
 }
 
-/// The composition of a run.
+/// Whether a run's elements are all live, all deleted or mixed.
 #[derive(Clone, Copy, PartialEq)]
 enum RunShape {
     Alive,
@@ -115,7 +115,7 @@ struct ParentEdge {
     parent_agent: Agent,
 }
 
-/// A range of children.
+/// A range of indexes into the list of child runs.
 #[derive(Clone, Copy, Default, Debug)]
 struct ChildRange {
     start: u32,
@@ -180,7 +180,7 @@ impl<'a> BuildPlan<'a> {
         Some(plan)
     }
 
-    /// Groups runs by parent, with one pass per slot. Returns `None` if a parent is missing.
+    /// Groups runs by parent, with one pass per `ChildSlot` (side of the parent). Returns `None` if a parent is missing.
     fn attach(&mut self) -> Option<()> {
         // Most runs are left children, as typing within a text produces those.
         let mut edges = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
@@ -209,7 +209,7 @@ impl<'a> BuildPlan<'a> {
         self.child_runs.extend(roots);
         let end = self.child_runs.len() as u32;
         self.roots = ChildRange { start, end };
-        // The last run's children end where the next slot begins.
+        // Append a sentinel, so that the last run's children in each `ChildSlot` end where those of the next slot begin.
         let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.child_runs[slot]));
         self.runs.push(PlannedRun {
             seq: 0,
@@ -223,7 +223,7 @@ impl<'a> BuildPlan<'a> {
         Some(())
     }
 
-    /// Groups the children of one slot by parent. Returns `None` if a parent is missing.
+    /// Groups the child runs in one `ChildSlot` (side of the parent) by parent. Returns `None` if a parent is missing.
     fn attach_in(&mut self, slot: ChildSlot, mut edges: Vec<ParentEdge>) -> Option<()> {
         // The sort is stable, so siblings stay in dot order.
         ordered::sort_bits(&mut edges, |edges| edges.parent_seq);
@@ -280,7 +280,7 @@ impl<'a> BuildPlan<'a> {
     }
 }
 
-/// Whether no run continues the previous one.
+/// Whether the runs are maximal, so that no two adjacent runs could be merged into one.
 pub(super) fn are_joined(heads: &[RunHeader]) -> bool {
     !heads
         .windows(2)
@@ -318,7 +318,7 @@ fn walk<'a, C: Content>(
         read: 0,
     };
     build.walk();
-    // An unreached run descends from a cycle.
+    // A run that the traversal did not reach is part of a parent cycle or descends from one.
     (build.visited == plan.heads.len()).then_some(build)
 }
 
@@ -328,13 +328,14 @@ struct Visit {
     run: u32,
     /// The offset of the next element in the run.
     next: u32,
-    /// Left children, and right children that precede the run's next element.
+    /// The unvisited left children (`left`), and the right children that sort before their parent's successor in the
+    /// run (`before`).
     left: ChildRange,
     before: ChildRange,
-    /// Right children that follow the run's next element. They are visited last, in reverse element
-    /// order.
+    /// The right children that sort after their parent's successor in the run. They are visited after the whole run,
+    /// starting with the children of the last element.
     after: ChildRange,
-    /// The subset that shares one parent element.
+    /// The right children currently being visited after the run. They all have the same parent element.
     group: ChildRange,
     place: PayloadPos,
 }
@@ -343,9 +344,9 @@ struct Visit {
 #[derive(Clone, Copy)]
 struct PayloadPos {
     piece: u32,
-    /// The offset of the element within the piece.
+    /// The offset of the element within its piece (a live or deleted part of the run).
     skip: u32,
-    /// The raw offset of its content.
+    /// The storage offset (in bytes for text) of the element's content.
     at: usize,
 }
 
@@ -388,11 +389,11 @@ pub(super) struct Traversal<'a, C: Content> {
     items: &'a RunTableView<'a, C>,
     plan: &'a BuildPlan<'a>,
     pub(super) leaves: SpanTreeBuilder<'a, C>,
-    /// The visible content, if only that is requested.
+    /// The visible content, if the traversal collects it instead of building leaves.
     pub(super) shown: Option<Vec<C::View<'a>>>,
     /// The number of runs visited.
     visited: usize,
-    /// The raw offset of the next content, if the content is in document order.
+    /// The storage offset of the next unread content. Used only if the content is stored in document order.
     read: usize,
 }
 
@@ -472,14 +473,14 @@ impl<C: Content> Traversal<'_, C> {
                 RunShape::Dead => (false, upto - visit.next),
                 RunShape::Pieces => {
                     let piece = self.items.pieces[place.piece as usize];
-                    // A piece is no longer than its run.
+                    // The cast is safe: a piece is part of a run, and run lengths fit in a `u32`.
                     let left = piece.len() as u32 - place.skip;
                     (piece.is_alive(), left.min(upto - visit.next))
                 }
             };
             let start = run.start().plus(visit.next.into());
             let (len, visibility, max, view) = if is_alive {
-                // Scan at most one span's length, or each span would rescan the rest of the piece.
+                // Scan at most one span's worth of content. Otherwise a long run would be rescanned for each of its spans.
                 let content = &*self.items.content;
                 let at = if self.items.is_in_order {
                     &mut self.read

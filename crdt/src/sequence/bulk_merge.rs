@@ -17,8 +17,8 @@ const REBUILD_MIN: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 const REBUILD_RATIO: usize = 4;
 
 impl<C: Content> Sequence<C> {
-    /// Rebuilds the sequence with the new runs. Returns `None` if integrating them is faster, a
-    /// parent was collected, or elements were moved. O(n log n).
+    /// Rebuilds the sequence with the new runs. Returns `None` if inserting them one by one is faster, a parent was
+    /// garbage-collected, or elements were moved. O(n log n).
     pub(super) fn bulk_merged(
         &self,
         items: &RunTable<C>,
@@ -105,7 +105,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Calls `each` with every run and its pieces, in dot order. O(n).
+    /// Calls `each` with every run and its live and deleted pieces, in dot order. O(n).
     #[inline]
     pub(crate) fn each_run(&self, mut each: impl FnMut(&RunLink, &[Piece])) {
         // Sort only the live spans and infer the tombstones, which dominate a heavily edited text.
@@ -149,7 +149,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// A span with the leaf and raw offset of its content.
+/// A span, with the leaf that holds its content and the content's storage offset.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LocatedSpan {
     pub(super) span: Span,

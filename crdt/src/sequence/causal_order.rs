@@ -11,14 +11,15 @@ use crate::util::ordered::BTreeMap;
 
 /// The runs to integrate, parents first.
 pub(crate) struct Incoming<C> {
-    /// The collected tombstones that are needed again.
+    /// The garbage-collected tombstones that the merge needs and must restore first.
     pub(super) restored: Vec<RunItem<C>>,
     /// The indexes of the payload's runs that have unseen elements.
     pub(super) new: Vec<u32>,
 }
 
 impl<C: Content> Sequence<C> {
-    /// Selects the new runs, and the collected tombstones that they or `wanted` need.
+    /// Selects the payload's unseen runs. Also selects the garbage-collected tombstones that those runs or the elements
+    /// in `wanted` depend on.
     pub(super) fn incoming(
         &self,
         items: &RunItems<C>,
@@ -50,7 +51,7 @@ impl<C: Content> Sequence<C> {
         Ok(Incoming { restored, new })
     }
 
-    /// Extracts collected elements and their ancestors from the payload.
+    /// Extracts the garbage-collected elements in `open`, and their ancestors, from the payload.
     fn restore(
         &self,
         mut open: Vec<Dot>,
@@ -115,8 +116,7 @@ impl<C: Content> Sequence<C> {
         dropped.collect()
     }
 
-    /// Returns these elements and their ancestors, up to version `from`, as tombstones in dot
-    /// order.
+    /// Returns `dots` and their Fugue ancestors as tombstones in dot order, limited to the dots in version `from`.
     pub(crate) fn tombstones_of(&self, dots: &[Dot], from: &VersionVector) -> Vec<RunItem<C>> {
         let runs = self.runs.ancestry(dots).into_iter().filter_map(|run| {
             let last = run.dots.start.seq + run.dots.len - 1;
@@ -136,7 +136,7 @@ impl<C: Content> Sequence<C> {
 }
 
 impl RunStore {
-    /// Returns the needed prefix of each run that holds these elements or their ancestors.
+    /// Returns each run that holds one of `dots` or one of their Fugue ancestors, cut off after the last such element.
     fn ancestry(&self, dots: &[Dot]) -> Vec<RunLink> {
         let mut lasts: BTreeMap<Dot, RunLink> = BTreeMap::new();
         let mut open = dots.to_vec();
@@ -157,8 +157,8 @@ impl RunStore {
     }
 }
 
-/// Returns the indexes of the runs for which `new` returns a link, parents first. Fails with the
-/// parents that are neither `known` nor among those runs, or else with the parents in or below a
+/// Topologically sorts the runs for which `new` returns `Some`, and returns their indexes, parents first. The error
+/// lists the parents that are neither `known` nor in those runs. If there are none, it lists the parents in or below a
 /// cycle.
 fn in_order(
     count: u32,

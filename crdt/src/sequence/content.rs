@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::ops::{Add, AddAssign, Range, Sub, SubAssign};
 use std::slice::SliceIndex;
 
-/// A length or offset in both text units. For a list, both fields count elements.
+/// A length or offset in both characters and UTF-16 code units. For a list, both fields count elements.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Hash)]
 pub struct Extent {
     /// Unicode scalar values, as in Rust's `char`.
@@ -81,13 +81,13 @@ pub trait Content: Clone + PartialEq + Debug + Default {
     fn extent_of(&self, elements: Range<usize>) -> Extent;
     /// Borrows a range of elements.
     fn view(&self, elements: Range<usize>) -> Self::View<'_>;
-    /// Returns the raw length of a view.
+    /// Returns the length of a view in storage units: bytes for text, and elements otherwise.
     fn raw_len(view: Self::View<'_>) -> usize;
-    /// Returns the raw length of a number of elements that start at a raw offset.
+    /// Returns the length in storage units (bytes for text) of `len` elements that start at storage offset `at`.
     fn raw_len_from(&self, at: usize, len: usize) -> usize {
         Self::raw_len(self.view_from(at, len))
     }
-    /// Borrows a number of elements that start at a raw offset.
+    /// Borrows `len` elements that start at storage offset `at` (a byte offset for text).
     fn view_from(&self, at: usize, len: usize) -> Self::View<'_>;
     /// Copies a view.
     fn owned(view: Self::View<'_>) -> Self;
@@ -121,7 +121,7 @@ pub trait Content: Clone + PartialEq + Debug + Default {
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
         (elements.len(), true)
     }
-    /// Like [`Self::fate`], for elements that start at a raw offset.
+    /// Like [`Self::fate`] (the initial visibility of the leading elements), but `at` is a storage offset: bytes for text.
     fn fate_from(&self, at: usize, len: usize) -> (usize, bool) {
         self.fate(at..at + len)
     }
@@ -217,7 +217,7 @@ impl<V: Clone + PartialEq + Debug> Content for Vec<V> {
     }
 }
 
-/// A string with cached lengths in both units.
+/// A string with its cached length in characters and in UTF-16 code units.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Chars {
     text: String,
@@ -291,7 +291,7 @@ pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &st
     text.get(bytes).expect("no character is cut in two")
 }
 
-/// Returns the length of a text in both units.
+/// Returns the length of a text in characters and in UTF-16 code units.
 #[inline(always)]
 pub(crate) fn extent(text: &str) -> Extent {
     let (chars, utf16) = lengths(text);

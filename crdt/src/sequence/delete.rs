@@ -112,7 +112,7 @@ impl<C: Content> Sequence<C> {
                         patches.push(self.remove_around((place, within), &mut delete_set));
                     }
                     Visibility::Hidden => drop(self.tombstone(place, within, part.len)),
-                    // It was already deleted together with an earlier part.
+                    // These elements were already deleted together with an adjacent range.
                     Visibility::Kept | Visibility::Dead => {}
                 }
             }
@@ -142,8 +142,8 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// If the element at an offset is live and in the delete set, returns the first element of its
-    /// span that belongs to the same run of the set.
+    /// If the element at `offset` is live and in `delete_set`, returns the position where the deletion starts in its
+    /// span: the span's first element that is in the same run of `delete_set`.
     fn target_at(&self, offset: usize, delete_set: &DeleteSet<'_>) -> Option<(SpanPos, u64)> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let (within, span) = ((offset - before.chars) as u64, self.index.span(place));
@@ -207,8 +207,8 @@ impl<'a> DeleteSet<'a> {
         self.runs[at].contains(dot).then_some(at)
     }
 
-    /// Returns the contiguous visible range of the set's elements around one of them, within its
-    /// leaf. Counts the range as deleted.
+    /// Extends one element of the delete set to the largest contiguous visible range of the set's elements in `leaf`.
+    /// Returns that range and counts it as deleted.
     fn take_around(
         &mut self,
         leaf: &[Span],

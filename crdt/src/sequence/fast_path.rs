@@ -49,8 +49,7 @@ impl<C: Content> Sequence<C> {
         is_whole.then_some((place, within))
     }
 
-    /// Returns the link and content of `dots` if they belong to one run and one visible span.
-    /// O(log n).
+    /// Returns the run metadata (`RunLink`) and content of `dots` if they belong to one run and one visible span. O(log n).
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn typed(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
         let Some((content, minute)) = self.index.last_appended(dots) else {
@@ -70,7 +69,7 @@ impl<C: Content> Sequence<C> {
 
     #[inline(never)]
     fn typed_anywhere(&self, dots: DotRun) -> Option<(RunLink, C::View<'_>)> {
-        // A longer run occupies several spans.
+        // A run longer than `SPAN_MAX` occupies several spans, so its content may not be one slice.
         let is_short = dots.len <= SPAN_MAX;
         let (place, within) = is_short.then(|| self.whole(dots))??;
         let run = self.runs.part_of(dots)?;
@@ -78,8 +77,8 @@ impl<C: Content> Sequence<C> {
         Some((run, self.index.piece(place).view(range)))
     }
 
-    /// Deletes runs and inserts one, like a general merge. Returns `None` without changes if the
-    /// runs are not a [`Self::selection`] or the parent is unknown.
+    /// Deletes the `removed` runs and inserts one new run, with the same result as a general merge. Returns `None`
+    /// without changes if the removed runs are not one contiguous visible range or the parent is unknown.
     #[inline(always)]
     pub(crate) fn try_apply(
         &mut self,
@@ -94,7 +93,7 @@ impl<C: Content> Sequence<C> {
         self.splice_anywhere(removed, new)
     }
 
-    /// Appends a run at an insertion cursor that it continues, and returns its offset. O(height).
+    /// Appends a run at a cached insertion cursor if the run continues the text there. Returns the run's offset. O(height).
     #[inline(always)]
     fn put_at_cursor(&mut self, typed: &NewRun<'_, C>) -> Option<Extent> {
         let link = Some(&typed.link).filter(|link| is_continuation(link))?;
@@ -114,8 +113,7 @@ impl<C: Content> Sequence<C> {
             runs => Some((self.selection(runs)?, runs.iter().map(|run| run.len).sum())),
         };
         if let Some(parent) = new.and_then(|typed| typed.link.parent) {
-            // The selection and the parent are usually adjacent, and both are looked up again
-            // below. Move the finger there.
+            // The deleted range and the parent are usually adjacent, and both are looked up again below. Cache their position.
             if let Some(((place, _), _)) = gone {
                 self.index.seek_before(place);
             }
@@ -157,7 +155,7 @@ impl<C: Content> Sequence<C> {
     }
 }
 
-/// Whether a run is the right child of the preceding dot.
+/// Whether a run is the right child of the element whose dot directly precedes the run's first dot.
 fn is_continuation(run: &RunLink) -> bool {
     let parent = run.parent.filter(|_| run.side == Side::Right);
     parent.is_some_and(|parent| parent.plus(1) == run.dots.start)

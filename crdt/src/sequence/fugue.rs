@@ -44,8 +44,8 @@ impl RunStore {
         left.seq + 1 < run.end() || run.child_flags.at_end()
     }
 
-    /// Returns the nearest ancestor-or-self that is a child on this side or of the root, with its
-    /// parent. Returns `None` if the step budget runs out.
+    /// Climbs from `at` to the first element (possibly `at`) that is a child on `side` of its parent, or a child of the
+    /// root. Returns that element and its parent, or `None` if the step budget runs out.
     pub(super) fn turn(
         &self,
         mut at: LocalId,
@@ -66,7 +66,7 @@ impl RunStore {
         }
     }
 
-    /// Like [`Self::turn`] with [`Side::Right`], starting at the first element of a span.
+    /// Climbs from the first element of `span` to the nearest right child, like [`Self::turn`] with [`Side::Right`].
     pub(super) fn turn_right(
         &self,
         span: Span,
@@ -87,7 +87,7 @@ impl RunStore {
     /// amortized steps for any insertion order, each costing O(log runs).
     pub(super) fn place(&self, start: LocalId, parent: Option<LocalId>, side: Side) -> Neighbour {
         let mut left = self.walk_before(start, parent, side);
-        // The parent usually ends a run that has no children.
+        // Take one step before starting the second search. It usually succeeds, because the parent ends a childless run.
         left = self.step(left);
         if let Walk::Done(found) = left {
             return found;
@@ -240,9 +240,9 @@ impl RunStore {
             .or_else(|| self.first_child(ChildSlot::After, parent))
     }
 
-    /// Chooses the parent for an insertion between two needed neighbours (Fugue, Algorithm 1,
-    /// restricted to needed elements and their ancestors). `next` directly follows `left`, and may
-    /// be a tombstone.
+    /// Chooses the parent for an insertion between two *needed* neighbours, which are elements that garbage collection
+    /// must keep (Fugue, Algorithm 1, restricted to needed elements and their ancestors). `next` directly follows
+    /// `left`, and may be a tombstone.
     ///
     /// The new element is a right child of `left` if that has no needed right descendant. Otherwise
     /// it is a left child of the first following element that is needed or has needed descendants.
@@ -284,11 +284,11 @@ impl RunStore {
             under: None,
             passed: Vec::new(),
         };
-        // The runs on the path from `right`, each with the path's first element in document order
-        // so far.
+        // The runs visited while climbing from `right`. Each is paired with the earliest element, in document order,
+        // that the climb had passed at that point.
         let mut passed: Vec<(VisitedRun, LocalId)> = Vec::new();
-        // If this path reaches the left neighbour, the right one is its right descendant. The
-        // topmost element with a right edge on the path comes first in document order.
+        // If the climb reaches `left`, then `right` is a right descendant of `left`. `first` tracks the climbed path's
+        // earliest element in document order, which is the topmost one whose right child is on the path.
         let (mut at, mut first) = (right, right);
         for _ in 0..steps {
             let run = self.run(at);
@@ -334,8 +334,7 @@ impl RunStore {
         None
     }
 
-    /// Advances the ascent through one run and returns that run's first element, or `None` if the
-    /// ascent has ended.
+    /// Climbs one run towards the root and returns that run's first element, or `None` if the climb has ended.
     fn ascend(&self, next: &mut Ascent, left: Option<LocalId>) -> Option<LocalId> {
         let at = next.at.take().filter(|_| next.passed.len() < ASCENT_MAX)?;
         let run = self.run(at);
@@ -354,33 +353,33 @@ impl RunStore {
     }
 }
 
-/// The maximum number of runs in an [`Ascent`]. It is bounded because each run is compared with
-/// every run on the other path.
+/// The maximum number of runs that an [`Ascent`] climbs. It is bounded because each of them is compared with every run
+/// on the climb from the right neighbour.
 const ASCENT_MAX: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
-/// The number of runs that the first attempt climbs, from the right neighbour alone.
+/// How many runs the parent search first climbs from the right neighbour alone, before it climbs from both sides.
 const FIRST_CLIMB_MAX: usize = if cfg!(debug_assertions) { 1 } else { 6 };
 
-/// A run that an ascent has passed through.
+/// A run that was visited while climbing towards the root of the Fugue tree.
 #[derive(Clone, Copy)]
 struct VisitedRun {
     /// The first element of the run.
     run: LocalId,
-    /// The sequence number at which the ascent entered the run.
+    /// The sequence number of the element at which the climb entered the run.
     at: u64,
 }
 
-/// The ascent from the element that directly follows the left neighbour.
+/// The state of a climb towards the root, starting at the element that directly follows an insertion's left neighbour.
 struct Ascent {
     at: Option<LocalId>,
-    /// The number of passed runs below the left neighbour, once the ascent has reached it.
+    /// The number of runs climbed before reaching the left neighbour, or `None` until it is reached.
     under: Option<usize>,
     passed: Vec<VisitedRun>,
 }
 
 impl Ascent {
-    /// Returns the parent if this ascent meets the one from the right neighbour, whose first
-    /// element in document order is `first`.
+    /// Returns the new element's parent if this climb has visited `here`, a run on the climb from the right neighbour.
+    /// `first` is the earliest element of that other climb in document order.
     fn meets(
         &self,
         (here, first): (VisitedRun, LocalId),

@@ -77,7 +77,7 @@ impl<C: Content> Sequence<C> {
         self.parts_in(run, Visibility::is_alive)
     }
 
-    /// Returns the parts of `run` that are deleted but not yet collected.
+    /// Returns the parts of `run` that are deleted but not yet garbage-collected.
     pub(crate) fn dead_in(&self, run: DotRun) -> Vec<DotRun> {
         self.parts_in(run, |visibility| !visibility.is_alive())
     }

@@ -20,7 +20,7 @@ struct LeafRange {
 #[derive(Clone, Default, Debug)]
 struct ReplicaLeaves {
     dot_index: Chunks<LeafRange>,
-    /// One past the greatest sequence number.
+    /// One more than the greatest sequence number of the replica's indexed elements.
     end: u64,
 }
 

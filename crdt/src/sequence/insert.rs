@@ -51,8 +51,8 @@ impl<C: Content> NewContent<'_, C> {
     }
 }
 
-/// The number of insertions per leaf after which an unused child index is dropped. Maintaining it
-/// that long costs as much as rebuilding it.
+/// The parent-to-children index is dropped after this many insertions per leaf without being used. Maintaining it that
+/// long costs as much as rebuilding it.
 const CHILD_INDEX_IDLE_MAX: usize = 8;
 
 impl<C: Content> Sequence<C> {
@@ -108,7 +108,7 @@ impl<C: Content> Sequence<C> {
         start
     }
 
-    /// Drops the ID index once maintaining it unused has cost as much as a rebuild.
+    /// Counts an insertion that did not use the ID index. Drops the index once its upkeep has cost as much as a rebuild.
     fn idle(&mut self) {
         self.idle += 1;
         if self.idle > FANOUT * self.index.leaf_count() {
@@ -117,7 +117,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Like [`Self::idle`], for the child index.
+    /// Counts an insertion that did not use the parent-to-children index, and drops that index after too many.
     pub(super) fn age_child_index(&mut self) {
         self.unused_for += 1;
         if self.unused_for > CHILD_INDEX_IDLE_MAX * self.index.leaf_count() {
@@ -155,8 +155,8 @@ impl<C: Content> Sequence<C> {
         self.index.set_cursor(place, start.plus(len), minute);
     }
 
-    /// Appends at an insertion cursor if `offset` and the next dot continue it. Returns the first
-    /// dot and its offset. O(height).
+    /// The fast path for typing: appends at a cached insertion cursor if `offset` and the next dot match it. Returns
+    /// the first new dot and its offset. O(height).
     #[inline(always)]
     pub(crate) fn type_next(
         &mut self,
@@ -176,7 +176,7 @@ impl<C: Content> Sequence<C> {
         Some((change.dots(extent.chars as u64), before))
     }
 
-    /// Extends the run at the selected cursor if there is room. O(height).
+    /// Extends the run at the current insertion cursor if there is room. O(height).
     #[inline(always)]
     pub(super) fn append_at_cursor(&mut self, new: C::View<'_>, extent: Extent) -> Option<()> {
         let blank = self.index.write(extent)?;
@@ -245,8 +245,8 @@ impl<C: Content> Sequence<C> {
         self.set_cursor(place, start.plus(len), minute);
     }
 
-    /// Inserts content between two needed elements that have no other needed element between them.
-    /// Returns the first new dot. O(log n).
+    /// Inserts content between `left` and `right`. Only garbage-collectable tombstones may lie between them. Returns
+    /// the first new dot. O(log n).
     pub(crate) fn insert_between(
         &mut self,
         left: Option<Dot>,
@@ -270,7 +270,7 @@ impl<C: Content> Sequence<C> {
     pub(super) fn insert_before(&mut self, next: Dot, content: C, change: &mut Change) -> Dot {
         let next = self.id(next);
         let left = next.and_then(|next| self.previous_to(next));
-        // The predecessor usually reveals whether the element has left children.
+        // Check whether `next` has no left children. If its predecessor has a right child, it has none, which saves a lookup.
         let is_bare =
             self.runs.has_right(left) || self.runs.first_child(ChildSlot::Left, next).is_none();
         let (parent, side) = if next.is_some() && is_bare {
@@ -296,7 +296,7 @@ impl<C: Content> Sequence<C> {
         self.index.span_before(place).map(Span::last)
     }
 
-    /// Chooses the parent between two needed neighbours, with a cache for repeated prepending.
+    /// Chooses the Fugue parent for an insertion between `left` and `right`. A cache speeds up repeated prepending.
     pub(super) fn anchor(
         &mut self,
         left: Option<LocalId>,

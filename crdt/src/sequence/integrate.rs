@@ -20,7 +20,7 @@ impl<C: Content> Sequence<C> {
     /// Inserts a run at its Fugue position. Its parent must be known.
     pub(super) fn integrate(&mut self, run: RunItem<C>, on_insert: &mut dyn FnMut(Extent, &C)) {
         let (place, within) = self.attach(&run.link());
-        // Each of the following steps counts from the finger.
+        // Cache this position, so that the following lookups start from it instead of from the root.
         self.index.seek_before(place);
         let (mut place, mut start) = (self.cut_at(place, within), run.start);
         for PieceItem { len, content } in run.pieces {

@@ -11,7 +11,7 @@ use crate::causal::DotStore;
 use crate::model::VersionVector;
 use crate::model::{Dot, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
 
-/// From this many exported runs per leaf, sorting all spans is faster than looking up each run.
+/// When an export has at least this many runs per leaf, sorting all spans is faster than looking up each run.
 const SORT_RUNS_PER_LEAF: usize = 4;
 
 impl<C: Content> DotStore for Sequence<C> {
@@ -123,8 +123,8 @@ impl<C: Content> Sequence<C> {
         self.index.all_contents()
     }
 
-    /// Restores the collected elements `wanted` and their ancestors from `items`, as tombstones.
-    /// `seen` covers all items.
+    /// Restores the garbage-collected elements in `wanted` and their ancestors from `items`, as tombstones. The version
+    /// `seen` must include all items.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &RunItems<C>,
@@ -168,8 +168,8 @@ impl<C: Content> Sequence<C> {
         is_whole.then(|| Box::new(built))
     }
 
-    /// Like [`DotStore::join`], but also restores the collected elements in `wanted` as tombstones.
-    /// Records patches if `patches` is `Some`.
+    /// Like [`DotStore::join`], but also restores the garbage-collected elements in `wanted` as tombstones. Records
+    /// patches if `patches` is `Some`.
     pub(crate) fn join_with(
         &mut self,
         items: &RunItems<C>,
@@ -218,7 +218,7 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Integrates a run of which the sequence has no element.
+    /// Inserts a run whose elements are all new to the sequence.
     fn absorb(&mut self, run: RunItem<C>, patches: Option<&mut Vec<Patch<C>>>) {
         let mut builder = patches.map(PatchBuilder::new);
         self.integrate(run, &mut |at, content| {

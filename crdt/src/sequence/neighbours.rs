@@ -1,4 +1,4 @@
-//! Positions a new run from the spans next to its parent, which usually avoids the child index.
+//! Finds a new run's position by scanning the spans next to its parent, which usually avoids the parent-to-children index.
 
 use super::btree::SpanPos;
 use super::content::{Content, Unit};
@@ -14,12 +14,12 @@ const fn reach(steps: usize) -> usize {
     steps
 }
 
-/// The base step budget for a local insertion.
+/// The base number of search steps that a local insertion may spend scanning nearby spans.
 const LOCAL_STEPS: usize = reach(256);
 
-/// The extra steps earned per run counted in `Sequence::idle`. The fallback builds indexes for the
-/// whole sequence and must then maintain them. Scanning thousands of tombstone spans is cheaper
-/// than that, but only if it is rare.
+/// The extra scan steps that a local insertion may spend per run inserted since the indexes were last needed
+/// (`Sequence::idle`). When the steps run out, indexes for the whole sequence are built and must then be maintained.
+/// Scanning thousands of tombstone spans is cheaper than that, but only if it is rare.
 const STEPS_PER_IDLE_RUN: usize = reach(8);
 
 /// The step budget for a remote insertion. It is small because the sender controls the depth.
@@ -44,8 +44,7 @@ impl<C: Content> Sequence<C> {
             None => place,
         };
         let next_span = self.index.span_from(next);
-        // The position directly follows `left` if that has no right child or the right neighbour is
-        // adjacent.
+        // The new element goes directly after `left` if `left` has no right child, or if no tombstone follows `left`.
         let is_continuation =
             |span: Span| span.is_inner() && left.map(|id| id.plus(1)) == Some(span.start());
         if !next_span.is_some_and(is_continuation) {
@@ -108,7 +107,7 @@ impl<C: Content> Sequence<C> {
         self.runs.agents.compare(a, b).is_lt()
     }
 
-    /// Whether a new left child of `parent` belongs between this span and `parent`.
+    /// Whether a new left child of `parent` belongs directly before `parent`, that is, after the span `before`.
     fn comes_after(
         &self,
         before: Span,
@@ -116,7 +115,7 @@ impl<C: Content> Sequence<C> {
         start: LocalId,
         steps: &mut usize,
     ) -> Option<bool> {
-        // If `parent` has left children, this span is the rightmost descendant of the last one.
+        // If `parent` has left children, the span `before` ends with the rightmost descendant of the last of them.
         let last = before.last();
         if self.runs.has_right(Some(last)) {
             return Some(true);
@@ -145,12 +144,13 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// Positions a new right child of `top` by scanning the spans at `from`. `rest` is the
-    /// remainder of `top`'s span, which the new run follows.
+    /// Finds the position of a new right child of `top` by scanning the spans from `from` on. `rest` is the remainder
+    /// of `top`'s span, which is known to precede the new run.
     ///
-    /// Each element has a nearest ancestor that precedes it. If that is `top`, sibling order
-    /// decides whether the run passes the element. If it precedes `top`, the run stops. Otherwise
-    /// the run passes both or neither. The scan therefore never climbs above `top`.
+    /// For each scanned element, consider its nearest ancestor that precedes it in document order. If that ancestor is
+    /// `top`, sibling order decides whether the new run goes after the element. If the ancestor precedes `top`, the
+    /// scan stops. Otherwise the new run goes after both the element and the ancestor, or after neither. The scan
+    /// therefore never climbs above `top`.
     fn after_tree(
         &self,
         top: Option<LocalId>,
@@ -166,8 +166,8 @@ impl<C: Content> Sequence<C> {
                 .iter()
                 .take_while(|span| !span.visibility().is_shown());
             let all = unseen.count().max(1);
-            // The run may pass up to `count` spans. The last of them has the same outcome as span
-            // number `asked`, counted from 1.
+            // Search backwards for `count`, the number of these spans that precede the new run. Span `count` precedes
+            // the run exactly if span `asked` does. Both are counted from 1.
             let (mut count, mut asked) = (all, all);
             while count > 0 {
                 let (span, before) = (spans[asked - 1], &spans[..asked - 1]);
@@ -198,7 +198,7 @@ impl<C: Content> Sequence<C> {
         Some((place, 0))
     }
 
-    /// Whether a matching span lies between two positions. Each leaf costs one step.
+    /// Whether a span that satisfies the predicate lies between two positions. Each scanned leaf uses one step of the budget.
     fn is_between(
         &self,
         mut from: SpanPos,

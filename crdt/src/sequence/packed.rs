@@ -1,4 +1,4 @@
-//! A packed in-memory form for the runs of a frozen text, at a few bytes per run.
+//! A packed in-memory form of a text's runs, at a few bytes per run. It is used while the text has no full `Sequence`.
 
 use super::bulk_load::build;
 use super::content::Content;
@@ -12,14 +12,15 @@ use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 #[derive(Clone, Debug)]
 pub(crate) struct PackedRuns(Box<[u8]>);
 
-/// A run starts with a varint that holds its piece count above four flag bits. This flag says that
-/// the first piece is live.
+/// A run starts with a varint that holds its piece count above four flag bits. This flag is set if the run starts with
+/// live elements.
 const ALIVE: u64 = 1;
 
-/// The run has the same replica as the previous run.
+/// Flag: the run has the same replica as the previous run.
 const SAME: u64 = 2;
 
-/// The parent code: the end of the previous run, the root, or either side of an explicit element.
+/// The mask of the two bits that encode a run's Fugue parent: the previous run's last element, the root, or an explicit
+/// element (as its left or right child).
 const PLACE: u64 = 0x0c;
 
 const NEXT: u64 = 0;
@@ -30,7 +31,7 @@ const LEFT: u64 = 0x08;
 
 const RIGHT: u64 = 0x0c;
 
-/// The shift of the piece count.
+/// The bit position of the piece count (the number of live and deleted parts) in a run's first varint.
 const PIECES: u32 = 4;
 
 /// The capacity estimate in bytes: `FIRST` once, plus `EACH` per run.
@@ -38,7 +39,7 @@ const FIRST: usize = 16;
 
 const EACH: usize = 6;
 
-/// The base against which a run is encoded.
+/// The previous run's last dot and time. The next run is encoded relative to them.
 #[derive(Clone, Copy)]
 struct PreviousRun {
     /// The last element of the previous run.
@@ -116,7 +117,7 @@ fn write(
     }
 }
 
-/// Reads the next run. Appends its pieces to `pieces` if that is `Some`.
+/// Reads the next run. Appends its live and deleted parts to `pieces` if that is `Some`.
 fn read(
     input: &mut Reader<'_>,
     mut pieces: Option<&mut Vec<Piece>>,

@@ -15,9 +15,9 @@ pub struct RunItems<C>(RunLayout<C>);
 
 #[derive(Clone, PartialEq, Debug)]
 enum RunLayout<C> {
-    /// At most one run of one piece.
+    /// At most one run, which is entirely live or entirely deleted.
     Lone(Vec<RunItem<C>>),
-    /// Any other set of runs.
+    /// Several runs, or one run with both live and deleted elements.
     Many(Box<RunTable<C>>),
 }
 
@@ -28,14 +28,14 @@ pub(crate) struct RunTable<C> {
     content: C,
 }
 
-/// Runs in dot order with their pieces, without content.
+/// The runs of a sequence in dot order, with the lengths of their live and deleted pieces but without content.
 #[derive(Clone, PartialEq, Default, Debug)]
 pub(crate) struct RunStructure {
     heads: Vec<RunHeader>,
     pieces: Vec<Piece>,
 }
 
-/// A run without its pieces.
+/// A run's dots, Fugue parent and time. Its live and deleted pieces are stored separately.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct RunHeader {
     pub(crate) start: Dot,
@@ -43,14 +43,14 @@ pub(crate) struct RunHeader {
     /// The Fugue parent. Sequence number 0 means the root.
     parent: Dot,
     pub(crate) minute: Minute,
-    /// The index of the run's first piece.
+    /// The index of the run's first `Piece` (live or deleted part).
     pub(crate) piece: u32,
-    /// The raw offset of the run's live content.
+    /// The storage offset (in bytes for text) of the run's live content.
     pub(crate) at: u32,
     pub(crate) side: Side,
 }
 
-/// The length of a piece, and whether it is live.
+/// A part of a run that is entirely live or entirely deleted: its length and a liveness bit.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Piece(u64);
 
@@ -69,7 +69,7 @@ impl Piece {
         self.0 & 1 == 1
     }
 
-    /// Appends the piece, merging it with a previous one of the same liveness.
+    /// Appends this part of a run to `pieces`, merging it into the last one if both are live or both are deleted.
     #[inline]
     pub(super) fn add_to(self, pieces: &mut Vec<Self>) {
         match pieces.last_mut() {
@@ -170,7 +170,7 @@ impl<C: Content> RunTable<C> {
         &self.content
     }
 
-    /// Calls `part` with the length of each piece in the last `len` elements of a run, and with its
+    /// Calls `part` for each live or deleted part of a run's last `len` elements. Passes the part's length, and its
     /// content if it is live.
     pub(super) fn each_part<'a>(
         &'a self,
@@ -219,7 +219,7 @@ impl<C: Content> RunTable<C> {
 /// A borrowed [`RunTable`].
 pub(crate) struct RunTableView<'a, C: Clone> {
     pub(super) heads: Cow<'a, [RunHeader]>,
-    /// The pieces of all runs, concatenated.
+    /// The live and deleted parts of all runs, concatenated.
     pub(super) pieces: Cow<'a, [Piece]>,
     /// The live content of all runs.
     pub(super) content: Cow<'a, C>,
@@ -229,7 +229,7 @@ pub(crate) struct RunTableView<'a, C: Clone> {
 
 /// Receives the runs of a sequence in dot order.
 pub(crate) trait RunSink<C: Content> {
-    /// Receives the next run. `living` is the raw length of its live content.
+    /// Receives the next run. `living` is the length of its live content in storage units (bytes for text).
     fn run(&mut self, run: &RunLink, pieces: &[Piece], living: usize);
     /// Receives the live content, after the last run.
     fn content(&mut self, views: &[C::View<'_>]);
@@ -238,7 +238,7 @@ pub(crate) trait RunSink<C: Content> {
 /// A sink that builds a [`RunTable`].
 pub(crate) struct TableBuilder<C> {
     table: RunTable<C>,
-    /// The raw length of the live content so far.
+    /// The length of the live content so far, in storage units (bytes for text).
     at: usize,
 }
 
@@ -288,7 +288,7 @@ impl<C: Content> From<RunTable<C>> for RunItems<C> {
         match (&table.frame.heads[..], &table.frame.pieces[..]) {
             ([], _) => Self::default(),
             ([head], [piece]) => {
-                // The table's content is exactly this piece's.
+                // The table has only this one piece, so all its content belongs to the piece.
                 let content = std::mem::take(&mut table.content);
                 let content = piece.is_alive().then_some(content);
                 let len = piece.len();
@@ -352,7 +352,7 @@ impl<C: Content> RunItems<C> {
         self.len() == 0
     }
 
-    /// Returns the run if there is only one and it has one piece. Otherwise the slice is empty.
+    /// Returns the only run, if there is just one and it is entirely live or entirely deleted. Otherwise the slice is empty.
     pub(crate) fn lone(&self) -> &[RunItem<C>] {
         match &self.0 {
             RunLayout::Lone(runs) => runs,
@@ -408,7 +408,7 @@ impl<C: Content> RunItems<C> {
         *self = Self::from(runs);
     }
 
-    /// Returns a run without its pieces.
+    /// Returns the dots, Fugue parent, side and time of the run at index `run`.
     pub(crate) fn link(&self, run: usize) -> RunLink {
         match &self.0 {
             RunLayout::Lone(runs) => runs[run].link(),
@@ -416,7 +416,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// Iterates over the runs without their pieces.
+    /// Iterates over the dots, Fugue parent, side and time of each run.
     pub(crate) fn links(&self) -> impl Iterator<Item = RunLink> + '_ {
         let lone = self.lone().iter().map(RunItem::link);
         let many = self.many().map_or(&[][..], |table| &table.frame.heads);
@@ -434,7 +434,7 @@ impl<C: Content> RunItems<C> {
         }
     }
 
-    /// Iterates over the pieces of a run.
+    /// Iterates over the live and deleted parts of a run.
     fn pieces_of(&self, run: usize) -> impl Iterator<Item = Piece> + '_ {
         let lone = self.lone().get(run).into_iter();
         let lone = lone.flat_map(|run| run.pieces.iter());
@@ -486,7 +486,7 @@ impl<C: Content> RunItems<C> {
 /// Accumulates the pieces of the current run and the content of all runs.
 pub(crate) struct RunCollector<'a, C: Content + 'a> {
     pieces: Vec<Piece>,
-    /// The raw length of the current run's live content.
+    /// The length of the current run's live content, in storage units (bytes for text).
     living: usize,
     views: Vec<C::View<'a>>,
 }

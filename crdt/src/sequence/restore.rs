@@ -5,7 +5,7 @@ use super::Sequence;
 use crate::causal::Change;
 use crate::model::{Dot, DotRun};
 
-/// A deleted element's dot and its needed neighbours.
+/// A deleted element's dot and its neighbours at the time of deletion, which undo uses to reinsert it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RestorePoint {
     pub(crate) dot: Dot,
@@ -17,7 +17,7 @@ pub(crate) struct RestorePoint {
 pub(crate) type LastRestored = Option<(Dot, Dot)>;
 
 impl<C: Content> Sequence<C> {
-    /// Returns the last needed element before a known one. O(log n + skipped spans).
+    /// Returns the last element before `dot` that is not a tombstone. O(log n + skipped spans).
     pub(crate) fn needed_before(&self, dot: Dot) -> Option<Dot> {
         let (place, within) = self.locate(self.id(dot)?)?;
         let own = self.index.span(place);
@@ -34,7 +34,7 @@ impl<C: Content> Sequence<C> {
         Some(self.dot_of(span.start().plus(span.len() - 1)))
     }
 
-    /// Returns the first needed element after `left`, or from the start for `None`.
+    /// Returns the first element after `left` that is not a tombstone. `None` searches from the start.
     pub(crate) fn needed_after(&self, left: Option<Dot>) -> Option<Dot> {
         let mut from = self.index.first();
         if let Some((place, within)) = left.and_then(|left| self.locate(self.id(left)?)) {

@@ -14,7 +14,7 @@ pub struct RunItem<C> {
     pub start: Dot,
     /// The Fugue parent of the first element, or `None` for the root.
     pub parent: Option<Dot>,
-    /// The side of the parent.
+    /// Whether the first element is a left or a right child of `parent`.
     pub side: Side,
     /// The minute of insertion.
     pub minute: Minute,
@@ -66,7 +66,7 @@ impl<C: Content> RunItem<C> {
         }
     }
 
-    /// Returns the run without its pieces.
+    /// Returns the run's dots, Fugue parent, side and time, without its content.
     pub(crate) fn link(&self) -> RunLink {
         RunLink {
             dots: self.dots(),
@@ -173,8 +173,8 @@ impl<C: Content> RunItem<C> {
     }
 }
 
-/// Appends a piece, merging it with a previous one of the same liveness. Piece boundaries are not
-/// part of the state, so equal runs must be split equally.
+/// Appends a part of a run, merging it into the last part if both are live or both are deleted. This keeps the
+/// representation canonical, so that equal runs compare equal.
 fn push_piece<C: Content>(pieces: &mut Pieces<C>, piece: PieceItem<C>) {
     match pieces
         .last_mut()
@@ -320,7 +320,8 @@ impl Run {
     }
 }
 
-/// An entry of the child index. The implicit children within a run are not listed.
+/// An entry of the parent-to-children index. Only the first element of a run is listed, because each later element is
+/// implicitly the right child of the previous one.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct ChildEntry {
     parent_seq: u64,
@@ -372,8 +373,9 @@ fn packed_parent_key(slot: ChildSlot, parent: LocalId) -> ParentKey {
     u128::from((slot as u64) << 16 | u64::from(parent.agent)) << 64 | u128::from(parent.seq)
 }
 
-/// A child's position: left, or right and either before or after the parent's next dot. The split
-/// finds a subtree's last element without scanning all children of a run.
+/// How a child is attached to its parent: as a left child, or as a right child whose dot sorts before or after the dot
+/// that follows the parent's. Separating the right children lets a search find a subtree's last element without
+/// scanning all children of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ChildSlot {
     Left,

@@ -12,7 +12,7 @@ use crate::util::{ordered, plain, Position};
 #[derive(Clone, Default, Debug)]
 pub(crate) struct RunStore {
     pub(super) agents: Agents,
-    /// The runs of each agent, sorted by sequence number.
+    /// The runs of each replica, indexed by `Agent` and sorted by sequence number.
     of: Vec<Chunks<Run>>,
     /// The child index, sorted by parent and child. It is built on demand, as most insertions do
     /// not need it.
@@ -38,7 +38,7 @@ impl RunStore {
         self.of.iter().all(|runs| runs.last().is_none())
     }
 
-    /// Returns the child index, building it if needed.
+    /// Returns the parent-to-children index, building it if needed.
     pub(super) fn listed(&self) -> &Chunks<ChildEntry> {
         self.children.get_or_init(|| {
             let runs = self.agents.in_order().flat_map(|agent| {
@@ -53,12 +53,12 @@ impl RunStore {
         })
     }
 
-    /// Frees the child index until it is needed again.
+    /// Frees the parent-to-children index until it is needed again.
     pub(super) fn drop_child_index(&mut self) {
         self.children = OnceLock::new();
     }
 
-    /// Returns a run's entry in the child index.
+    /// Returns a run's entry in the parent-to-children index.
     fn listing(&self, agent: Agent, run: &Run) -> ChildEntry {
         let (start, parent) = (
             LocalId {
@@ -115,7 +115,7 @@ impl RunStore {
         }))
     }
 
-    /// Like [`Self::all`], but faster, and also passes each run's agent.
+    /// Calls `each` with every run and its replica's index, in dot order. This is faster than [`Self::all`].
     #[inline]
     pub(super) fn each(&self, mut each: impl FnMut(Agent, &RunLink)) {
         for agent in self.agents.in_order() {
@@ -143,13 +143,13 @@ impl RunStore {
         runs.map(|run| run.minute).min()
     }
 
-    /// Returns an agent's latest run.
+    /// Returns the latest run of the replica with index `agent`.
     #[inline]
     pub(super) fn last_of(&self, agent: Agent) -> Option<&Run> {
         self.runs(agent)?.last()
     }
 
-    /// Extends an agent's latest run by `by` elements.
+    /// Extends the latest run of the replica with index `agent` by `by` elements.
     #[inline(always)]
     pub(super) fn lengthen_last(&mut self, agent: Agent, by: u64) {
         let runs = &mut self.of[usize::from(agent)];
@@ -194,7 +194,7 @@ impl RunStore {
         }
     }
 
-    /// Creates a store from the runs of each agent.
+    /// Creates a store from the runs of each replica in `agents`.
     pub(super) fn new(agents: Agents, of: Vec<Chunks<Run>>) -> Self {
         Self {
             agents,
@@ -212,7 +212,8 @@ impl RunStore {
         })
     }
 
-    /// Drops elements whose descendants are dropped too. Each run loses a suffix or disappears.
+    /// Drops the elements in `run`. The caller must drop their descendants too, so each stored run loses a suffix or
+    /// disappears.
     pub(super) fn drop_run(&mut self, run: DotRun) {
         let Some(agent) = self.agents.find(run.start.replica) else {
             return;
@@ -291,14 +292,14 @@ impl RunStore {
         }))
     }
 
-    /// Returns the link of `dots` if they lie within one run. O(log runs).
+    /// Returns the Fugue parent, side and time of `dots` if they lie within one run. O(log runs).
     pub(super) fn part_of(&self, dots: DotRun) -> Option<RunLink> {
         let (_, run) = self.find(self.agents.id(dots.start)?)?;
         let Dot { replica, seq } = dots.start;
         (dots.end() <= run.end()).then(|| self.link(replica, run, seq, dots.len))
     }
 
-    /// Returns the link of `len` elements of `run`, from sequence number `from` on.
+    /// Returns the dots, Fugue parent, side and time of `len` elements of `run`, from sequence number `from` on.
     fn link(&self, replica: ReplicaId, run: &Run, from: u64, len: u64) -> RunLink {
         let start = Dot::new(replica, from);
         let (parent, side) = if from == run.seq {
@@ -321,7 +322,7 @@ impl RunStore {
         (id.seq + 1 < run.end()).then(|| id.plus(1))
     }
 
-    /// Iterates over the children in one slot of a parent.
+    /// Iterates over the child runs of a parent that are in one `ChildSlot` (side of the parent).
     fn children(
         &self,
         slot: ChildSlot,

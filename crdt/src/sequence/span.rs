@@ -9,7 +9,7 @@ pub(crate) enum Visibility {
     Shown,
     /// Live but hidden, because the element has moved.
     Hidden,
-    /// Deleted but visible, because its container has surviving content.
+    /// Deleted but still visible, because the element holds a nested container with content that survived the deletion.
     Kept,
     /// A tombstone.
     Dead,
@@ -32,9 +32,9 @@ impl Visibility {
 /// Adjacent elements with consecutive dots and equal visibility. The leaf holds their content.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Span {
-    /// The first sequence number, above the [`INNER`] bit and two bits of [`Visibility`].
+    /// The first sequence number in the high bits. The low three bits hold the [`INNER`] flag and the [`Visibility`].
     head: u64,
-    /// The length, above 16 bits for the agent.
+    /// The length in the high 48 bits, and the replica index (`Agent`) in the low 16 bits.
     tail: u64,
 }
 
@@ -80,7 +80,7 @@ impl Span {
         self.start().plus(self.len() - 1)
     }
 
-    /// One past the last element.
+    /// Returns the ID that follows the span's last element.
     pub(super) fn end(self) -> LocalId {
         self.start().plus(self.len())
     }
@@ -94,7 +94,7 @@ impl Span {
         }
     }
 
-    /// Whether the first element is known to be the child of the preceding dot.
+    /// Whether the span is known to start in the middle of a run, so that its first element is the previous dot's right child.
     pub(super) fn is_inner(self) -> bool {
         self.head & INNER != 0
     }
@@ -108,7 +108,7 @@ impl Span {
     /// Returns the offset of `id` within the span.
     pub(super) fn find(self, id: LocalId) -> Option<u64> {
         let within = id.seq.wrapping_sub(self.seq());
-        // Most spans have the same agent, so test the sequence number first.
+        // Most spans belong to the same replica, so comparing the sequence number first rejects them sooner.
         (within < self.len() && self.agent() == id.agent).then_some(within)
     }
 

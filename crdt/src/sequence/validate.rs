@@ -6,11 +6,11 @@ use super::payload::{RunHeader, RunStructure};
 use super::run::RunLink;
 use crate::model::{Dot, DotRun, ReplicaId, Side};
 
-/// The set of elements of runs that are added in dot order.
+/// The set of dots covered by a sequence's runs. The runs must be added in dot order.
 pub(crate) struct KnownElements {
     /// The latest range of consecutive dots. It is empty before the first run.
     open: DotRun,
-    /// The earlier ranges, with adjacent runs merged.
+    /// The ranges of consecutive dots that precede `open`, with adjacent runs merged.
     closed: Vec<DotRun>,
 }
 
@@ -43,21 +43,20 @@ impl KnownElements {
     }
 }
 
-/// The parent links of runs.
+/// The links from runs to their Fugue parents, collected to check for cycles.
 ///
-/// An honest run's parent precedes it causally. The links are therefore acyclic if the replicas'
-/// runs can be interleaved so that each follows its parent.
+/// In a valid delta, a run's parent precedes it causally. The links are therefore acyclic if the replicas' runs can be
+/// interleaved so that each follows its parent.
 pub(crate) struct ParentGraph {
     /// All elements, with adjacent runs merged.
     known: Vec<DotRun>,
-    /// The same elements as a bitmap. It is empty if the runs are few or the bitmap would be too
-    /// large.
+    /// The dots in `known` as a bitmap. It is empty if there are few runs or the bitmap would be too large.
     bits: Vec<u64>,
     /// The replicas of the elements, sorted by ID.
     owners: Vec<Owner>,
-    /// The replica of the most recently added link.
+    /// The replica of the run whose parent link was added last.
     own: Owner,
-    /// The links to other replicas' elements.
+    /// The parent links in which the parent belongs to a different replica than the run.
     across: Vec<CrossEdge>,
 }
 
@@ -76,7 +75,7 @@ const WORDS: u64 = 8;
 
 const WORDS_FREE: u64 = 1_024;
 
-/// The budget of waits per cross-replica link.
+/// The cycle check gives up after this many iterations per parent link between different replicas.
 const WAITS: usize = 8;
 
 /// Up to this many ranges, lookups always use binary search. Small in debug builds, so that small
@@ -139,7 +138,8 @@ impl ParentGraph {
         links().all(hangs).then_some(parent_graph)
     }
 
-    /// Adds a link and returns whether it is valid. A parent of the same replica must be older.
+    /// Adds the link from the run at `start` to its parent, and returns whether the link is valid. A parent by the same
+    /// replica must be older than the run.
     #[inline(always)]
     pub(crate) fn add(&mut self, start: Dot, parent: Dot) -> bool {
         if start.replica == self.own.replica && parent.replica == start.replica {
@@ -198,7 +198,7 @@ impl ParentGraph {
     }
 }
 
-/// Builds a bitmap with one bit per sequence number of each owner, set for the dots in `known`.
+/// Builds a bitmap with one bit per sequence number of each replica, set for the dots in `known`.
 fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     let mut all = vec![0u64; words];
     let (bits, mut rest) = (&mut all[..], known);
@@ -221,7 +221,7 @@ fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     all
 }
 
-/// A link to another replica's element.
+/// A link from a run to a Fugue parent that belongs to another replica.
 struct CrossEdge {
     replica: usize,
     seq: u64,
@@ -291,7 +291,8 @@ impl RunStructure {
         if self.heads().iter().all(&mut is_continuation) {
             return true;
         }
-        // The right spine of the tree, from the root. Only its children can come last.
+        // The rightmost path of the Fugue tree, from the root down. A new run is last in document order only if it is a
+        // right child of an element on this path.
         let mut edge: Vec<DotRun> = Vec::new();
         self.heads().iter().all(|head| {
             let on = head.parent().map(|parent| {
@@ -321,10 +322,11 @@ mod tests {
     use crate::{Chars, Minute, Side, Text};
     use proptest::prelude::*;
 
-    /// A run's gap, length and parent (replica and offset).
+    /// A generated run: the gap before its dots, its length, its parent (replica and offset), and whether it is a left child.
     type Made = (u64, u64, Option<(usize, u64)>, bool);
 
-    /// Usually small. A rare large gap forces binary search instead of the bitmap.
+    /// Generates the gap between the dots of two runs. It is usually small, but a rare large gap forces binary search
+    /// instead of the bitmap.
     fn gap() -> impl Strategy<Value = u64> {
         prop_oneof![40 => 0..3u64, 1 => Just(1u64 << 40)]
     }
@@ -383,7 +385,7 @@ mod tests {
                 None => prop_assert!(built.is_none()),
                 Some((known, holds)) => {
                     prop_assert!(!holds || built.is_some());
-                    // An order exists unless replicas wait for each other.
+                    // The cycle check can only fail if runs of several replicas depend on each other.
                     prop_assert!(holds || of.len() > 1);
                     let count = |runs: &[DotRun]| runs.iter().map(|run| run.len).sum::<u64>();
                     let all: Vec<DotRun> = runs.iter().map(|run| run.dots).collect();
@@ -406,7 +408,8 @@ pub(super) mod linear_tests {
     use crate::{Chars, Dot, Minute, PieceItem, ReplicaId, RunItem, RunItems, Side};
     use proptest::prelude::*;
 
-    /// A run's gap, length and parent, counted back from the last element.
+    /// A generated run: the gap before its dots, its length, its parent (counted back from the last element), and
+    /// whether it is a left child.
     type Made = (u64, u64, prop::sample::Index, bool);
 
     /// Generates the runs of up to three replicas.
@@ -423,7 +426,7 @@ pub(super) mod linear_tests {
             let mut free = 1;
             for &(gap, len, on, is_left) in made {
                 let start = Dot::new(ReplicaId::new(number), free + gap);
-                // Pick a recent parent, or almost no case would be linear.
+                // Pick a recent parent. Otherwise document order would almost never equal dot order.
                 let far = on.index(before.len().min(4));
                 let parent = before[before.len() - 1 - far];
                 let is_left = is_left && parent.is_some();

@@ -13,9 +13,9 @@ pub struct Tally {
     pub dot: Dot,
     /// The minute of the change.
     pub minute: Minute,
-    /// The sum of its increments, at most [`COUNTER_MAX`].
+    /// The sum of the replica's increments, at most [`COUNTER_MAX`].
     pub up: u64,
-    /// The sum of its decrements, at most [`COUNTER_MAX`].
+    /// The sum of the replica's decrements, at most [`COUNTER_MAX`].
     pub down: u64,
 }
 
@@ -36,7 +36,8 @@ pub struct Tally {
 /// ```
 #[derive(Clone, PartialEq, Default, Debug)]
 pub struct PnCounter {
-    /// Sorted by replica ID. There are at most [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
+    /// The running totals of each replica, sorted by replica ID. There are at most
+    /// [`REPLICAS_MAX`](crate::limits::REPLICAS_MAX).
     tallies: Vec<Tally>,
 }
 
@@ -77,12 +78,12 @@ impl PnCounter {
         tallies.binary_search_by_key(&replica, |tally| tally.dot.replica)
     }
 
-    /// Stores a tally and returns its replica's previous one.
+    /// Stores a replica's running totals and returns its previous ones.
     fn replace(&mut self, tally: Tally) -> Option<Tally> {
         match self.place(tally.dot.replica) {
             Ok(place) => Some(std::mem::replace(&mut self.tallies[place], tally)),
             Err(place) => {
-                // Most counters have one tally.
+                // Most counters are changed by only one replica, so allocate room for just one.
                 if self.tallies.is_empty() {
                     self.tallies.reserve_exact(1);
                 }
@@ -120,7 +121,7 @@ impl PnCounter {
         Some(self.tallies[place])
     }
 
-    /// Replaces this replica's tally.
+    /// Replaces the local replica's increment and decrement totals.
     pub(crate) fn put(&mut self, up: u64, down: u64, change: &mut Change) -> Dot {
         let dot = change.dot();
         let tally = Tally {
@@ -139,8 +140,8 @@ impl PnCounter {
         dot
     }
 
-    /// Replaces a replica's tally on the fast path. Returns `None` without changes unless `removed`
-    /// matches the current tally or its absence.
+    /// The fast path for merging one counter update: replaces its author's totals. Returns `None` without changes
+    /// unless `removed` is the dot of the author's current totals, or `None` if there are none.
     pub(crate) fn try_apply(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
         let old = self.tally_of(tally.dot.replica).map(|old| old.dot);
         if old != removed {
@@ -159,7 +160,7 @@ impl PnCounter {
     }
 
     fn tallies_in<'a>(&'a self, interval: Interval<'a>) -> impl Iterator<Item = &'a Tally> + 'a {
-        // Most intervals cover one replica.
+        // Fast path: most deltas hold the changes of only one replica.
         let mut to = interval.to.iter();
         let one = to.next().filter(|_| to.next().is_none());
         let all = match one.map(|(replica, _)| self.place(replica)) {
@@ -172,7 +173,7 @@ impl PnCounter {
 }
 
 impl DotStore for PnCounter {
-    /// Sorted by replica ID.
+    /// The running totals of each replica, sorted by replica ID.
     type Items = Vec<Tally>;
     type Effects = ();
     type Plan = ();

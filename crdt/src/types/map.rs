@@ -77,7 +77,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         dot
     }
 
-    /// Returns the slot of a key, inserting the key if needed.
+    /// Returns the storage index of a key's register, inserting the key if needed.
     fn slot(&mut self, key: K) -> u32 {
         match self.entries.find(&key) {
             Ok((_, slot)) => slot,
@@ -183,7 +183,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
 
     /// Returns the earliest timestamp of any value.
     pub(crate) fn first_stamp(&self) -> Option<Timestamp> {
-        // Storage order is faster than key order.
+        // Iterating in storage order is faster than in key order, and the order does not matter here.
         let registers = self.entries.iter().map(|(_, register)| register);
         let siblings = registers.flat_map(MvRegister::siblings);
         siblings.map(|sibling| sibling.stamp).min()
@@ -233,8 +233,8 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         alive.map(|(dot, entry)| Self::item(dot, entry)).collect()
     }
 
-    /// Removes all `dots` from one register in a single pass, since removing each separately would
-    /// rescan the siblings. The caller has already unindexed `dot`. Returns the key.
+    /// Removes all `dots` from one register in a single pass, since removing each separately would rescan the siblings.
+    /// The caller has already removed `dot` from the dot index. Returns the key.
     fn remove_from(&mut self, slot: u32, dot: Dot, dots: &DotSet) -> K {
         for at in 0..self.entries.get(slot).1.siblings().len() {
             let start = self.entries.get(slot).1.siblings()[at].dot;
@@ -431,7 +431,7 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
 pub struct MapItem<K, V> {
     /// The key.
     pub key: K,
-    /// The write.
+    /// The value with the dot and timestamp of its write.
     pub sibling: Sibling<V>,
 }
 
@@ -473,7 +473,7 @@ where
     K: KeyPrefix + Clone + Debug,
     V: Clone + PartialEq + Debug,
 {
-    /// Sorted by key and dot.
+    /// The entries, sorted by key and dot.
     type Items = Vec<MapItem<K, V>>;
     /// The changed keys.
     type Effects = BTreeSet<K>;
@@ -482,7 +482,7 @@ where
     fn collect(&self, interval: Interval<'_>) -> Self::Items {
         // WebAssembly omits this optimization to reduce code size.
         if cfg!(not(target_arch = "wasm32")) && interval.from.is_empty() {
-            // Most entries are requested, and a full scan yields them already sorted.
+            // A delta from the empty version includes most entries, and a full scan yields them already sorted.
             let mut items = Vec::with_capacity(self.live_len());
             for (key, register) in self.iter() {
                 let siblings = register.siblings().iter();
@@ -516,7 +516,7 @@ where
         siblings.map(|s| s.stamp).max()
     }
 
-    /// Checks the sibling limit of each key, without counting the delta's removals.
+    /// Checks that no key would exceed the limit on concurrent values. The delta's removals are not taken into account.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
         // The items are sorted, so a key over the limit has two items that are `SIBLINGS_MAX`
         // apart.

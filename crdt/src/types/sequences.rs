@@ -26,7 +26,7 @@ use crate::util::plain;
 pub type Text = Sequence<Chars>;
 
 impl Sequence<Chars> {
-    /// Inserts text and returns its offset in both units.
+    /// Inserts text and returns its offset in characters and in UTF-16 code units.
     ///
     /// # Errors
     /// If the offset is out of bounds or splits a character.
@@ -41,7 +41,7 @@ impl Sequence<Chars> {
         Ok(at)
     }
 
-    /// Deletes a range and returns its start and length in both units.
+    /// Deletes a range and returns its start and length in characters and in UTF-16 code units.
     ///
     /// # Errors
     /// If the range is reversed, is out of bounds or splits a character.
@@ -74,7 +74,7 @@ impl Sequence<Chars> {
         self.replace_found(unit, range, text, change)
     }
 
-    /// Like [`Self::replace`], without the fast path for insertion cursors.
+    /// Like [`Self::replace`], but skips the fast path for typing at a cached insertion cursor.
     #[inline(never)]
     pub(crate) fn replace_found(
         &mut self,
@@ -85,8 +85,8 @@ impl Sequence<Chars> {
     ) -> Result<(Extent, Extent), EditError> {
         let (start, end) = self.resolve_range(unit, range)?;
         let mut inserted = 0;
-        // Insert first, while the old text can serve as the parent. The new text then precedes
-        // concurrent insertions after the old.
+        // Insert before deleting, so that the replaced text can be the Fugue parent. The new text then precedes any
+        // text that another replica concurrently inserts after the replaced range.
         if !text.is_empty() {
             let extent = content::extent(text);
             inserted = extent.chars;
@@ -100,7 +100,7 @@ impl Sequence<Chars> {
         Ok((start, end - start))
     }
 
-    /// Appends text at an insertion cursor if it continues it, and returns the offset. O(height).
+    /// The fast path for typing: appends text if the offset matches a cached insertion cursor. Returns the offset. O(height).
     #[inline(always)]
     pub(crate) fn type_text(
         &mut self,
@@ -114,7 +114,7 @@ impl Sequence<Chars> {
         Some(at)
     }
 
-    /// Converts the ends of a range to both units.
+    /// Converts the ends of a range to offsets in both characters and UTF-16 code units.
     ///
     /// # Errors
     /// See [`Self::delete`].

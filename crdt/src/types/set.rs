@@ -95,7 +95,7 @@ impl<V: KeyPrefix + Clone> OrSet<V> {
         self.elements.absorb(items, seen);
     }
 
-    /// See [`LwwMap::try_apply`].
+    /// The fast path for merging one added element. See [`LwwMap::try_apply`].
     pub(crate) fn try_apply(
         &mut self,
         removed: Option<Dot>,

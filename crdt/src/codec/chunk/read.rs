@@ -16,7 +16,7 @@ use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
 pub(super) struct ChunkColumns<'a> {
     /// Each replica with the index range of its runs.
     owners: Vec<(ReplicaId, Range<usize>)>,
-    /// The minute that the first run's minute is relative to.
+    /// The base time in minutes. The first run's time is stored as a difference from it.
     base: u64,
     runs: usize,
     pieces: usize,
@@ -97,7 +97,7 @@ impl<'a> ChunkColumns<'a> {
         })
     }
 
-    /// Decodes all runs and their pieces. O(runs).
+    /// Decodes all runs and their pieces (the live and deleted parts of each run). O(runs).
     pub(super) fn all(&self) -> Option<(Vec<RunHeader>, Vec<Piece>)> {
         let mut heads = Vec::with_capacity(self.runs);
         let mut pieces = Vec::with_capacity(self.pieces);
@@ -123,7 +123,7 @@ impl<'a> ChunkColumns<'a> {
         Some((heads, pieces))
     }
 
-    /// Calls `piece` for each piece of a run, then `run` with the run's dots and the index of its first
+    /// Calls `piece` for each live or deleted part of a run, then `run` with the run's dots and the index of its first
     /// piece. Returns each run's first sequence number, and the number of live elements.
     #[inline(never)]
     fn each_run(
@@ -138,7 +138,8 @@ impl<'a> ChunkColumns<'a> {
             let mut free = 1;
             for start in &mut starts[numbers.clone()] {
                 let (mut shape, first, mut len) = (shapes.short_varint()?, pieces, 0);
-                // Each piece counts two in the shape, and live and deleted pieces alternate.
+                // `shape` is twice the number of remaining pieces, plus 1 if the next piece is live. Live and deleted
+                // pieces alternate.
                 loop {
                     shape = shape.checked_sub(2)?;
                     let more = lens.short_varint()?;
@@ -167,7 +168,7 @@ impl<'a> ChunkColumns<'a> {
         (is_all && pieces == self.pieces).then_some((starts, living))
     }
 
-    /// Visits ranges of run indexes with the minute that they share.
+    /// Calls `each` with each range of consecutive runs that were inserted in the same minute, and with that minute.
     #[inline(never)]
     fn each_minute(&self, mut each: impl FnMut(Range<usize>, Minute)) -> Option<()> {
         let (mut minutes, mut minute) = (self.minutes, self.base);
@@ -178,7 +179,7 @@ impl<'a> ChunkColumns<'a> {
         while number < self.runs {
             let zigzag = minutes.short_varint()?;
             minute = minute.wrapping_add((zigzag >> 1) ^ (zigzag & 1).wrapping_neg());
-            // Typing produces many runs per minute.
+            // Typing produces many runs in the same minute, so consume all zero time differences at once.
             let end = number + 1 + minutes.zeros();
             let numbers = (end <= self.runs).then_some(number..end)?;
             each(numbers, Minute::new(u32::try_from(minute).ok()?));
@@ -187,8 +188,8 @@ impl<'a> ChunkColumns<'a> {
         minutes.0.is_empty().then_some(())
     }
 
-    /// Visits each run that has a parent, with its index, first dot, parent and side, until the
-    /// callback refuses one. `starts` holds each run's first sequence number.
+    /// Calls the callback with the index, first dot, Fugue parent and side of each run that has a parent. Stops if the
+    /// callback rejects a run. `starts` holds each run's first sequence number.
     #[inline(never)]
     fn each_parent(
         &self,

@@ -4,12 +4,12 @@ use super::{flags_of, is_compact, FIRST, OTHERS};
 use crate::bytes::RawReader;
 use crate::model::ReplicaId;
 
-/// The size of a replica ID, and of the part that stays in a stripped delta.
+/// The size in bytes of a replica ID (`ID`), and of the prefix that remains when the header is stripped (`INITIAL`).
 const ID: usize = 8;
 
 const INITIAL: usize = 1;
 
-/// The encoded size of a minute.
+/// The size in bytes of the header's time field, which counts minutes.
 const MINUTE: usize = 3;
 
 /// The replica ID and minute of a compact (single-operation) delta: 11 of a keystroke's 17 bytes.
@@ -54,7 +54,7 @@ impl OpHeader {
         ReplicaId::new(u64::from_le_bytes(self.id))
     }
 
-    /// Returns `true` if both headers leave the same ID byte in a stripped delta.
+    /// Returns `true` if both replica IDs have the same lowest byte, which is the only ID byte that a stripped delta keeps.
     pub fn has_same_prefix(self, other: Self) -> bool {
         self.id[..INITIAL] == other.id[..INITIAL]
     }
@@ -77,7 +77,8 @@ impl OpHeader {
     }
 }
 
-/// Returns the previous sequence number and the offset of the minute, given the ID's size.
+/// Returns the author's previous sequence number and the byte offset of the time field. `id` is the number of replica
+/// ID bytes in the input.
 fn read_head(step: &[u8], id: usize) -> Option<(u64, usize)> {
     let (flags, _) = flags_of(*step.first().filter(|&&first| is_compact(first))?);
     let mut input = RawReader(step.get(1 + id..)?);

@@ -1,5 +1,5 @@
-//! The fast path for reading and writing a text keystroke in the compact encoding. It declines all
-//! other input without an error.
+//! The fast path for reading and writing a text keystroke in the compact encoding. For any other input it returns
+//! `None`, and the general codec takes over.
 
 use super::{flags_of, is_compact, place, CHARACTER, COMPACT, CONTENT, EPOCH, FIRST};
 use super::{IMPLICIT_PATH, MINUTES, NOTHING, OTHERS, PLACE, REMOVED, SEQUENCE, TEXT};
@@ -13,7 +13,7 @@ use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, VersionVector};
 use crate::sequence::{content, Chars, NewRun, RunLink};
 
-/// The largest number that this encoder writes. Larger ones use the compact encoder.
+/// The largest number that this fast path writes. Larger numbers fall back to the general `CompactOp` encoder.
 const NUMBER_MAX: u64 = (1 << 28) - 1;
 
 /// An operation that inserts text next to an existing element, deletes, or both.
@@ -134,7 +134,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
     pub(crate) fn write(&self, seen: u64, out: &mut Vec<u8>) -> Option<()> {
         let text = self.new.as_ref().map_or("", |typed| typed.content);
         let start = out.len();
-        // Larger deltas may be compressed.
+        // Leave a delta above `PLAIN_MAX` to the general encoder, which may compress it.
         let len = self.write_head(seen, room(out));
         let len = len.filter(|len| len + text.len() <= PLAIN_MAX);
         out.truncate(start + len.unwrap_or(0));
@@ -147,7 +147,7 @@ impl<'a, 'r> Keystroke<'a, 'r> {
         Some(())
     }
 
-    /// Like [`Self::write`], for one ASCII character appended to the author's previous change.
+    /// A faster [`Self::write`] for one ASCII character typed directly after the author's previous insertion.
     #[inline(always)]
     pub(crate) fn write_letter(
         seen: Dot,
@@ -221,7 +221,7 @@ struct KeystrokeContext<'a> {
     seen: Dot,
     /// The encoded dependency list.
     others: &'a [u8],
-    /// A bit for each listed replica that is still unused. Unused entries are not canonical.
+    /// A bit for each replica in the dependency list that is not used yet. A delta with an unused entry is not canonical.
     unused: u64,
 }
 
@@ -256,7 +256,7 @@ impl<'a> KeystrokeContext<'a> {
         ))
     }
 
-    /// Reads the remaining removed runs, which `version` must cover.
+    /// Reads the removed runs that follow `first`. `version` must include all their dots.
     fn read_several(
         mut self,
         first: DotRun,
@@ -315,7 +315,7 @@ fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
     Some(Dot::new(replica, input.varint()?))
 }
 
-/// Appends room for a [`HeaderWriter`].
+/// Appends zeroed bytes to `out` and returns them as the buffer for a [`HeaderWriter`].
 #[inline(always)]
 fn room(out: &mut Vec<u8>) -> &mut [u8; KEYSTROKE_BYTES] {
     out.extend_from_slice(&[0; KEYSTROKE_BYTES]);

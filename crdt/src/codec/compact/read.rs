@@ -27,14 +27,14 @@ pub(crate) struct DecodedOp<'a> {
     /// The operation's last dot.
     pub(crate) last: Dot,
     pub(crate) minute: Minute,
-    /// The runs that the last dot removes.
+    /// The runs of dots that the operation removes. The dot `last` identifies the removal.
     pub(crate) removed: SmallVec<[DotRun; 1]>,
     pub(super) path: Vec<TableEntry>,
     pub(crate) made: CreatedContainers,
     pub(super) written: DecodedContent<'a>,
 }
 
-/// The storage behind an [`OpContent`].
+/// The decoded content of an operation, from which an [`OpContent`] borrows.
 pub(super) enum DecodedContent<'a> {
     Nothing,
     Text(RunLink, &'a str),
@@ -72,7 +72,8 @@ impl DecodedOp<'_> {
         version.get(*own) == *seen && others.iter().all(is_seen)
     }
 
-    /// Whether every listed replica is needed: it has a nonzero sequence number, or one of its dots is referenced.
+    /// Whether every replica in the dependency list is needed: it has a nonzero sequence number, or one of its dots is
+    /// referenced.
     fn uses_others(&self) -> bool {
         let others = &self.context.others;
         if others.iter().all(|&(_, seen)| seen > 0) {
@@ -220,7 +221,7 @@ impl OpContext {
         Ok(DotRun { start, len })
     }
 
-    /// Reads the removed runs after the first.
+    /// Reads the second and later runs that the operation removes.
     fn read_more_removed(&self, input: &mut Reader<'_>) -> Result<Vec<DotRun>, DecodeError> {
         let (max, each) = (usize::MAX, DOT_RUN_BYTES);
         let more = input.many(max, "too many removals", each, |input, _| {
@@ -328,7 +329,7 @@ pub(crate) fn read<'a>(input: &mut Reader<'a>, first: u8) -> Result<DecodedOp<'a
         if step.path.is_empty() && !step.op_content().has_implicit_path(step.made) {
             return Err(input.error("invalid compact delta"));
         }
-        // In a sequence, a removal takes a separate dot.
+        // In a text or list, a removal has its own dot instead of sharing the dot of the written content.
         let removal = u64::from(removes && matches!(kind, Kind::Text | Kind::List));
         step.last.seq = step.context.seen + step.written.len() + step.made.len() + removal;
         if step.last.seq > limits::SEQ_MAX {
@@ -371,7 +372,8 @@ fn read_others(
     Ok(others)
 }
 
-/// Reads the path, which is empty if implicit, and a bit for each created container.
+/// Reads the container path, which is empty if the Fugue parent implies it. Also returns a bit mask of the path
+/// segments whose containers the operation creates.
 fn read_path(
     input: &mut Reader<'_>,
     context: &OpContext,
@@ -385,7 +387,7 @@ fn read_path(
             return Ok((table, 0));
         }
         let is_last = code & 1 == 0;
-        // Codes 2 and 3, with bit 1 set and no name length, mean an element key.
+        // Codes 2 and 3 mean that the key is the dot of a list element or tree node. All other codes hold a name's length.
         let key = if code & 2 == 0 || code > 3 {
             made |= (code >> 1 & 1).checked_shl(table.len() as u32).unwrap_or(0);
             let len = usize::try_from(code >> 2).unwrap_or(usize::MAX);
@@ -534,7 +536,7 @@ mod tests {
     use crate::testing::test;
     use crate::{Delta, Doc, ReplicaId};
 
-    /// Otherwise one delta would have two encodings.
+    /// If an unused entry in the dependency list were accepted, one delta would have two encodings.
     #[test]
     fn unused_replica_entry_is_rejected() {
         let mut doc = Doc::new(ReplicaId::new(1));

@@ -76,8 +76,8 @@ impl CodeLengths {
         }
     }
 
-    /// Appends one nibble per weight until the code space is full. A 0 is followed by a nibble that encodes
-    /// how many bytes have no code.
+    /// Serializes the code lengths as one nibble per byte value, until the codes fill the code space. A zero nibble is
+    /// followed by a nibble that encodes how many consecutive byte values have no code.
     pub(super) fn write(widths: Option<&Self>, out: &mut Vec<u8>) {
         let Some(Self(widths)) = widths else {
             return out.push(NONE);
@@ -178,7 +178,7 @@ fn sort_by_digit(from: &[u32], to: &mut [u32], shift: u32) {
 /// Returns the number of codes of each length. `leaves` holds the sort keys, rarest first. Huffman's
 /// algorithm repeatedly merges the two rarest nodes.
 fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
-    // Merged nodes are created in sorted order. Unused entries never compare lowest.
+    // Merged nodes are created in ascending order of count. Unused entries hold `u32::MAX`, so they are never picked.
     let (mut made, mut above) = ([u32::MAX; 256], [0u8; 256]);
     let (mut leaf, mut next) = (0, 0);
     let nodes = leaves.len() - 1;
@@ -188,7 +188,8 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
             let count = leaves.get(leaf).map_or(u32::MAX, |one| (one >> 8) + 1);
             let is_leaf = count <= made[next % 256];
             both += count.min(made[next % 256]);
-            // Stored unconditionally to avoid a branch. The last store happens when the node is merged.
+            // Store the parent unconditionally to avoid a branch. A wrong value is overwritten when node `next` is
+            // really merged.
             above[next % 256] = new as u8;
             leaf += usize::from(is_leaf);
             next += usize::from(!is_leaf);
@@ -213,7 +214,7 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
     lengths
 }
 
-/// Returns the number of bytes without a code that a nibble encodes.
+/// Decodes a nibble into the number of consecutive byte values that have no Huffman code.
 fn gap(half: u8) -> usize {
     let half = usize::from(half);
     if half < 8 {

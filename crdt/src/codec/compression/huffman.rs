@@ -15,7 +15,7 @@ const KINDS: [usize; 3] = [0b00, 0b01, 0b11];
 
 const KINDS_END: usize = 4;
 
-/// The context after the last byte of a multi-byte varint. It shares the table of context 0.
+/// The context (high bits of the two previous bytes) after the end of a multi-byte varint. It shares the table of context 0.
 const AFTER_END: usize = 0b10;
 
 /// The number of independent bit streams in a block. Decoding interleaves them, because within a stream each
@@ -72,7 +72,7 @@ fn row_after(place: usize) -> usize {
     (place << 1) & ((KINDS_END - 1) << 8)
 }
 
-/// Returns the number of bytes per lane for a block of `part` bytes. The last lane may be shorter.
+/// Returns the number of bytes per lane (independent bit stream) in a block of `part` bytes. The last lane may be shorter.
 fn lane_len(part: usize) -> usize {
     part.div_ceil(LANES).max(1)
 }
@@ -84,7 +84,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
         return None;
     }
     let mut counts = [0; KINDS_END * 256];
-    // ASCII uses only context 0. Not tracking the context halves the time.
+    // In ASCII every high bit is 0, so only one code table is used. Skipping the table selection halves the time.
     let is_text = !cfg!(target_arch = "wasm32") && part.is_ascii();
     for lane in lanes.clone() {
         if is_text {
@@ -133,7 +133,7 @@ fn encode(part: &[u8]) -> Option<Vec<u8>> {
     (out.len() <= part.len()).then(|| out.into_vec())
 }
 
-/// Counts byte frequencies by context. `row_after` selects the next context, like the function of that name.
+/// Counts byte frequencies separately for each code table. `row_after` returns the offset of the table for the next byte.
 fn count(lane: &[u8], counts: &mut SymbolTable<u32>, row_after: impl Fn(usize) -> usize) {
     let mut row = 0;
     for &byte in lane {
@@ -143,7 +143,7 @@ fn count(lane: &[u8], counts: &mut SymbolTable<u32>, row_after: impl Fn(usize) -
     }
 }
 
-/// Encodes a lane and returns its length in bytes.
+/// Encodes one of a block's independent bit streams and returns its length in bytes.
 fn write_lane(
     lane: &[u8],
     codes: &SymbolTable<(u16, u16)>,
@@ -161,7 +161,7 @@ fn write_lane(
         }
         let whole = word << 1 << (63 - bits);
         out[at..at + 8].copy_from_slice(&whole.to_be_bytes());
-        // The partial last byte is rewritten.
+        // Advance by whole bytes only. The next store rewrites the partly filled last byte.
         at += bits as usize / 8;
         bits %= 8;
     };
@@ -199,7 +199,7 @@ fn decode(
         });
     }
     let codes: &Codes = codes[..].try_into().expect("made so long");
-    // Bits past the end of a lane are either unused or rejected.
+    // Each bit stream may read ahead past its own end. Those bits are either unused, or the block is rejected.
     let bytes = input.clone().rest();
     let (mut lanes, mut ends) = ([Lane::NEW; LANES], [0; LANES]);
     for (lane, end) in lanes.iter_mut().zip(&mut ends) {
@@ -243,8 +243,8 @@ fn decode(
 /// The decoding table, indexed by context kind and the next input bits.
 type Codes = [Code; KINDS_END * WHOLE];
 
-/// From the low bits: the code length, the byte and, from [`AFTER`], the table offset of the next
-/// context.
+/// A decoding table entry. From the lowest bit up, it packs the code length, the decoded byte and, at bit [`AFTER`],
+/// the offset of the table for the next byte.
 pub(super) type Code = u32;
 
 /// The shift that extracts a [`Code`]'s table offset. Any value of the remaining bits is a valid index into [`Codes`].
@@ -259,14 +259,14 @@ fn code(byte: u8, bits: u32, kind: usize) -> Code {
     (next as u32) << (AFTER + BITS) | u32::from(byte) << 8 | bits
 }
 
-/// The bit reader of one lane.
+/// The reader for one of a block's independent bit streams.
 #[derive(Clone, Copy)]
 struct Lane {
     /// The input offset from which `word` was loaded.
     from: usize,
     /// The unread bits, ended by a sentinel bit that tracks how many were consumed.
     word: u64,
-    /// The table entry of the previous byte, which selects the context.
+    /// The decoding table entry of the previous byte, which selects the code table for the next byte.
     code: Code,
 }
 
@@ -376,7 +376,7 @@ mod tests {
             .map(|(byte, &count)| vec![byte; count]);
         let bytes = runs.collect::<Vec<_>>().concat();
         let written = written(&bytes);
-        // 2.6 bits each.
+        // These frequencies need about 2.6 bits per byte.
         assert!(written.len() < bytes.len() / 3 + 40, "{}", written.len());
         assert_eq!(read_all(&written, bytes.len()).unwrap(), bytes);
     }

@@ -22,7 +22,7 @@ pub(crate) struct MarkPositions {
 struct MarkGroup {
     /// A range that contains all marks of the group.
     bounds: (usize, usize),
-    /// A pending wrapping offset for all ranges in `marks`, so that an edit before the group shifts it in O(1).
+    /// An offset not yet added (with wrapping) to the ranges in `marks`. It lets an edit before the group shift it in O(1).
     further: usize,
     marks: Vec<MarkRange>,
 }
@@ -88,7 +88,7 @@ impl MarkPositions {
         self.parts.is_empty()
     }
 
-    /// Iterates over the spans that overlap a range.
+    /// Iterates over the marks that overlap a character range.
     pub(super) fn covering(&self, (start, end): (usize, usize)) -> impl Iterator<Item = &MarkSpan> {
         let parts = self.parts.iter();
         let near = parts.filter(move |part| part.is_near((start, end)));
@@ -253,7 +253,7 @@ impl TextBody {
 
     /// Returns the marks of the character at offset `at`, excluding its embed mark.
     pub(crate) fn marks_at(&self, places: &MarkPositions, at: usize) -> Marks {
-        // Only the highest level of each name can win.
+        // Among overlapping marks of one name, only those with the highest `level` (causal precedence) can win.
         let mut levels: BTreeMap<&str, u32> = BTreeMap::new();
         let covering = || places.covering((at, at + 1));
         for span in covering().filter(|span| span.name != EMBED) {

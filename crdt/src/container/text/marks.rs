@@ -32,7 +32,8 @@ impl TextBody {
             Expand::None | Expand::Before => self.anchor_at(end.chars, Side::Left),
         };
         let mut level = 0;
-        // Use a sorted set. The order in `places` depends on the cache's history, and the delta must not.
+        // Use a sorted set, so that the delta does not depend on the order in the `places` cache, which varies with
+        // edit history.
         let (mut covered, mut beyond) = (BTreeSet::new(), false);
         let (starts, ends) = (range.0.chars, range.1.chars);
         // Compare anchors, which takes tombstones into account, only when the offsets are equal.
@@ -61,7 +62,8 @@ impl TextBody {
                 level,
             };
             places.add((starts, ends), span.clone());
-            // Levels saturate, so a hostile mark may already have exactly this span.
+            // A new mark normally has a higher `level` than those it overlaps. Levels saturate, however, so a malicious
+            // peer's mark may already have exactly this `MarkSpan`.
             covered.remove(&span);
             let old: Vec<Dot> = self.marks.dots_at(&span).collect();
             for mark in old {
@@ -77,7 +79,7 @@ impl TextBody {
         }
     }
 
-    /// Iterates over the spans called `name`, in order.
+    /// Iterates over the `MarkSpan`s of the marks called `name`, in order.
     pub(super) fn spans_named<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a MarkSpan> {
         let nowhere = Anchor {
             at: None,

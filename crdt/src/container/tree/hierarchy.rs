@@ -1,4 +1,4 @@
-//! The parent-child relation of a tree, derived from its cells and updated incrementally.
+//! The parent-child relation of a tree, derived from its create, move and restore operations and updated incrementally.
 
 use std::cmp::Ordering;
 
@@ -15,7 +15,7 @@ const REBUILD_MIN: usize = if cfg!(debug_assertions) { 3 } else { 16 };
 
 const REBUILD_DIVISOR: usize = 32;
 
-/// The number of leading siblings to scan linearly before searching by cell order.
+/// The number of leading siblings to scan linearly before searching by their position in the tree's sequence.
 const LINEAR_SCAN_MAX: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 
 /// The resolved parents and children of all nodes.
@@ -33,7 +33,8 @@ pub(crate) struct Hierarchy {
 #[derive(Clone, Copy, Debug)]
 struct NodePosition {
     under: Option<Dot>,
-    /// The cell that determines the parent and the order among siblings. A kept node may have none.
+    /// The dot of the creation, move or restore that determines the parent and the order among siblings. A deleted node
+    /// that is shown only for its surviving data may have none.
     cell: Option<Dot>,
 }
 
@@ -58,7 +59,8 @@ impl Hierarchy {
         self.spots.get(&node)?.under
     }
 
-    /// Returns the cell that positions a node. A kept node may have none.
+    /// Returns the dot of the creation, move or restore that positions a node. A deleted node that is shown only for
+    /// its surviving data may have none.
     pub(crate) fn cell_of(&self, node: Dot) -> Option<Dot> {
         self.spots.get(&node)?.cell
     }
@@ -94,7 +96,7 @@ impl Hierarchy {
         false
     }
 
-    /// Returns the effective parent for an intended one, which may be deleted.
+    /// Returns the effective parent of `node`: its intended parent `put`, or `None` (the top level) if that parent is deleted.
     fn under(&mut self, node: Dot, put: Option<Dot>) -> Option<Dot> {
         let there = put.filter(|&put| self.has(put));
         match put {
@@ -142,10 +144,10 @@ impl Roots {
 }
 
 impl TreeBody {
-    /// Builds the hierarchy from the live cells. O(n log n).
+    /// Builds the hierarchy from the live node creations, moves and restores. O(n log n).
     pub(super) fn compute(&self) -> Hierarchy {
         let mut shape = Hierarchy::default();
-        // Moves outrank restores, and restores outrank original cells.
+        // Moves take precedence over restores, and restores over a node's original creation.
         let mut edges: Vec<(u8, Timestamp, Dot, Dot, Option<Dot>)> = Vec::new();
         let nowhere = NodePosition {
             under: None,
@@ -203,8 +205,8 @@ impl TreeBody {
         shape
     }
 
-    /// Updates the cached hierarchy after the cells of `nodes` changed. `index` is the new sibling index of a
-    /// single node, if known. O(log n + depth + siblings) per node.
+    /// Updates the cached hierarchy after `nodes` were created, moved, restored or deleted. `index` is the new sibling
+    /// index of a single node, if known. O(log n + depth + siblings) per node.
     ///
     /// If the change is large or may affect other nodes, the cache is dropped and the next read rebuilds it.
     pub(super) fn settle(&mut self, nodes: &Touched<Dot>, index: Option<usize>) {
@@ -223,7 +225,7 @@ impl TreeBody {
     fn settle_in(&self, shape: &mut Hierarchy, nodes: &Touched<Dot>, index: Option<usize>) -> bool {
         let is_present = |node: &&Dot| self.inside.contains(node) || self.is_alive(**node);
         for &node in nodes.iter().filter(|node| !is_present(node)) {
-            // Surviving children would move to the top level.
+            // Any surviving child of the deleted node would move to the top level, which requires a rebuild.
             let inside = shape.children(Some(node));
             if !inside.iter().all(|child| nodes.contains(child)) {
                 return false;
@@ -241,7 +243,8 @@ impl TreeBody {
         true
     }
 
-    /// Positions a node according to its cells. Returns `false` if other nodes may have to move as a result.
+    /// Positions a node according to its live creation, moves and restores. Returns `false` if other nodes may have to
+    /// move as a result.
     fn put(&self, shape: &mut Hierarchy, node: Dot, index: Option<usize>) -> bool {
         if !shape.has(node) && shape.waiting.values().any(|&gone| gone == node) {
             return false;
@@ -256,7 +259,7 @@ impl TreeBody {
         let siblings = shape.children(under);
         let cell_of = |at: usize| shape.spots[&siblings[at]].cell;
         let index = match index {
-            // Nodes without a cell always come last, even if the requested index is after them.
+            // Deleted nodes that are shown only for their surviving data always come last, so insert before them.
             Some(mut index) if cell.is_some() => {
                 while index > 0 && cell_of(index - 1).is_none() {
                     index -= 1;
@@ -269,8 +272,8 @@ impl TreeBody {
         true
     }
 
-    /// Returns the sibling index at which `cell` positions `node`, whether or not the node is already there.
-    /// The search starts at `guess`. O(log² n).
+    /// Returns the sibling index at which the operation with dot `cell` positions `node`, whether or not the node is
+    /// already there. The search starts at `guess`. O(log² n).
     fn index_of(
         &self,
         shape: &Hierarchy,
@@ -294,7 +297,7 @@ impl TreeBody {
             return;
         };
         let siblings = shape.children(under);
-        // Scanning a few siblings is faster than comparing cell positions.
+        // Scanning a few siblings is faster than comparing their positions in the tree's sequence.
         let first = siblings
             .iter()
             .take(LINEAR_SCAN_MAX)
@@ -411,7 +414,7 @@ mod tests {
             let (mut siblings, mut model) = (ChildList::default(), Vec::new());
             for (seq, (at, what)) in (1..).zip(steps) {
                 let node = Dot::new(ReplicaId::new(1), seq);
-                // Favour the two ends.
+                // Bias the random index towards the start and the end of the list.
                 let at = at.index(3 * model.len() + 1).saturating_sub(model.len()).min(model.len());
                 if what > 0 {
                     siblings.insert(at, node);

@@ -10,7 +10,7 @@ use crate::sequence::content::{even, Content, Extent, Unit};
 use crate::sequence::span::Span;
 use crate::sequence::SPAN_MAX;
 
-/// The last lookup: its leaf, the visible length before that leaf, and the position within it.
+/// A cache of the last lookup: its leaf, the visible length before that leaf, and the position within the leaf.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Finger {
     pub(super) leaf: u32,
@@ -43,14 +43,14 @@ impl Finger {
         }
     }
 
-    /// Returns the span at the finger and the visible length before it.
+    /// Returns the position of the cached span and the visible length before it.
     fn found(self) -> (SpanPos, Extent) {
         (self.place(), self.before + self.lead.shown)
     }
 }
 
 impl<C: Content> SpanTree<C> {
-    /// Returns an element's span and its offset within it, if that span is at or near the finger.
+    /// Returns an element's span and its offset within the span, if that span is at or near the last lookup position.
     pub(in crate::sequence) fn finger(&self, id: LocalId) -> Option<(SpanPos, u64)> {
         let (leaf, slot) = (self.finger.leaf, self.finger.lead.slot);
         let spans = self.leaf(leaf);
@@ -61,7 +61,7 @@ impl<C: Content> SpanTree<C> {
             .or_else(|| at(slot + 2))
     }
 
-    /// Returns the prefix of the span at `place`, counting from the finger if possible.
+    /// Returns the lengths that precede the span at `place` in its leaf, counting from the last lookup position if possible.
     #[inline]
     pub(super) fn lead(&self, place: SpanPos) -> LeafPrefix {
         if self.finger.leaf == place.leaf && self.finger.lead.slot == place.slot {
@@ -88,7 +88,7 @@ impl<C: Content> SpanTree<C> {
         )
     }
 
-    /// Like [`Self::before`], but also moves the finger to `place`.
+    /// Returns the visible length before `place`, and caches `place` as the last lookup position.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek_before(&mut self, place: SpanPos) -> Extent {
         if self.finger.place() != place {
@@ -109,8 +109,7 @@ impl<C: Content> SpanTree<C> {
         };
     }
 
-    /// Returns the start of the leaf that contains `offset`, which must be outside the finger's
-    /// leaf.
+    /// Returns the start of the leaf that contains `offset`, which must be outside the leaf of the last lookup.
     #[inline(never)]
     fn find_leaf(&self, unit: Unit, offset: usize) -> Option<Finger> {
         if offset >= self.extent.get(unit) {
@@ -135,12 +134,12 @@ impl<C: Content> SpanTree<C> {
         Some(Finger::at_start(leaf, pending.ahead(before)))
     }
 
-    /// Returns the start of the leaf next to the finger's if it contains `offset`. O(1).
+    /// Returns the start of the leaf that contains `offset`, if it is adjacent to the leaf of the last lookup. O(1).
     #[inline]
     fn find_adjacent_leaf(&self, unit: Unit, offset: usize) -> Option<Finger> {
         let (leaf, before) = (&self.leaves[self.finger.leaf as usize], self.finger.before);
         let (id, before) = if offset < before.get(unit) {
-            // Leaves have no backward link. The parent's lengths are stale only for the finger's leaf.
+            // Leaves have no backward link, so use the parent's child list. Only the current leaf's length can be stale there.
             let siblings = &self.nodes.get(leaf.parent as usize)?.children;
             let previous = siblings[leaf.rank.checked_sub(1)? as usize];
             (previous.id, before - previous.extent)
@@ -174,7 +173,7 @@ impl<C: Content> SpanTree<C> {
         Some(finger.found())
     }
 
-    /// Like [`Self::find`], but also moves the finger to the span.
+    /// Like [`Self::find`], but also caches the span as the last lookup position.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn seek(
         &mut self,
@@ -189,7 +188,7 @@ impl<C: Content> SpanTree<C> {
         Some(self.finger.found())
     }
 
-    /// Finds the span that contains `offset`, scanning from the finger if it is in the same leaf.
+    /// Finds the span that contains `offset`, scanning from the last lookup position if that is in the same leaf.
     #[inline(always)]
     fn find_span(&self, unit: Unit, offset: usize) -> Option<Finger> {
         let mut finger = self.finger;
@@ -201,7 +200,7 @@ impl<C: Content> SpanTree<C> {
             &self.leaves[finger.leaf as usize],
             offset - finger.before.get(unit),
         );
-        // In another leaf, scan from the nearer end.
+        // If the offset is not in the leaf of the last lookup, scan its leaf from the nearer end.
         if finger.leaf != self.finger.leaf && within > leaf.extent.get(unit) / 2 {
             finger.lead = LeafPrefix {
                 slot: leaf.spans.len(),
@@ -244,7 +243,7 @@ impl<C: Content> SpanTree<C> {
         (&mut self.leaves[place.leaf as usize], at)
     }
 
-    /// Invalidates the finger's prefix for spans after one that is about to change.
+    /// Moves the cached lookup position back if it lies after `place` in the same leaf, because that span is about to change.
     #[inline]
     pub(super) fn step_back(&mut self, place: SpanPos) {
         if self.finger.leaf == place.leaf && self.finger.lead.slot > place.slot {
@@ -252,7 +251,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Sets an insertion cursor at the end of a replica's latest visible span.
+    /// Caches the end of a replica's latest visible span as an insertion cursor, so that further typing needs no search.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn set_cursor(&mut self, place: SpanPos, next: Dot, minute: Minute) {
         if self
@@ -262,7 +261,7 @@ impl<C: Content> SpanTree<C> {
         {
             return;
         }
-        // The next deletion is usually nearby too.
+        // The next deletion is usually near this insertion, so cache the position for lookups too.
         self.seek_before(place);
         let leaf = &self.leaves[place.leaf as usize];
         let LeafPrefix { at, shown, .. } =
@@ -280,8 +279,8 @@ impl<C: Content> SpanTree<C> {
         };
     }
 
-    /// Returns the content of `dots` if they end at the latest insertion cursor and lie within its
-    /// span. Also returns their minute, unless they start the span.
+    /// Returns the content of `dots` if they end at the latest insertion cursor and lie within its span. Also returns
+    /// their insertion time, unless `dots` start the span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn last_appended(
         &self,
@@ -297,7 +296,7 @@ impl<C: Content> SpanTree<C> {
         Some((content, (len > dots.len).then_some(cursor.minute)))
     }
 
-    /// Selects the cursor whose run this element would extend, and returns its offset.
+    /// Selects the cached insertion cursor whose run the new element would extend, and returns the cursor's offset.
     #[inline(always)]
     pub(in crate::sequence) fn cursor_before(
         &mut self,
@@ -332,8 +331,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Extends the span at the selected cursor if there is room. The caller inserts the content.
-    /// O(height).
+    /// Extends the span at the current insertion cursor if there is room. The caller inserts the content. O(height).
     #[inline(always)]
     pub(in crate::sequence) fn write(&mut self, by: Extent) -> Option<Reserved<'_, C>> {
         let InsertCursors { held, other } = &mut self.cursors;
@@ -373,7 +371,7 @@ impl<C: Content> SpanTree<C> {
         })
     }
 
-    /// Returns the length update that the ancestors of the finger's leaf still lack, if any.
+    /// Returns the deferred length change of the most recently used leaf, if its ancestors do not include that change yet.
     #[inline]
     pub(super) fn pending(&self) -> Option<PendingLength> {
         let leaf = &self.leaves[self.finger.leaf as usize];
@@ -382,7 +380,7 @@ impl<C: Content> SpanTree<C> {
         (is != event).then_some(PendingLength { is, event })
     }
 
-    /// Applies the pending length update. O(height).
+    /// Applies the deferred length change of the most recently used leaf to its ancestors. O(height).
     pub(super) fn catch_up(&mut self) {
         if let Some(pending) = self.pending() {
             self.update_ancestors(self.finger.leaf, |event| *event = pending.ahead(*event));
@@ -402,7 +400,7 @@ impl<C: Content> SpanTree<C> {
 }
 
 impl<C: Content> Leaf<C> {
-    /// Returns the prefix of the next span.
+    /// Advances `lead`, the lengths that precede `span` in this leaf, past that span.
     #[inline]
     pub(super) fn lead_after(&self, lead: LeafPrefix, span: Span) -> LeafPrefix {
         LeafPrefix {
@@ -412,7 +410,7 @@ impl<C: Content> Leaf<C> {
         }
     }
 
-    /// Returns the prefix of the previous span.
+    /// Moves `lead`, the lengths that precede a span in this leaf, back by one span.
     fn lead_before(&self, lead: LeafPrefix) -> LeafPrefix {
         let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);
         let at = lead.at - span.content_len();
@@ -436,7 +434,7 @@ impl<C: Content> Leaf<C> {
     }
 }
 
-/// The end of a recently written span.
+/// A cached insertion point: the end of a recently written span.
 #[derive(Clone, Copy, Debug)]
 struct InsertCursor {
     place: SpanPos,
@@ -457,7 +455,7 @@ pub(super) struct InsertCursors {
     other: Option<InsertCursor>,
 }
 
-/// Elements that have a position but no content yet.
+/// Newly appended elements that already have a span, but whose content the caller must still insert.
 pub(crate) struct Reserved<'a, C> {
     pub(in crate::sequence) start: LocalId,
     pub(in crate::sequence) leaf: u32,
@@ -467,7 +465,7 @@ pub(crate) struct Reserved<'a, C> {
 }
 
 impl InsertCursors {
-    /// Selects the first cursor that matches.
+    /// Makes the first insertion cursor that satisfies `is_it` the current one, and returns it.
     #[inline(always)]
     fn select_if(&mut self, is_it: impl Fn(&InsertCursor) -> bool) -> Option<&mut InsertCursor> {
         if !self.held.as_ref().is_some_and(&is_it) {
@@ -478,7 +476,7 @@ impl InsertCursors {
     }
 }
 
-/// The actual length of the finger's leaf, and the length that its parent has cached.
+/// A deferred length update: the actual length of the most recently used leaf, and the stale length that its parent holds.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PendingLength {
     is: Extent,
@@ -486,12 +484,12 @@ pub(super) struct PendingLength {
 }
 
 impl PendingLength {
-    /// Converts a cached length that includes the finger's leaf to the actual length.
+    /// Corrects a stale length from an inner node whose subtree contains the edited leaf.
     pub(super) fn ahead(self, event: Extent) -> Extent {
         event + self.is - self.event
     }
 
-    /// Converts an actual offset after the finger's leaf to the offset in cached lengths.
+    /// Converts an actual offset after the edited leaf to the matching offset in the stale lengths of the inner nodes.
     pub(super) fn behind(self, unit: Unit, offset: usize) -> usize {
         offset + self.event.get(unit) - self.is.get(unit)
     }

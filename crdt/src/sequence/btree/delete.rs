@@ -34,8 +34,8 @@ impl<C: Content> SpanTree<C> {
         let slot = slot.unwrap_or_else(|| leaf.tombstone(place.slot, within, len, runs));
         let has_more = leaf.spans.len() > count;
         if self.finger.leaf == place.leaf {
-            // A tombstone span that absorbed the range had no content, so the prefix lengths still
-            // hold.
+            // The deleted range may have merged into the preceding tombstone span. That span has no content, so the
+            // cached lengths stay valid and only the slot changes.
             self.finger.lead.slot = self.finger.lead.slot.min(slot);
         }
         self.shorten(place.leaf, gone);
@@ -86,7 +86,7 @@ impl<C: Content> Leaf<C> {
     fn tombstone(&mut self, slot: usize, within: u64, mut left: u64, runs: &mut RunStore) -> usize {
         let mut first = slot;
         let mut span = self.spans[slot].from(within);
-        // The slots that were read and can be overwritten.
+        // The range of indexes in `spans` that were already read and can be overwritten.
         let mut free = slot..slot + 1;
         if within > 0 {
             self.spans[slot] = self.spans[slot].with_len(within);
@@ -144,7 +144,7 @@ mod tests {
     use crate::testing::test;
     use crate::{Doc, ReplicaId, Replicated, Text, Unit};
 
-    /// Collecting events forces the general path.
+    /// Watching an edit for change events disables the fast path, so the two documents take different code paths.
     #[test]
     fn repeated_backspace_matches_general_path() {
         const NOW: u64 = 1_700_000_000_000;
@@ -170,7 +170,7 @@ mod tests {
         }
     }
 
-    /// The dots continue across the two minutes, but each minute starts a new run.
+    /// The two insertions have consecutive dots but happen in different minutes, so they form two runs.
     #[test]
     fn single_deletions_merge_within_each_run() {
         for offsets in [[5, 4, 3, 2, 1, 0], [0; 6]] {

@@ -145,7 +145,8 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Updates the ancestors and the finger after a length change outside the finger's leaf.
+    /// Applies a length change in a leaf other than that of the last lookup: updates its ancestors and the cached
+    /// lookup offset.
     #[inline(never)]
     fn resize_afar(&mut self, id: u32, change: impl Fn(&mut Extent)) {
         self.update_ancestors(id, &change);
@@ -336,7 +337,7 @@ impl<C: Content> SpanTree<C> {
         }
     }
 
-    /// Updates the parent and rank of a node's children, starting at rank `from`.
+    /// Updates the parent link and sibling index of each child of `parent`, starting at index `from`.
     fn adopt(&mut self, parent: u32, from: usize, leaves: bool) {
         for rank in from as u32..self.nodes[parent as usize].children.len() as u32 {
             let id = self.nodes[parent as usize].children[rank as usize].id;
@@ -354,7 +355,7 @@ impl<C: Content> SpanTree<C> {
 /// Builds a span tree from left to right.
 pub(crate) struct SpanTreeBuilder<'a, C: Content + 'a> {
     leaves: Vec<Leaf<C>>,
-    /// The spans of the next leaf, which is allocated exactly once it is full.
+    /// The spans of the leaf being filled. They are copied to an exactly sized allocation when the leaf is full.
     spans: Vec<Span>,
     content: Vec<C::View<'a>>,
     content_len: usize,

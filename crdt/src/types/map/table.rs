@@ -38,9 +38,9 @@ pub(super) struct LargeTable<K, V> {
     /// The position of the last inserted key, as a hint. Sequential or sorted keys belong shortly
     /// after it.
     near: Position,
-    /// Maps each live dot to its [`slot_offset`], so that consecutive dots in consecutive slots
-    /// share an entry. It is built on first use, because reads and single-value writes and merges
-    /// need only lookups by key.
+    /// Maps each live dot to its storage slot. Slots are stored as a [`slot_offset`], so that consecutive dots in
+    /// consecutive slots share an entry. The index is built on first use, because reading, writing or merging a single
+    /// value needs only a lookup by key.
     dots: OnceLock<DotMap>,
     /// The slot of the last inserted value. This hint lets the delta encoder find the value without
     /// `dots`.
@@ -48,10 +48,10 @@ pub(super) struct LargeTable<K, V> {
     live: usize,
 }
 
-/// The entries of either representation.
+/// A table's entries: the slice of a small table, or the large table. The unused one is empty or `None`.
 type TableParts<'a, K, V> = (&'a [KeyEntry<K, V>], Option<&'a LargeTable<K, V>>);
 
-/// A slot and its key's prefix, which is split in halves to fit 12 bytes.
+/// An entry's storage index and the first eight bytes of its key. The prefix is split into two `u32`s to fit 12 bytes.
 #[derive(Clone, Copy, Debug)]
 struct KeyIndexEntry {
     rank: [u32; 2],
@@ -210,7 +210,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Updates the index and the count after a value was inserted at `slot`.
+    /// Updates the dot index and the value count after a value was inserted at `slot`.
     pub(super) fn note(&mut self, dot: Dot, slot: u32)
     where
         K: KeyPrefix,
@@ -230,8 +230,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Updates the index and the count for values that are removed. `run` must lie within one
-    /// result of [`Self::first_in`].
+    /// Updates the dot index and the value count for removed values. `run` must lie within one result of [`Self::first_in`].
     pub(super) fn forget(&mut self, run: DotRun) {
         if let Self::Many(many) = self {
             if let Some(dots) = many.dots.get_mut() {
@@ -241,7 +240,7 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Like [`Self::forget`], for all values at `slot`. Call it before removing them.
+    /// Updates the dot index and the value count for all values at `slot`. Call it before removing them.
     pub(super) fn forget_at(&mut self, slot: u32) {
         if let Self::Many(many) = self {
             let siblings = many.slots.get(slot).1.siblings();
@@ -359,7 +358,7 @@ impl<K: KeyPrefix, V> KeyTable<K, V> {
         many.order
             .seek_after(many.near, is_before)
             .unwrap_or_else(|| {
-                // Search by prefix first, which needs no branch. Few keys usually share a prefix.
+                // Search by key prefix first, which is branch-free. Usually only a few keys share a prefix.
                 let first = many.order.seek(|at| at.rank() < rank);
                 if !many.order.get(first).is_some_and(is_before) {
                     return first;
@@ -472,7 +471,7 @@ mod tests {
     proptest! {
         #![proptest_config(crate::testing::cases(256))]
 
-        /// Covers building the index at any point, and keys with equal prefixes.
+        /// Covers building the lazy dot-to-key index after any number of edits, and keys with equal prefixes.
         #[test]
         fn dot_lookup_matches_model(
             steps in prop::collection::vec((0..40u32, 0..5u8), 1..90),
