@@ -262,7 +262,7 @@ impl Body {
             (Self::Tree(tree), BodyPayload::Tree(items)) => {
                 ChangeKind::Tree(tree.join(items, plan.and_then(MergePlan::cells), seen))
             }
-            _ => unreachable!("a path ends in the kind of its container, and so do its items"),
+            _ => unreachable!("the payload has the same kind as its container"),
         }
     }
 

@@ -409,7 +409,9 @@ impl<C: Content> Sequence<C> {
     /// Appends a range to the authorship list, or extends the last range if it has the same author and minute.
     fn blame_part(&self, parts: &mut Vec<Blame>, dot: Dot, start: Extent, end: Extent) {
         let replica = dot.replica;
-        let minute = self.minute_of(dot).expect("what is shown is in a run");
+        let minute = self
+            .minute_of(dot)
+            .expect("visible elements belong to a run");
         match parts.last_mut() {
             Some(last) if (last.replica, last.minute) == (replica, minute) => last.end = end,
             _ => parts.push(Blame {
@@ -447,19 +449,24 @@ impl<C: Content> Sequence<C> {
         for piece in self.index.pieces() {
             let span = piece.span;
             for id in [span.start(), span.start().plus(span.len() - 1)] {
-                let leaf = dot_index.leaf_of(id).expect("every element is at home");
+                let leaf = dot_index
+                    .leaf_of(id)
+                    .expect("every element is in the ID index");
                 assert!(self.index.leaf(leaf).contains(&span));
             }
             let (_, run) = self
                 .runs
                 .find(span.start())
-                .expect("every span is of a run");
-            assert!(span.end().seq <= run.end(), "a span is of one run");
-            assert!(!span.is_inner() || run.seq < span.seq(), "it begins none");
+                .expect("every span belongs to a run");
+            assert!(span.end().seq <= run.end(), "a span lies within one run");
+            assert!(
+                !span.is_inner() || run.seq < span.seq(),
+                "an inner span does not start a run"
+            );
             count += span.len();
         }
         let known: u64 = self.runs.all().map(|run| run.dots.len).sum();
-        assert_eq!(count, known, "every element has its place");
+        assert_eq!(count, known, "every element has a span");
         self.assert_order();
     }
 
@@ -474,13 +481,17 @@ impl<C: Content> Sequence<C> {
             to: &ends.collect(),
         };
         let items = self.collect(all);
-        let built = bulk_load::build(&items.columns()).expect("all hangs together");
+        let built = bulk_load::build(&items.columns()).expect("the runs form a tree");
         let order = |sequence: &Self| -> Vec<Dot> {
             let spans = sequence.index.pieces().map(|piece| piece.span);
             spans
                 .flat_map(|span| sequence.run_of_span(span).dots())
                 .collect()
         };
-        assert_eq!(order(self), order(&built), "the order of the tree");
+        assert_eq!(
+            order(self),
+            order(&built),
+            "span order matches the Fugue tree"
+        );
     }
 }

@@ -65,7 +65,7 @@ impl Chunk {
 
     /// Returns the uncompressed bytes.
     pub(super) fn plain(&self) -> Cow<'_, [u8]> {
-        let unpacked = compression::unpack(&self.bytes).expect("the bytes are right");
+        let unpacked = compression::unpack(&self.bytes).expect("the chunk was validated");
         unpacked.map_or(Cow::Borrowed(&self.bytes), |(plain, _)| Cow::Owned(plain))
     }
 
@@ -178,7 +178,7 @@ pub(crate) fn write_chunk<C: ChunkContent>(sequence: &Sequence<C>) -> Option<Chu
         };
         if replicas.len() > 1 {
             let number = replicas.binary_search(&parent.replica);
-            parents.varint(number.expect("what hangs on what is all there") as u64);
+            parents.varint(number.expect("the parent's replica has runs in the sequence") as u64);
         }
         parents.varint(if parent.replica == start.replica {
             start.seq - parent.seq

@@ -403,7 +403,7 @@ impl OpContext {
         }
         let others = &self.others;
         let number = others.binary_search_by_key(&dot.replica, |&(other, _)| other);
-        let number = number.expect("all that is named was listed");
+        let number = number.expect("every referenced replica is a dependency");
         (number as u64 + 1, dot.seq)
     }
 
@@ -542,7 +542,9 @@ impl CompactOp<'_> {
                     match cell {
                         CellRef::Int(int) => value::write(out, &Value::Int(int)),
                         CellRef::Any(Cell::Value(value)) => value::write(out, value),
-                        CellRef::Any(_) => unreachable!("a step of a list has values alone"),
+                        CellRef::Any(_) => {
+                            unreachable!("a compact list insertion holds only plain values")
+                        }
                     }
                 }
             }
@@ -657,7 +659,7 @@ impl CreatedContainers {
         // The map entry that links the outermost created container has the operation's last dot.
         made.enumerate().map(move |(outer, (at, place))| {
             let Key::Name(name) = &place.segment.key else {
-                unreachable!("only names are made")
+                unreachable!("created containers always have a name as key")
             };
             let sibling = Sibling {
                 dot: Dot::new(after.replica, after.seq - outer as u64),

@@ -327,7 +327,7 @@ mod tests {
 
         /// For any decoding memory cost, the output round-trips, stays within the decoder's limit and has no excess padding.
         #[test]
-        fn what_gets_too_small_is_made_longer(
+        fn highly_compressible_input_is_padded_to_expansion_limit(
             words in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..900), 1..9),
             len in PLAIN_MAX + 1..20_000,
             costs in 0usize..65,
@@ -352,7 +352,7 @@ mod tests {
         }
 
         #[test]
-        fn a_prefix_matches_the_whole(
+        fn partial_decompression_returns_prefix_of_original(
             words in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..300), 1..9),
             max in 1usize..6_000,
         ) {
@@ -366,7 +366,7 @@ mod tests {
 
         /// LZ4 finds no matches in random letters and slightly expands them, so the saving comes from Huffman coding.
         #[test]
-        fn letters_at_random_get_smaller(letters in prop::collection::vec(b'a'..=b'p', 2_000..9_000)) {
+        fn random_letters_compress_below_60_percent(letters in prop::collection::vec(b'a'..=b'p', 2_000..9_000)) {
             let packed = compress(&letters, 0, 0).unwrap();
             prop_assert!(packed.len() * 100 < letters.len() * 60, "{}", packed.len());
             prop_assert_eq!(unpack(&packed).unwrap().unwrap().0, letters);
@@ -374,7 +374,7 @@ mod tests {
 
         /// Stored data may hold plain LZ4 blocks.
         #[test]
-        fn a_block_as_it_is_can_be_read(word in prop::collection::vec(any::<u8>(), 1..900)) {
+        fn legacy_plain_lz4_block_is_decompressed(word in prop::collection::vec(any::<u8>(), 1..900)) {
             let plain = [0].into_iter().chain(word).cycle().take(3_000);
             let plain: Vec<u8> = plain.collect();
             let block = lz4_flex::block::compress(&plain);
@@ -384,7 +384,7 @@ mod tests {
 
         /// Arbitrary input never panics.
         #[test]
-        fn anything_may_come(mut packed in prop::collection::vec(any::<u8>(), 30..400), way in 0x10u8..0x12) {
+        fn decompressing_arbitrary_bytes_does_not_panic(mut packed in prop::collection::vec(any::<u8>(), 30..400), way in 0x10u8..0x12) {
             packed.splice(..3, [way, 0xb8, 0x17]);
             let _ = unpack(&packed);
             let _ = unpack_prefix(&packed, 100);

@@ -154,7 +154,7 @@ pub(crate) fn read(
     };
     let mut numbers = (0..).zip(bits).filter(|&(_, bits)| bits != 0);
     items.bodies = input.times(with_items, BODY_BYTES, |input, _| {
-        let (number, _) = numbers.next().expect("as many were counted");
+        let (number, _) = numbers.next().expect("the payloads were counted");
         let kind = match number {
             0 => top_kind,
             _ => items.kind(number),

@@ -128,7 +128,7 @@ pub(crate) fn finish(plain: Writer, out: &mut Vec<u8>, start: usize) {
 fn check_weight(plain: &[u8], weight: usize) {
     let mut input = Reader::new(plain);
     if read_all(&mut input, &[]).is_ok() {
-        assert_eq!(input.weight(), weight, "weighed otherwise");
+        assert_eq!(input.weight(), weight, "encoder and decoder weights differ");
     }
 }
 

@@ -19,7 +19,10 @@ pub(super) const MARK_BYTES: usize = 9;
 /// The maximum prefix shared with the previous key. It bounds the memory that one input byte can allocate.
 const SHARED_MAX: usize = 64;
 
-const _: () = assert!(SHARED_MAX < 0x80, "it is written in one byte");
+const _: () = assert!(
+    SHARED_MAX < 0x80,
+    "the shared prefix length must fit in one byte"
+);
 
 /// The decoder's memory limit is charged one unit of weight per this many bytes copied from the previous key.
 const SHARED_WEIGHT: usize = 24;
@@ -195,7 +198,7 @@ mod tests {
         /// Covers keys that diverge inside a character, and lengths around the inline capacity. A key with a
         /// corrupted last byte must decode to exactly those bytes, or be rejected as invalid UTF-8.
         #[test]
-        fn prefix_coded_keys_round_trip(
+        fn prefix_compressed_keys_round_trip(
             both in "[aéè]{0,11}", ends in ["[abéè]{0,4}", "[abéè]{0,4}"], last in any::<u8>(),
         ) {
             let [before, key] = ends.map(|end| KeyString::from(format!("{both}{end}").as_str()));

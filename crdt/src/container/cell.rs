@@ -307,7 +307,7 @@ impl Cells {
         }
         match self {
             Self::Any(cells) => cells,
-            Self::Ints(_) => unreachable!("they were made any"),
+            Self::Ints(_) => unreachable!("the integers were just converted to cells"),
         }
     }
 }
@@ -483,7 +483,7 @@ mod tests {
 
         /// The compact storage for integers must behave exactly like a `Vec<Cell>`.
         #[test]
-        fn cells_match_vec_model(
+        fn compact_list_storage_behaves_like_a_vec(
             steps in prop::collection::vec((0..6u8, 0..9usize, prop::collection::vec(0..12u8, 0..4)), 0..20),
         ) {
             let (mut cells, mut model) = (Cells::default(), Vec::<Cell>::new());

@@ -375,7 +375,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn touched_matches_set_model(all: Vec<u8>, one: u8) {
+        fn set_of_changed_keys_behaves_like_a_btree_set(all: Vec<u8>, one: u8) {
             let touched: Touched<u8> = all.iter().copied().collect();
             let model: BTreeSet<u8> = all.into_iter().collect();
             prop_assert!(touched.iter().eq(&model));

@@ -123,7 +123,7 @@ impl<B: SequenceBody> DerefMut for Lazy<B> {
         }
         match self {
             Self::Built(body) => body,
-            _ => unreachable!("it was just made"),
+            _ => unreachable!("the body was just built"),
         }
     }
 }

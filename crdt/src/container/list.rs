@@ -486,12 +486,12 @@ impl ListBody {
             "every shown cell stands for an element"
         );
         let once: BTreeSet<&Dot> = elements.iter().collect();
-        assert_eq!(once.len(), elements.len(), "an element is in one place");
+        assert_eq!(once.len(), elements.len(), "each element appears once");
         for (i, &element) in elements.iter().enumerate() {
             assert_eq!(
                 self.index_of(element),
                 Some(i),
-                "an element is where it is shown"
+                "an element's index matches its position"
             );
         }
     }

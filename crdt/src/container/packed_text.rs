@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn joined_middle_insert_stays_frozen() {
+    fn merged_text_with_insertion_in_the_middle_stays_packed() {
         let text = text(&[
             run(1, None, Side::Right, "held"),
             run(9, Some(4), Side::Left, "p he"),
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn edited_text_freezes_and_hydrates() {
+    fn packing_an_edited_text_preserves_content_and_allows_edits() {
         let mut text = text(&[run(1, None, Side::Right, "held")]);
         let mut seq = 4;
         let mut type_in = |text: &mut LazyText, range: Range<usize>, typed: &str| {
@@ -326,7 +326,7 @@ mod tests {
 
     /// A malicious peer may send one run as two. The packed text must merge them, as a full `Sequence` would.
     #[test]
-    fn split_run_is_rejoined() {
+    fn run_received_in_two_parts_is_stored_as_one() {
         let text = text(&[
             run(1, None, Side::Right, "he"),
             run(3, Some(2), Side::Right, "lp"),

@@ -198,7 +198,7 @@ impl BodyPayload {
                 marks: Vec::new(),
             }),
             Self::List(runs) => Self::List(runs.item(0).into()),
-            _ => unreachable!("only what is in a sequence hangs on something"),
+            _ => unreachable!("only text and list payloads have a Fugue parent"),
         }
     }
 

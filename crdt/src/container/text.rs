@@ -393,7 +393,7 @@ impl TextBody {
         }
         assert!(
             anchored.into_iter().eq(self.anchored.iter()),
-            "the anchors are kept right"
+            "the anchor index matches the marks"
         );
     }
 }

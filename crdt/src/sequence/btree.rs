@@ -524,7 +524,11 @@ impl<C: Content> SpanTree<C> {
         event.assert_nodes();
         for leaf in 0..self.leaves.len() as u32 {
             let before = event.cached_before(leaf);
-            assert_eq!(self.before_leaf(leaf), before, "the lag is made up for");
+            assert_eq!(
+                self.before_leaf(leaf),
+                before,
+                "offsets include the pending length update"
+            );
         }
     }
 
@@ -560,19 +564,19 @@ impl<C: Content> SpanTree<C> {
             if id == self.finger.leaf {
                 assert_eq!(
                     self.finger.before, total,
-                    "what is before the leaf found last"
+                    "cached length before the last lookup's leaf"
                 );
                 let before = leaf.lead(LeafPrefix::default(), self.finger.lead.slot);
                 assert_eq!(
                     self.finger.lead, before,
-                    "what is before the span found last"
+                    "cached length before the last lookup's span"
                 );
             }
             let content: usize = leaf.spans.iter().map(|span| span.content_len()).sum();
             assert_eq!(
                 leaf.content.extent().chars,
                 content,
-                "content has its length"
+                "content length matches the spans"
             );
             assert_eq!(leaf.extent_before(leaf.spans.len()), leaf.extent);
             total += leaf.extent;
@@ -584,6 +588,6 @@ impl<C: Content> SpanTree<C> {
             );
             assert!(leaf.spans.len() <= FANOUT, "leaf too long");
         }
-        assert_eq!(total, self.extent, "cached length of all");
+        assert_eq!(total, self.extent, "cached total length");
     }
 }

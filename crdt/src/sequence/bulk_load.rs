@@ -527,13 +527,19 @@ impl Visit {
         let mut upto = plan.runs[self.run as usize].len;
         if let Some(on) = self.before.first().map(on) {
             if on < self.next {
-                return NextVisit::Run(self.before.take_first().expect("there is one"));
+                return NextVisit::Run(
+                    self.before
+                        .take_first()
+                        .expect("the collection is not empty"),
+                );
             }
             upto = on + 1;
         }
         if let Some(on) = self.left.first().map(on) {
             if on == self.next {
-                return NextVisit::Run(self.left.take_first().expect("there is one"));
+                return NextVisit::Run(
+                    self.left.take_first().expect("the collection is not empty"),
+                );
             }
             upto = upto.min(on);
         }
@@ -551,6 +557,6 @@ impl Visit {
         self.group = ChildRange { start, end };
         self.after.end = start;
         let first = self.group.take_first();
-        NextVisit::Run(first.expect("an element that is named has children"))
+        NextVisit::Run(first.expect("the group has at least one child"))
     }
 }

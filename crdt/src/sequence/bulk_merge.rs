@@ -184,7 +184,7 @@ impl<'a, C: Content> SpansByDot<'a, C> {
                 .and_then(|spot| Some((spot, spot.span.find(next)?)));
             let Some((spot, within)) = found else {
                 let spot = self.spots.next();
-                self.spot = Some(spot.expect("the elements have their places"));
+                self.spot = Some(spot.expect("every element has a span"));
                 continue;
             };
             let len = spot.span.end().seq.min(end) - next.seq;

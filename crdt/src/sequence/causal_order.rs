@@ -40,7 +40,7 @@ impl<C: Content> Sequence<C> {
         let order = order.map_err(|missing| needed.extend(missing));
         if needed.is_empty() {
             let restored = Vec::new();
-            let new = order.expect("what is missing is needed");
+            let new = order.expect("missing parents were added to `needed`");
             return Ok(Incoming { restored, new });
         }
         let restored = self.restore(needed, items, seen)?;
@@ -181,7 +181,7 @@ fn in_order(
     let mut taken = vec![false; waiting.len()];
     let (mut next, all) = (0, ready.len() + waiting.len());
     while let Some(&item) = ready.get(next).filter(|_| ready.len() < all) {
-        let dots = new(item).expect("what is new was filtered above").dots;
+        let dots = new(item).expect("only new runs were selected").dots;
         let end = dots.start.plus(dots.len);
         let first = waiting.partition_point(|&(parent, _)| parent < dots.start);
         for (place, &(parent, item)) in waiting.iter().enumerate().skip(first) {

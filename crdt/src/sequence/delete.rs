@@ -88,7 +88,7 @@ impl<C: Content> Sequence<C> {
                 return (at, gone);
             }
             let next = self.index.seek(Unit::Chars, at.chars);
-            (place, within) = (next.expect("so many are shown").0, 0);
+            (place, within) = (next.expect("enough visible elements remain").0, 0);
         }
     }
 
@@ -105,8 +105,12 @@ impl<C: Content> Sequence<C> {
                 continue;
             }
             for part in self.alive_in(run) {
-                let start = self.id(part.start).expect("what is alive is known");
-                let (place, within) = self.locate(start).expect("what is alive is known");
+                let start = self
+                    .id(part.start)
+                    .expect("live elements are in the sequence");
+                let (place, within) = self
+                    .locate(start)
+                    .expect("live elements are in the sequence");
                 match self.index.span(place).visibility() {
                     Visibility::Shown => {
                         patches.push(self.remove_around((place, within), &mut delete_set));

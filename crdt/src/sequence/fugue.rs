@@ -269,7 +269,7 @@ impl RunStore {
         debug_assert_eq!(climb(next, usize::MAX), climb(None, usize::MAX));
         // A few steps up from the right neighbour usually suffice and need no allocation.
         let found = climb(None, FIRST_CLIMB_MAX).or_else(|| climb(next, usize::MAX));
-        found.expect("every way up ends")
+        found.expect("an unlimited climb reaches the root")
     }
 
     fn climb(

@@ -184,7 +184,7 @@ mod tests {
     use crate::{ReplicaId, Replicated, Text, Unit};
 
     #[test]
-    fn linear_scans_agree_with_index() {
+    fn linear_scan_and_id_index_find_the_same_leaf() {
         let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
         for number in 0..200 {
             let at = number * 7 % (number + 1);

@@ -245,8 +245,8 @@ impl<C: Content> Sequence<C> {
         self.set_cursor(place, start.plus(len), minute);
     }
 
-    /// Inserts content between `left` and `right`. Only garbage-collectable tombstones may lie between them. Returns
-    /// the first new dot. O(log n).
+    /// Inserts content between `left` and `right` and returns the first new dot. Any elements between them must be
+    /// tombstones that anchor no formatting mark. O(log n).
     pub(crate) fn insert_between(
         &mut self,
         left: Option<Dot>,
@@ -270,7 +270,7 @@ impl<C: Content> Sequence<C> {
     pub(super) fn insert_before(&mut self, next: Dot, content: C, change: &mut Change) -> Dot {
         let next = self.id(next);
         let left = next.and_then(|next| self.previous_to(next));
-        // Check whether `next` has no left children. If its predecessor has a right child, it has none, which saves a lookup.
+        // If `left` has a right child, `next` has no left children. Checking that first usually saves a child lookup.
         let is_bare =
             self.runs.has_right(left) || self.runs.first_child(ChildSlot::Left, next).is_none();
         let (parent, side) = if next.is_some() && is_bare {
@@ -373,7 +373,7 @@ mod tests {
     /// If the insertion were a child of the previous sibling, a later merge could separate it from
     /// the element that it precedes.
     #[test]
-    fn insert_before_stays_adjacent_after_merge() {
+    fn text_inserted_before_an_element_stays_adjacent_after_merge() {
         let typed = [(1, "a"), (2, "b"), (3, "d")].map(|(id, letter)| {
             let mut copy = Replicated::<Text>::new(ReplicaId::new(id));
             copy.edit(0, |text, change| {

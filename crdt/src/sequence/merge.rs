@@ -213,7 +213,7 @@ impl<C: Content> Sequence<C> {
             let whole = items.item(run as usize);
             let seen = seen.get(whole.start.replica);
             let run = whole.after(seen);
-            let run = run.expect("the items in order are those with something new");
+            let run = run.expect("only runs with unseen elements were ordered");
             self.absorb(run, patches.as_deref_mut());
         }
     }

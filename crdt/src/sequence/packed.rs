@@ -171,7 +171,7 @@ impl PackedRuns {
     fn each_with(&self, mut room: Option<Vec<Piece>>, each: &mut dyn FnMut(&RunLink, &[Piece])) {
         let (mut input, mut before) = (Reader::new(&self.0), PreviousRun::NOTHING);
         while input.remaining() > 0 {
-            let run = read(&mut input, room.as_mut(), before).expect("it is as it was written");
+            let run = read(&mut input, room.as_mut(), before).expect("the packed runs are valid");
             each(&run, room.as_deref().unwrap_or_default());
             room.iter_mut().for_each(Vec::clear);
             before = PreviousRun::from(&run);
@@ -211,7 +211,7 @@ impl<C: Content> Sequence<C> {
         runs.give(content, &mut table);
         let table = table.finish();
         let built = build(&table.frame().columns(table.content()));
-        built.expect("all hang on something")
+        built.expect("every run has a parent")
     }
 }
 
@@ -228,7 +228,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn packed_runs_round_trip(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
+        fn packing_and_unpacking_preserves_runs(of in made(), minutes in prop::collection::vec(any::<u32>(), 12)) {
             let mut items = runs(&of);
             for (item, minute) in items.iter_mut().zip(minutes) {
                 item.minute = Minute::new(minute);

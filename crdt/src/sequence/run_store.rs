@@ -190,7 +190,9 @@ impl RunStore {
             let listed = self.listing(agent, &new);
             let at = self.listed_at(children, &listed);
             let children = self.children.get_mut();
-            children.expect("it was there").insert(at, listed);
+            children
+                .expect("the child index is built")
+                .insert(at, listed);
         }
     }
 
@@ -238,7 +240,10 @@ impl RunStore {
                 let listed = self.listing(agent, &whole);
                 let at = children.at(self.listed_at(children, &listed));
                 debug_assert_eq!(children.get(at), Some(&listed), "every run is a child");
-                self.children.get_mut().expect("it was there").remove(at);
+                self.children
+                    .get_mut()
+                    .expect("the child index is built")
+                    .remove(at);
             }
             if let Some(parent) = whole.parent() {
                 self.refresh_end_flag(parent);
@@ -375,7 +380,7 @@ impl RunStore {
             assert!(
                 before.is_none_or(|before| self.continuation(before).is_some()
                     || self.run(before).minute != run.minute),
-                "a run is as long as it can be"
+                "runs are maximal"
             );
         }
         for agent in self.agents.in_order() {
@@ -385,7 +390,11 @@ impl RunStore {
                     seq: run.end() - 1,
                 };
                 let is_at_end = run.child_flags.at_end();
-                assert_eq!(is_at_end, fresh.has_child(last), "what hangs on the end");
+                assert_eq!(
+                    is_at_end,
+                    fresh.has_child(last),
+                    "the flag for a right child of the last element"
+                );
             }
         }
         let all = children.iter().zip(children.iter().skip(1));

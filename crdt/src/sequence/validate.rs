@@ -367,7 +367,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn accepted_runs_build_a_sequence(
+        fn runs_that_pass_validation_can_be_built_into_a_sequence(
             of in prop::collection::vec(
                 prop::collection::vec(
                     (gap(), 1..4u64, prop::option::weighted(0.9, (0..3usize, 0..9u64)), any::<bool>()),
@@ -449,7 +449,7 @@ pub(super) mod linear_tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn is_linear_matches_document_order(of in made()) {
+        fn is_linear_detects_when_dot_order_equals_document_order(of in made()) {
             let mut items = runs(&of);
             if let [one] = &items[..] {
                 // A single run is not stored as a table, so add another.
@@ -457,8 +457,8 @@ pub(super) mod linear_tests {
                 items.push(RunItem { start, parent: Some(one.start), ..one.clone() });
             }
             let items = RunItems::from(items);
-            let table = items.many().expect("there are several");
-            let text = build(&table.frame().columns(table.content())).expect("all hang on something");
+            let table = items.many().expect("several runs are stored as a table");
+            let text = build(&table.frame().columns(table.content())).expect("every run has a parent");
             let read = text.shown().flat_map(|(dot, part)| (0..part.len() as u64).map(move |i| dot.plus(i)));
             prop_assert_eq!(table.frame().is_linear(), read.is_sorted());
         }

@@ -156,7 +156,7 @@ impl<V> MvRegister<V> {
                 many.retain(keeps);
                 if let [_] = many[..] {
                     let one = many.pop();
-                    self.siblings = one.map(Siblings::One).expect("there is one");
+                    self.siblings = one.map(Siblings::One).expect("the collection is not empty");
                 }
             }
         }

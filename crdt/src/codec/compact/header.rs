@@ -134,13 +134,13 @@ mod tests {
     }
 
     #[test]
-    fn strip_and_restore_round_trip() {
+    fn stripping_and_restoring_header_returns_original_delta() {
         for step in compact_deltas() {
-            let (signature, seen) = OpHeader::of(&step).expect("a step");
+            let (signature, seen) = OpHeader::of(&step).expect("the delta is compact");
             let (from, to) = Delta::span(&step).expect("a delta");
             assert_eq!(from.get(signature.replica()), seen);
             assert!(to.get(signature.replica()) > seen);
-            let unsigned = OpHeader::strip(&step).expect("a step");
+            let unsigned = OpHeader::strip(&step).expect("the delta is compact");
             assert_eq!(unsigned.len() + 10, step.len());
             assert_eq!(signature.restore(&unsigned, seen + 1), None);
             let mut other = signature;
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_deltas_with_header_round_trip() {
+    fn stripping_and_restoring_header_preserves_corrupt_deltas() {
         for step in compact_deltas() {
             for (at, bit) in (0..step.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
                 let mut bytes = step.clone();
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn general_deltas_have_no_header() {
+    fn multi_operation_delta_has_no_compact_header() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(1_700_000_000_000);
         edit.map("m").set("a", 1).expect("a value");

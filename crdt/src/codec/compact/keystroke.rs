@@ -319,7 +319,7 @@ fn read_seen(input: &mut RawReader<'_>) -> Option<Dot> {
 #[inline(always)]
 fn room(out: &mut Vec<u8>) -> &mut [u8; KEYSTROKE_BYTES] {
     out.extend_from_slice(&[0; KEYSTROKE_BYTES]);
-    out.last_chunk_mut().expect("so many were added")
+    out.last_chunk_mut().expect("the bytes were just appended")
 }
 
 /// Writes a keystroke's header in place. It takes at most 33 bytes.
@@ -352,7 +352,7 @@ impl<'a> HeaderWriter<'a> {
             .bytes
             .get_mut(self.len..)
             .and_then(<[u8]>::first_chunk_mut);
-        *room.expect("no head is longer") = word.to_le_bytes();
+        *room.expect("the header fits the buffer") = word.to_le_bytes();
         self.len += len;
     }
 
@@ -379,7 +379,7 @@ mod tests {
     use crate::Delta;
 
     #[test]
-    fn large_numbers_round_trip_or_decline() {
+    fn keystroke_encoder_round_trips_large_numbers_or_writes_nothing() {
         let (own, minute) = (
             ReplicaId::new(0x0123_4567_89ab_cdef),
             Minute::new(EPOCH + 9),

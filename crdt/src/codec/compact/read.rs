@@ -538,7 +538,7 @@ mod tests {
 
     /// If an unused entry in the dependency list were accepted, one delta would have two encodings.
     #[test]
-    fn unused_replica_entry_is_rejected() {
+    fn delta_listing_an_unused_replica_is_rejected() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(1_700_000_000_000);
         edit.map("m").set("k", 1).unwrap();

@@ -249,7 +249,7 @@ mod tests {
         /// Every byte that occurs has a code, and the codes fill the code space. They are optimal, or within
         /// 2% of optimal if they reach the length limit.
         #[test]
-        fn codes_are_complete_and_near_optimal(
+        fn huffman_codes_are_complete_and_near_optimal(
             kinds in prop::collection::vec((any::<u8>(), 0..14u32, any::<u32>()), 1..700),
         ) {
             let (mut counts, mut left) = ([0; 256], 1 << 14);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn extreme_counts_get_valid_codes() {
+    fn extreme_byte_frequencies_get_valid_huffman_codes() {
         for (some, others, expected) in
             [(1 << 14, 0, &[(7, 0)][..]), (16_383, 1, &[(7, 1), (9, 1)])]
         {

@@ -198,7 +198,9 @@ fn decode(
             codes[start..][..WHOLE >> bits].fill(code(byte, bits, kind));
         });
     }
-    let codes: &Codes = codes[..].try_into().expect("made so long");
+    let codes: &Codes = codes[..]
+        .try_into()
+        .expect("the table was resized to this length");
     // Each bit stream may read ahead past its own end. Those bits are either unused, or the block is rejected.
     let bytes = input.clone().rest();
     let (mut lanes, mut ends) = ([Lane::NEW; LANES], [0; LANES]);
@@ -289,7 +291,9 @@ impl Lane {
         let taken = self.taken();
         self.from += taken / 8;
         let word = match bytes.get(self.from..self.from + 8) {
-            Some(next) => *next.first_chunk().expect("so many were asked for"),
+            Some(next) => *next
+                .first_chunk()
+                .expect("the slice has the requested length"),
             None => last_word(bytes, self.from),
         };
         self.word = (u64::from_be_bytes(word) | 1) << (taken % 8);
@@ -348,7 +352,7 @@ mod tests {
 
         /// Covers skewed byte frequencies and blocks of any length.
         #[test]
-        fn skewed_bytes_round_trip(
+        fn bytes_with_skewed_frequencies_round_trip(
             kinds in prop::collection::vec((any::<u8>(), 1usize..3_000), 0..20),
             seed in any::<usize>(),
         ) {
@@ -366,7 +370,7 @@ mod tests {
 
     /// With Fibonacci frequencies, an unlimited code for the rarest byte would have 17 bits.
     #[test]
-    fn code_lengths_are_limited() {
+    fn input_that_hits_code_length_limit_round_trips() {
         let mut counts = vec![1, 1];
         while counts.len() < 18 {
             counts.push(counts[counts.len() - 1] + counts[counts.len() - 2]);
@@ -382,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_byte_takes_zero_bits() {
+    fn single_repeated_byte_compresses_to_almost_nothing() {
         let bytes = vec![200; 5 * BLOCK_BYTES];
         let written = written(&bytes);
         assert!(written.len() < 5 * 20, "{}", written.len());

@@ -118,7 +118,9 @@ impl Hierarchy {
     fn take(&mut self, node: Dot, index: usize) {
         if let Some(spot) = self.spots.remove(&node) {
             let siblings = self.children.get_mut(&spot.under);
-            siblings.expect("it is among them").remove(index);
+            siblings
+                .expect("the node's parent has a child list")
+                .remove(index);
         }
     }
 }
@@ -137,7 +139,7 @@ impl Roots {
         let mut at = node;
         while at != root {
             let above = self.0.insert(at, root);
-            at = above.expect("the walk up came this way");
+            at = above.expect("the search for the root visited this node");
         }
         root
     }
@@ -324,7 +326,7 @@ impl TreeBody {
                 .map(|(under, siblings)| (under, siblings.as_slice()))
                 .filter(|(_, siblings)| !siblings.is_empty())
                 .collect::<Vec<_>>(),
-            "the shape is kept right"
+            "the cached hierarchy matches a rebuilt one"
         );
         assert_eq!(kept.contested, fresh.contested);
         let mut found = 0;
@@ -410,7 +412,7 @@ mod tests {
         #![proptest_config(crate::testing::cases(256))]
 
         #[test]
-        fn child_list_matches_vec_model(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
+        fn child_list_behaves_like_a_vec(steps in prop::collection::vec((any::<prop::sample::Index>(), 0..3u8), 0..200)) {
             let (mut siblings, mut model) = (ChildList::default(), Vec::new());
             for (seq, (at, what)) in (1..).zip(steps) {
                 let node = Dot::new(ReplicaId::new(1), seq);

@@ -311,7 +311,10 @@ impl<C: Content> SpanTree<C> {
     #[cfg(any(test, debug_assertions))]
     pub(super) fn assert_cursors(&self) {
         let InsertCursors { held, other } = self.cursors;
-        assert!(held.is_some() || other.is_none(), "the other is the second");
+        assert!(
+            held.is_some() || other.is_none(),
+            "the second cursor is set only if the first is"
+        );
         for InsertCursor {
             place,
             end,
@@ -323,11 +326,23 @@ impl<C: Content> SpanTree<C> {
             let leaf = &self.leaves[place.leaf as usize];
             assert!(
                 self.span(place).visibility().is_shown(),
-                "a pen is at a span"
+                "an insertion cursor is at a visible span"
             );
-            assert_eq!(self.span(place).end().seq, next.seq, "its next dot");
-            assert_eq!(end, self.before(place.next()), "what is before a pen");
-            assert_eq!(at, leaf.content_before(place.slot + 1), "its content");
+            assert_eq!(
+                self.span(place).end().seq,
+                next.seq,
+                "the cursor's next dot"
+            );
+            assert_eq!(
+                end,
+                self.before(place.next()),
+                "the length before the cursor"
+            );
+            assert_eq!(
+                at,
+                leaf.content_before(place.slot + 1),
+                "the cursor's content offset"
+            );
         }
     }
 

@@ -146,7 +146,7 @@ mod tests {
 
     /// Watching an edit for change events disables the fast path, so the two documents take different code paths.
     #[test]
-    fn repeated_backspace_matches_general_path() {
+    fn backspace_fast_path_gives_same_result_as_general_path() {
         const NOW: u64 = 1_700_000_000_000;
         let text = format!("a🌊b{}", "wörds and ".repeat(12));
         for unit in [Unit::Chars, Unit::Utf16] {
@@ -172,7 +172,7 @@ mod tests {
 
     /// The two insertions have consecutive dots but happen in different minutes, so they form two runs.
     #[test]
-    fn single_deletions_merge_within_each_run() {
+    fn deleting_characters_one_by_one_leaves_one_tombstone_span_per_run() {
         for offsets in [[5, 4, 3, 2, 1, 0], [0; 6]] {
             let mut copy = Replicated::<Text>::new(ReplicaId::new(1));
             for (minute, letters) in [(0, "abc"), (1, "def")] {

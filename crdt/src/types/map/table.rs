@@ -473,7 +473,7 @@ mod tests {
 
         /// Covers building the lazy dot-to-key index after any number of edits, and keys with equal prefixes.
         #[test]
-        fn dot_lookup_matches_model(
+        fn lookup_by_dot_finds_current_key_after_random_edits(
             steps in prop::collection::vec((0..40u32, 0..5u8), 1..90),
             first_asked in 0..90usize,
         ) {
