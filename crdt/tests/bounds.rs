@@ -1,4 +1,4 @@
-//! Memory and instruction limits for worst-case deltas, which cost much to process for their size.
+//! Memory and instruction limits for worst-case deltas, which are expensive to process relative to their size.
 
 // These tests replace the global allocator and start a process.
 #![cfg(not(target_arch = "wasm32"))]
@@ -25,7 +25,7 @@ fn sizes(default: &[usize]) -> impl Iterator<Item = usize> + '_ {
     default.iter().copied().chain(is_full.then_some(400 << 10))
 }
 
-/// A document with content in each kind of container, so that a merge must join the delta instead of adopting it.
+/// A document with content in each kind of container. Merging into it cannot take the shortcut for empty documents.
 fn inhabited() -> Doc {
     let mut doc = Doc::new(ReplicaId::new(5));
     let mut edit = doc.edit(0);
@@ -39,8 +39,9 @@ fn inhabited() -> Doc {
     doc
 }
 
-/// Prints the memory that each shape takes; `checks` holds the limits. This is one test, because memory is measured
-/// for the whole process. With debug assertions, sequences use smaller nodes and take more memory.
+/// Prints the memory that each worst-case delta takes. The limits are in the `checks` module. This is a single test,
+/// because memory is measured for the whole process. With debug assertions, sequences use smaller nodes and take more
+/// memory.
 #[test]
 #[cfg_attr(
     debug_assertions,
@@ -70,8 +71,9 @@ fn hostile_deltas_stay_in_bounds() {
                 ratio(second.bytes),
             );
             if bytes <= 64 << 10 {
-                // Shapes with many containers are exempt: a container and its change event take far more memory than
-                // its encoding. Each entry of the "marks" shape creates an empty container.
+                // Deltas with many containers are exempt from the limit: a container and its change event take far more
+                // memory than the container's encoding. The "marks" delta is one of them, because each of its entries
+                // creates an empty container.
                 let containers = name.starts_with("small")
                     || ["deep containers", "marks", "ways down"].contains(&name);
                 let most = checks::SMALL_BYTES_MAX;
@@ -134,7 +136,8 @@ fn compressed_deltas_stay_in_bounds() {
                 );
                 checks::merge(&bomb);
             }
-            // If the decoder accepts the LZ4 block, the encoder's own output is no larger, apart from its framing.
+            // If the decoder accepts this LZ4-compressed delta, the encoder's own output must be no larger, apart from
+            // its header.
             let framing = 16;
             assert!(!decoded || own.len() <= bomb.len() + framing, "{name}");
             refused += usize::from(!decoded);
@@ -146,7 +149,7 @@ fn compressed_deltas_stay_in_bounds() {
     assert!(!checks::delta(&packed(&zeros)));
 }
 
-/// Writes a small instance of each shape to the seed corpus.
+/// Writes a small instance of each worst-case delta to the fuzzer's seed corpus.
 #[test]
 #[ignore = "writes fuzz/corpus"]
 fn write_seeds() {
@@ -165,7 +168,8 @@ fn write_seeds() {
     }
 }
 
-/// A relay reserves four times the decoded size to build a document and encode it again.
+/// Checks that building a document and encoding it again fits into the memory that a relay reserves: four times the
+/// delta's decoded size.
 fn decoded_size_bounds_memory() {
     let mut text = Doc::new(ReplicaId::new(1));
     let prose = "All work and no play. ".repeat(100_000);

@@ -26,7 +26,7 @@ fn corpus_and_recorded_crashes_pass() {
     replay::all(&TARGETS);
 }
 
-/// If the wrapper were invalid, the `value` target would never reach the value decoder.
+/// The `value` fuzz target wraps its input in a delta. If that delta were invalid, the input would never reach the value decoder.
 #[test]
 fn value_wrapper_is_a_valid_delta() {
     for value in [&[0, 0][..], &[5, 3, b'a', b'b', b'c']] {

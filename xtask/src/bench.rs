@@ -45,7 +45,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     }
 }
 
-/// Type-checks the benchmarks. At full scale, runs their tests and a small run of each instead.
+/// Type-checks the benchmarks. With `DRIFTWOOD_FULL_SCALE=1`, runs their tests and a short run of each benchmark instead.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     if !system::is_full_scale() {
         let mut check = Profile::Smoke.cargo(workspace, "check");

@@ -31,7 +31,8 @@ pub(crate) const CHROMIUM: Program = Program {
 /// The name of both the program and its Debian package.
 const HEADLESS_SHELL: &str = "chromium-headless-shell";
 
-/// Prefers the headless shell. Full Chromium loads its user interface for each profile, and page tests take two thirds longer.
+/// The browser for headless tests. It prefers Chromium's headless shell, because full Chromium loads its user interface
+/// for each profile, which makes browser tests take two thirds longer.
 pub(crate) const HEADLESS: Program = Program {
     on_path: &[
         HEADLESS_SHELL,

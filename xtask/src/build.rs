@@ -77,7 +77,8 @@ fn compile(workspace: &Workspace) -> Result<()> {
     let built = workspace.target().join(WASM_TARGET);
     let mut bindgen = workspace.command("wasm-bindgen");
     bindgen.arg(built.join("wasm-release/driftwood_wasm.wasm"));
-    // The TypeScript API locates the module, so bundlers must not find a second path in the glue code.
+    // The TypeScript wrapper supplies the wasm file's URL. Omit the default URL from the generated code, or bundlers
+    // would find both.
     bindgen.arg("--omit-default-module-path");
     process::run(bindgen.args(["--target", "web", "--out-dir", "wasm/pkg"]))
 }

@@ -69,7 +69,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         binaries
     } else {
         let platforms = platforms(workspace, &args.target)?;
-        // Much of the npm package's build uses one core. The builds have different profiles, so neither locks the other's folder.
+        // Build the programs and the npm package in parallel, because much of the npm build uses one core. They use
+        // different Cargo profiles, so neither locks the other's build folder.
         thread::scope(|scope| {
             let programs = scope.spawn(|| compile(workspace, platforms, args));
             let package = package();
@@ -97,7 +98,7 @@ pub(crate) fn test_folder(workspace: &Workspace) -> PathBuf {
     workspace.cache().join("dist")
 }
 
-/// Packs the same artifacts from the debug programs and the npm package that earlier test steps built.
+/// Packs the release artifacts for testing, from the debug programs and the npm package that earlier test steps built.
 pub(crate) fn for_tests(workspace: &Workspace) -> Result<()> {
     let platform = Platform::host(workspace)?;
     let folder = workspace.cache().join("stripped");
@@ -141,7 +142,7 @@ fn compile(workspace: &Workspace, platforms: Vec<Platform>, args: &Args) -> Resu
             "Build: {programs} for {} (several minutes)",
             platform.triple
         );
-        // The concurrent build of the npm package draws its own progress bar.
+        // Hide Cargo's progress bar, because the concurrent build of the npm package draws its own.
         cargo.env("CARGO_TERM_PROGRESS_WHEN", "never");
         let mut folder = workspace.target();
         // Without `--target`, the build shares its cache with `cargo build --release`.
@@ -190,9 +191,10 @@ fn archive(workspace: &Workspace, binaries: &Binaries, out: &Path) -> Result<()>
 }
 
 fn crates(workspace: &Workspace, out: &Path, flags: &[&str]) -> Result<()> {
-    // Verification builds the programs too, and must not replace the ones that the tests use.
+    // Use a separate target folder: `cargo package` builds the programs to verify them, and must not replace those that
+    // the tests use.
     let target = workspace.cache().join("crates");
-    // Cargo assumes that a packaged version never changes, and would link stale builds.
+    // Start from an empty folder. Cargo assumes that a packaged version never changes, and would link stale builds.
     recreate(&target)?;
     let mut cargo = workspace.cargo("package", flags);
     cargo.args(["--allow-dirty", "--target-dir"]).arg(&target);

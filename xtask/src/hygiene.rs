@@ -7,10 +7,10 @@ use std::ffi::OsStr;
 use std::fs;
 use std::path::Path;
 
-/// A source file with more lines than this, tests aside, gets a remark. It is never an error, because a hard limit
-/// encourages slicing one job over several files.
+/// A source file with more non-test lines than this gets a notice. It is never an error, because a hard limit
+/// encourages splitting one concern over several files.
 const LONG_FILE: usize = 700;
-/// The crates that must declare their layers.
+/// The crates whose manifest must declare the order in which their modules may import each other.
 const LAYERED: [&str; 7] = ["crdt", "sync", "net", "store", "client", "relay", "wasm"];
 const SOURCES: [&str; 7] = ["rs", "ts", "tsx", "js", "mjs", "css", "html"];
 const TEXTS: [&str; 7] = ["md", "toml", "json", "yml", "yaml", "sh", "svg"];

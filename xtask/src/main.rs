@@ -67,7 +67,7 @@ enum Command {
     Ci(test::Args),
     /// Fuzz the decoders and save failing inputs
     Fuzz(fuzz::Args),
-    /// Run random schedules against the engine with fresh seeds
+    /// Test the engine with random edit and sync schedules from fresh seeds
     Soak(schedules::Args),
     /// Repeatedly kill a relay under load and check that no acknowledged write is lost
     Crash(crash::Args),

@@ -25,7 +25,7 @@ pub(crate) struct Args {
     list: bool,
 }
 
-/// A known bug.
+/// A deliberate bug: a text replacement in one source file of the engine.
 struct Mutant {
     name: String,
     file: String,
@@ -126,7 +126,7 @@ fn read(path: &Path) -> Result<Mutant> {
     })
 }
 
-/// Runs [`check_aim`] on all mutants.
+/// Checks that every mutant still applies: its `find` string must occur exactly once in its file.
 pub(crate) fn check_aims(workspace: &Workspace) -> Result<()> {
     check_aim(workspace, &load(workspace, &[])?)
 }

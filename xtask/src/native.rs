@@ -19,8 +19,8 @@ pub(crate) const CRATES: [&str; 7] = [
 /// dependencies, whose features differ without dev-dependencies.
 pub(crate) fn binaries(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo("test", &CRATES);
-    // xtask links `proc-macro2`, which changes how cargo builds every procedural macro. Without xtask's own tests,
-    // everything that uses one would be compiled again.
+    // Also select xtask's tests. xtask links `proc-macro2`, which changes how Cargo builds every procedural macro, so
+    // omitting xtask would recompile every crate that uses such a macro.
     cargo.args(["--bin", "xtask"]);
     process::run(cargo.args(["--test", "relay", "--test", "cli", "--no-run"]))
 }

@@ -13,15 +13,18 @@ const KINDS: u32 = 1 << 20;
 /// An n-gram that occurs in this many functions is ignored: it does not distinguish them, and is slow to count.
 const COMMON: usize = 1_500;
 
-/// The influence of a placed function decays by `FADE` for each later function, and by a factor of e for each `FADE_BYTES` of later code.
+/// When choosing the next function, similarity to an already placed function counts less the further back that function
+/// is. Its weight is multiplied by `FADE` for each later function, and divided by e for each `FADE_BYTES` of later
+/// code.
 const FADE: f32 = 0.98;
 const FADE_BYTES: f32 = 12_000.0;
 
-/// The similarity of two functions is divided by each one's total n-gram weight, raised to these powers.
+/// Exponents that normalise the similarity of two functions: it is divided by each function's total n-gram weight
+/// raised to `OF_FIRST` or `OF_SECOND`.
 const OF_FIRST: f32 = 0.1;
 const OF_SECOND: f32 = 0.7;
 
-/// A candidate's score is divided by its similarity to the unplaced functions, raised to this power.
+/// A candidate function's score is divided by its similarity to all functions not yet placed, raised to this power.
 const OF_LEFT: f32 = 0.7;
 
 /// Returns the module with each function's new position prefixed to its name, so that wasm-opt can sort by name.
@@ -37,8 +40,9 @@ pub(crate) fn by_names(module: &[u8]) -> Result<Vec<u8>> {
     wasm::renamed(module, &names)
 }
 
-/// Returns the function indices in their new order. It starts with the largest function, and greedily appends the one most similar
-/// to the recently placed ones. It prefers a function with few similar ones left, which would otherwise end up among unrelated code.
+/// Returns the function indices in their new order. It starts with the largest function, and greedily appends the
+/// function most similar to the recently placed ones. It prefers a function that resembles few of the remaining ones,
+/// because that function would otherwise end up among unrelated code.
 fn by_likeness(functions: &[Function]) -> Vec<usize> {
     let shared = Shared::of(functions);
     let mut to_left = shared.with_all();
@@ -70,7 +74,8 @@ struct Shared {
     kinds: Vec<Vec<usize>>,
     /// For each bucket, the functions that contain it and its weight.
     users: Vec<(Vec<usize>, f32)>,
-    /// Each function's normalisation factors as the first and as the second function of a pair.
+    /// Each function's two normalisation factors for similarity scores: one for when it is first in a pair, one for
+    /// when it is second.
     parts: Vec<[f32; 2]>,
 }
 

@@ -46,7 +46,8 @@ fn supported(workspace: &Workspace, options: &[&str]) -> Vec<String> {
     flags
 }
 
-/// Returns the variable to set and its value. Cargo reads only the first of the three variables that is set.
+/// Combines `flags` with the user's compiler flags, and returns the environment variable to set and its value. Of its
+/// three variables for compiler flags, Cargo reads only the first that is set.
 fn merge(mut flags: Vec<String>, read: impl Fn(&str) -> Option<String>) -> (&'static str, String) {
     let (variable, separator) = [("CARGO_ENCODED_RUSTFLAGS", "\x1f"), ("RUSTFLAGS", " ")]
         .into_iter()

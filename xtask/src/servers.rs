@@ -10,15 +10,17 @@ use std::{env, fs};
 /// A server program, and how to find and install it.
 pub(crate) struct Server {
     pub(crate) name: &'static str,
-    /// Overrides the search, and passes the result to child processes.
+    /// The environment variable with which a user overrides the server's location. It also passes the location to child
+    /// processes.
     pub(crate) variable: &'static str,
-    /// The programs that must be in one folder. `variable` names the folder if there are several, otherwise the program.
+    /// The programs that must all be in one folder. The server's environment variable holds that folder if there are
+    /// several programs, otherwise the program's path.
     programs: &'static [&'static str],
     /// The folders to search after PATH.
     folders: fn() -> Vec<PathBuf>,
     /// The package's name in both Debian and conda-forge.
     package: &'static str,
-    /// The oldest major version that will do. Debian's may be older, so only conda-forge's is installed then.
+    /// The minimum major version. If it is set, only the conda-forge package is installed, because Debian's may be too old.
     version_min: Option<u32>,
 }
 
@@ -31,7 +33,7 @@ pub(crate) const POSTGRES: Server = Server {
     version_min: None,
 };
 
-/// For the tests of direct TLS negotiation.
+/// A PostgreSQL version that supports direct TLS negotiation, for the tests of that feature.
 pub(crate) const RECENT_POSTGRES: Server = Server {
     name: "PostgreSQL 17 or later",
     variable: "DRIFTWOOD_RECENT_POSTGRES_BIN",
@@ -58,7 +60,7 @@ pub(crate) const REDIS: Server = Server {
 };
 
 impl Server {
-    /// Returns the value for `self.variable`, or an error that says how to install the server.
+    /// Returns the server's location, or an error that explains how to install the server.
     pub(crate) fn find(&self, workspace: &Workspace) -> Result<PathBuf> {
         let Self { name, variable, .. } = self;
         if let Some(path) = self.configured() {
@@ -95,7 +97,7 @@ impl Server {
         self.find(workspace)
     }
 
-    /// Whether the user chose an installation.
+    /// Whether the user set the server's location through its environment variable.
     pub(crate) fn is_configured(&self) -> bool {
         self.configured().is_some()
     }

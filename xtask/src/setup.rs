@@ -66,7 +66,8 @@ pub(crate) fn npm_packages(workspace: &Workspace, folder: &Path) -> Result<()> {
     .context("cannot install the npm dependencies; Node 20.19 or later is required")
 }
 
-/// npm writes `node_modules/.package-lock.json` on each install, at about the same time as `package-lock.json`.
+/// Whether `node_modules` is up to date, judged by modification times. On each install, npm writes
+/// `node_modules/.package-lock.json` at about the same time as `package-lock.json`.
 fn npm_packages_are_current(folder: &Path) -> bool {
     const SLACK: Duration = Duration::from_secs(10);
     let installed = modified(&folder.join("node_modules/.package-lock.json"));

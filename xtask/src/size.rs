@@ -20,7 +20,8 @@ const CORE: [&str; 3] = ["core.wasm", "driftwood.js", "index.js"];
 /// How many Rust modules the report lists separately.
 const NAMED: usize = 25;
 
-/// Prints the size of each file of the package, and of the Rust modules in `named`, the wasm module with function names.
+/// Prints the size of each file of the npm package, and the code size of each Rust module. `named` is the wasm module
+/// with its function names.
 pub(crate) fn report(workspace: &Workspace, named: &[u8]) -> Result<()> {
     print_files(workspace)?;
     print_modules(named)
@@ -85,7 +86,7 @@ fn print_modules(named: &[u8]) -> Result<()> {
 
 /// Extracts `crate::module` from a function name: `<driftwood_crdt::codec::varint::Reader>::str` gives `driftwood_crdt::codec`.
 fn module_of(name: &str) -> String {
-    // Remove the position prefix that `order` added.
+    // Remove the numeric prefix that the `order` module adds to function names for sorting.
     let name = name.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ');
     let name = name.trim_start_matches(['<', '&', '(', '[', '*']);
     let name = ["dyn ", "mut ", "const "]

@@ -12,12 +12,13 @@ pub(crate) fn is_ci() -> bool {
 
 const FULL_SCALE: &str = "DRIFTWOOD_FULL_SCALE";
 
-/// Whether the tests run at full size, which takes too long for the gate.
+/// Whether the tests run with full-size workloads, which take too long for the CI run on every change.
 pub(crate) fn is_full_scale() -> bool {
     env::var_os(FULL_SCALE).is_some_and(|value| value == "1")
 }
 
-/// Selects full scale for this process and its children. Call it before starting a thread.
+/// Enables full-size test workloads for this process and its children. It sets an environment variable, so call it
+/// before starting a thread.
 pub(crate) fn enable_full_scale() {
     env::set_var(FULL_SCALE, "1");
 }

@@ -99,7 +99,7 @@ pub(crate) fn playwright(lines: &[String]) -> Vec<Suite> {
             "passed" | "flaky" if closes => tally.passed += number,
             "failed" | "interrupted" if closes => tally.failed += number,
             "skipped" if closes => tally.skipped += number,
-            // "2 did not run", since an earlier test of their file failed.
+            // Playwright prints "2 did not run" for tests that it skipped because an earlier test in their file failed.
             "did" if rest == Some("not") => tally.skipped += number,
             _ => {}
         }

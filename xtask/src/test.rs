@@ -1,4 +1,4 @@
-//! `cargo xtask test`: runs the checks of one tier, step by step. A failed step does not stop the others.
+//! `cargo xtask test`: runs the checks of one tier (quick, gate or full), step by step. A failed step does not stop the others.
 
 mod plan;
 mod prerequisites;
@@ -20,7 +20,7 @@ use steps::{Step, Tier, STEPS};
 #[derive(clap::Args)]
 #[allow(clippy::struct_excessive_bools, reason = "command-line flags")]
 pub(crate) struct Args {
-    /// Also run the steps of the gate, which CI requires
+    /// Also run the steps that CI requires of every change
     #[arg(long)]
     pub(crate) gate: bool,
     /// Run every step, at full scale; takes hours
@@ -61,7 +61,7 @@ impl Args {
     }
 }
 
-/// Runs the steps and prints a summary. Fails if a step failed, including a step whose result was kept.
+/// Runs the steps and prints a summary. Fails if a step failed, now or in an earlier run whose result is reused.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.list {
         for step in STEPS {

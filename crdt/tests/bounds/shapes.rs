@@ -1,4 +1,5 @@
-//! Builds encoded worst-case deltas, which cost much to process for their size. A shape's argument `n` is its item count.
+//! Builds "shapes": encoded worst-case deltas, which are expensive to process relative to their size. Each builder's
+//! argument `n` is the number of items in the delta.
 
 use driftwood_crdt::codec::Writer;
 use driftwood_crdt::limits::{REPLICAS_MAX, SIBLINGS_MAX};
@@ -28,7 +29,7 @@ fn repeat(count: u64, mut each: impl FnMut(&mut Writer, u64)) -> Vec<u8> {
     out.into_vec()
 }
 
-/// Like [`repeat`], without the leading count.
+/// Encodes `count` items by calling `each` with the numbers 1 to `count`. Unlike [`repeat`], it does not write the count first.
 fn column(count: u64, mut each: impl FnMut(&mut Writer, u64)) -> Vec<u8> {
     let mut out = Writer::new();
     (1..=count).for_each(|number| each(&mut out, number));
@@ -48,20 +49,20 @@ fn key(out: &mut Writer, number: u64) {
     out.str(&key[shared..]);
 }
 
-/// Encodes `n` entries with consecutive dots, starting at sequence number `first`.
+/// Encodes `n` map entries with consecutive dots, starting at sequence number `first`.
 fn entries_of(n: u64, first: u64, keys: &[u8], values: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     out.varint(n);
     out.raw(keys);
     (0..n).for_each(|i| out.signed(if i == 0 { first.cast_signed() } else { 1 }));
-    // The timestamps' milliseconds and counters.
+    // Zeros for the milliseconds and the counter of each entry's timestamp.
     out.raw(&zeros(2 * n));
     out.raw(values);
     out.into_vec()
 }
 
-/// Encodes `n` one-element runs that skip every second dot. `lives` is 1 for live runs and 0 for tombstones. `places` is
-/// the column that says how each run attaches to its Fugue parent, and `parents` identifies those parents.
+/// Encodes `n` one-element runs that skip every second dot. `lives` is 1 for live runs and 0 for tombstones. `places`
+/// encodes how each run attaches to its Fugue parent, and `parents` identifies those parents.
 fn runs_of(n: u64, lives: u8, places: &[u8], parents: &[u8], replicas: &[u8]) -> Vec<u8> {
     let ones = vec![1; n as usize];
     let mut out = Writer::new();
@@ -77,7 +78,7 @@ fn runs_of(n: u64, lives: u8, places: &[u8], parents: &[u8], replicas: &[u8]) ->
     out.into_vec()
 }
 
-/// A text with one character from each of `n` replicas.
+/// A delta of a text with one character from each of `n` replicas.
 fn replicas(n: u64) -> Vec<u8> {
     let n = n.clamp(2, REPLICAS_MAX as u64);
     let mut out = Writer::new();
@@ -99,10 +100,10 @@ fn replicas(n: u64) -> Vec<u8> {
     out.into_vec()
 }
 
-/// Builds a shape with about as many items as fit into `bytes`.
+/// Calls `make` with an item count chosen so that the resulting delta is about `bytes` long.
 pub(crate) fn fitting(bytes: usize, make: impl Fn(u64) -> Vec<u8>) -> Vec<u8> {
     let bytes = bytes as u64;
-    // A shape's size is roughly proportional to its item count.
+    // A delta's size is roughly proportional to its item count.
     let scaled = |n: u64, delta: &[u8]| (n * bytes / delta.len() as u64).clamp(1, bytes);
     let mut n = (0..3).fold(64, |n, _| scaled(n, &make(n)));
     loop {
@@ -133,7 +134,7 @@ fn entries(n: u64) -> Vec<u8> {
     lone(0, n, &[&values[..], &[0]].concat())
 }
 
-/// Keys that share a 64-byte prefix, which is encoded only once.
+/// A delta of map keys that share a 64-byte prefix, which is encoded only once.
 fn alike_keys(n: u64) -> Vec<u8> {
     let keys = column(n, |out, i| {
         out.byte(if i == 1 { 0 } else { 64 });
@@ -152,7 +153,7 @@ fn siblings(n: u64) -> Vec<u8> {
     lone(0, n, &[&values[..], &[0]].concat())
 }
 
-/// Map entries that each mark an empty text as created. These are not formatting marks.
+/// A delta of `n` map entries that each record the creation of an empty text. Despite the name, it has no formatting marks.
 fn marks(n: u64) -> Vec<u8> {
     let keys = column(n, |out, i| {
         key(out, i);
@@ -203,7 +204,7 @@ fn children_of_lists(n: u64) -> Vec<u8> {
     )
 }
 
-/// Sibling counters at depth 64.
+/// A delta of `n` counters that share one parent, at nesting depth 64.
 fn deep(n: u64) -> Vec<u8> {
     let mut table = Writer::new();
     table.varint(63 + n + 1);
@@ -304,7 +305,7 @@ fn removed_runs(n: u64) -> Vec<u8> {
     hostile(2 * n, &[1, 0], &[], &columns.concat())
 }
 
-/// A sequence with one live run. `content` writes its elements, and `rest` holds the bytes after them.
+/// A delta of a sequence with one live run. `content` writes the run's elements, and `rest` holds the bytes after them.
 fn one_run(kind: u8, seqs: u64, len: u64, content: impl Fn(&mut Writer), rest: &[u8]) -> Vec<u8> {
     let mut run = Writer::new();
     run.raw(&[1, 3]);
@@ -330,7 +331,7 @@ fn marked_with(n: u64, values: &[u8], span: impl Fn(&mut Writer, u64)) -> Vec<u8
     one_run(2, 2 * n, n, prose, &marks)
 }
 
-/// Writes a mark's start and end anchors, then its level.
+/// Writes a formatting mark's start and end anchors, then its `level`, which is its priority among overlapping marks.
 fn beside(out: &mut Writer, start: u64, end: u64, level: u64) {
     for (flags, seq) in [(2, start), (3, end)] {
         out.byte(flags);
@@ -339,7 +340,7 @@ fn beside(out: &mut Writer, start: u64, end: u64, level: u64) {
     out.varint(level);
 }
 
-/// Marks with the same name, each nested in the previous one.
+/// A text with `n` formatting marks of the same name, each nested in the previous one.
 fn marks_of_one_name(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str("b");
@@ -347,7 +348,7 @@ fn marks_of_one_name(n: u64) -> Vec<u8> {
     })
 }
 
-/// Marks with the same name and the same range.
+/// A text with `n` formatting marks of the same name on the same range.
 fn marks_on_one_range(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str("b");
@@ -355,7 +356,7 @@ fn marks_on_one_range(n: u64) -> Vec<u8> {
     })
 }
 
-/// A tree with `n` cells. `cell` returns each cell's tag and content.
+/// A delta of a tree with `n` entries, each a node or a move. `cell` returns each entry's tag byte and encoded content.
 fn tree(n: u64, cell: impl Fn(u64) -> (u8, Vec<u8>)) -> Vec<u8> {
     one_run(5, n, n, |out| cells(out, n, &cell), &[])
 }
@@ -373,7 +374,7 @@ fn under_bytes(under: Option<u64>) -> Vec<u8> {
     under.map_or_else(|| vec![0], |seq| [vec![1], varint(seq)].concat())
 }
 
-/// A cell that moves the element or node `of`.
+/// Encodes a move of the list element or tree node `of`, as a tag byte and its content.
 fn place(of: u64, under: Option<u64>, millis: u64) -> (u8, Vec<u8>) {
     let parts = [under_bytes(under), varint(of), varint(millis), vec![0]];
     (0x30, parts.concat())
@@ -389,7 +390,8 @@ fn nodes_up(n: u64) -> Vec<u8> {
     tree(n, |i| node(Some(i + 1).filter(|&above| above <= n)))
 }
 
-/// Moves that put each node under the next and the last under the first, and more moves that put all under the last.
+/// A tree whose moves form a cycle: each node moves under the next, and the last under the first. Further moves put
+/// every node under the last one.
 fn cycles(n: u64) -> Vec<u8> {
     let third = n / 3 + 1;
     tree(3 * third, |i| {
@@ -424,7 +426,7 @@ fn moves_of_elements(n: u64) -> Vec<u8> {
     one_run(1, 2 * n, 2 * n, |out| cells(out, 2 * n, cell), &[])
 }
 
-/// List elements that alternate with their moves, so that hidden and visible cells alternate.
+/// A list in which each element is followed by a move of it, so that hidden and visible list entries alternate.
 fn elements_and_places(n: u64) -> Vec<u8> {
     let cell = |i| match i % 2 {
         1 => (0, vec![0]),
@@ -443,7 +445,7 @@ fn marks_beside_each_other(n: u64) -> Vec<u8> {
     })
 }
 
-/// Marks with different names, each nested in the previous one.
+/// A text with `n` formatting marks of different names, each nested in the previous one.
 fn nested_names(n: u64) -> Vec<u8> {
     marked(n, |out, i| {
         out.str(&format!("{i:04x}"));
@@ -451,7 +453,7 @@ fn nested_names(n: u64) -> Vec<u8> {
     })
 }
 
-/// One change that erases every second earlier dot.
+/// A delta with a single erasure that covers every second earlier dot.
 fn erased_runs(n: u64) -> Vec<u8> {
     let runs = repeat(n, |out, i| {
         out.varint(2 * i);
@@ -460,7 +462,7 @@ fn erased_runs(n: u64) -> Vec<u8> {
     erasing(2 * n + 1, &[&[1][..], &varint(2 * n + 1), &runs].concat())
 }
 
-/// Changes that erase one dot each.
+/// A delta with `n` erasures that cover one dot each.
 fn erasures(n: u64) -> Vec<u8> {
     let erasures = repeat(n, |out, i| {
         out.varint(n + i);
@@ -479,11 +481,11 @@ pub(crate) fn varint(number: u64) -> Vec<u8> {
 
 fn erasing(seqs: u64, erasures: &[u8]) -> Vec<u8> {
     let timed = hostile(seqs, &[1, 0], &[], &[0]);
-    // The delta has no timestamps, so it drops the base minute.
+    // Rewrite the header without its base time (a minute), because this delta has no timestamps.
     [&[0x0c], &timed[2..], erasures].concat()
 }
 
-/// A delta by replica 6 that removes the first `seqs` dots of replica 7, the author of the shapes.
+/// A delta by replica 6 that removes the first `seqs` dots of replica 7, which writes the other deltas in this file.
 pub(crate) fn removing(seqs: u64) -> Vec<u8> {
     let mut out = Writer::new();
     out.raw(&[0x0a, 0, 2]);
@@ -535,7 +537,7 @@ pub(crate) const SHAPES: [Shape; 34] = [
     ("erasures", erasures),
 ];
 
-/// A delta by another replica, whose runs have their Fugue parents in [`chain`] or [`prose`].
+/// A text delta by a second replica. Its `runs` have their Fugue parents in the text that [`chain`] or [`prose`] builds.
 fn second(replica: u64, seqs: u64, runs: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
     out.raw(&[0x0a, 0, 2]);

@@ -1,5 +1,5 @@
-//! Instruction limits for the worst-case deltas and the fuzz corpus. The limits are for 64 KiB of input, where work that
-//! is quadratic in the number of items exceeds them.
+//! Instruction limits for the worst-case deltas and the fuzz corpus. The limits apply to 64 KiB of input. At that size,
+//! an algorithm that is quadratic in the number of items exceeds them.
 
 use driftwood_crdt::{Cursor, Delta, Doc, Journal, ReplicaId, VersionVector};
 
@@ -10,11 +10,11 @@ use crate::{checks, inhabited, packed, replay, sizes};
 const SIZE: usize = 64 << 10;
 const MILLION: u64 = 1_000_000;
 
-/// The limit for decoding or merging a delta, and for reading a document's values.
+/// The instruction limit for decoding or merging a delta, and for reading a document's values.
 const BASIC_MAX: u64 = 300 * MILLION;
-/// The limit for resolving all marks of a document, reloading it, or removing its content.
+/// The instruction limit for resolving all formatting marks of a document, reloading it, or removing its content.
 const BULK_MAX: u64 = 750 * MILLION;
-/// The limit for a call that rewrites a whole document.
+/// The instruction limit for a call that rewrites a whole document.
 const REWRITE_MAX: u64 = 2_000 * MILLION;
 
 pub(crate) fn check(counter: &mut Counter) {
@@ -23,7 +23,7 @@ pub(crate) fn check(counter: &mut Counter) {
         for (name, make) in SHAPES {
             let input = fitting(size, make);
             let doc = receive(counter, name, &input);
-            // A sender may choose another encoding for the same content.
+            // Also measure the same content as a full state and compressed, because a sender may choose either encoding.
             let whole = doc.encode_since(&VersionVector::new());
             for (encoding, bytes) in [("full state", whole), ("compressed", packed(&input))] {
                 let what = format!("{name}, {encoding}: decode");
@@ -43,12 +43,12 @@ pub(crate) fn check(counter: &mut Counter) {
     corpus(counter);
 }
 
-/// The limit for decoding or merging `input`.
+/// The instruction limit for decoding or merging `input`.
 fn max_for(input: &[u8]) -> u64 {
     BASIC_MAX * input.len().div_ceil(SIZE) as u64
 }
 
-/// Decodes a delta, and merges it into an empty and a filled document. Returns the former.
+/// Decodes a delta, and merges it into an empty document and into one with content. Returns the document that started empty.
 fn receive(counter: &mut Counter, name: &str, input: &[u8]) -> Doc {
     let max = max_for(input);
     let delta = counter.limit(&format!("{name}: decode"), max, || Delta::decode(input));
@@ -61,7 +61,8 @@ fn receive(counter: &mut Counter, name: &str, input: &[u8]) -> Doc {
     empty
 }
 
-/// Merges thousands of runs that all land just before a deep chain of runs, and thousands that split one long run.
+/// Measures two merges: thousands of runs inserted just before a deep chain of runs, and thousands of runs that split
+/// one long run.
 fn insertions_into_long_texts(counter: &mut Counter) {
     let before = fitting(SIZE, |n| left_of(n, |_| 2));
     let within = fitting(SIZE, |n| left_of(n, |i| 3 * i));
@@ -109,7 +110,7 @@ fn use_document(counter: &mut Counter, name: &str, doc: &Doc) {
     }
 }
 
-/// Runs the engine on each fuzz target's files. Most are tiny, so a batch of them shares one limit.
+/// Runs the engine on each fuzz target's corpus files. Most files are tiny, so each batch of files shares one instruction limit.
 fn corpus(counter: &mut Counter) {
     const BATCH: usize = 32;
     let targets: [replay::Target; 7] = [

@@ -17,10 +17,10 @@ static MEMORY: PeakAlloc = PeakAlloc;
 
 /// Bytes of memory that decoding may use per input byte, in addition to [`FREE`].
 const DECODE_FACTOR: usize = 16;
-/// The decode factor above 64 KiB. In a run of alternating tombstones and one-byte elements, three input bytes take 80
-/// bytes of memory.
+/// Bytes of memory that decoding may use per input byte, for input above 64 KiB. The worst case is a run of alternating
+/// tombstones and one-byte elements, where three input bytes take 80 bytes of memory.
 const DECODE_FACTOR_LARGE: usize = 28;
-/// The decode factor for compressed input.
+/// Bytes of memory that decoding may use per byte of compressed input.
 const DECODE_FACTOR_PACKED: usize = 64;
 /// The first byte of a compressed delta. `BLOCK` marks the older LZ4 block format.
 const PACKED: u8 = 0x11;
@@ -30,19 +30,19 @@ pub(crate) const WIDE: u8 = 0x18;
 /// The first byte of a snapshot that stores texts in separate chunks.
 pub(crate) const PAGED: u8 = 0x20;
 const SMALL: usize = 64 << 10;
-/// Bytes of memory that merging may use per input byte. The worst case is one-element containers, at 13 input bytes
-/// each. Other shapes stay within [`DECODE_FACTOR`] when merged into an empty document; see `bounds.rs`.
+/// Bytes of memory that merging may use per input byte. The worst case is many one-element containers, at 13 input
+/// bytes each. Other deltas stay within [`DECODE_FACTOR`] when merged into an empty document; see `bounds.rs`.
 const MERGE_FACTOR: usize = 80;
-/// The merge factor for compressed input.
+/// Bytes of memory that merging may use per byte of compressed input.
 const MERGE_FACTOR_PACKED: usize = 160;
 const FREE: usize = 1 << 20;
 /// The magic bytes and format version of a saved document and of a journal.
 pub(crate) const SAVED: &[u8] = b"DWD\x1a\x01";
 pub(crate) const JOURNAL: &[u8] = b"DWJ\x1a\x01";
 
-/// What a call used.
+/// The resources that a measured call used.
 pub(crate) struct Cost {
-    /// The peak of the memory that it allocated.
+    /// The peak memory that the call allocated, in bytes.
     pub(crate) bytes: usize,
 }
 
@@ -79,8 +79,10 @@ fn decode(bytes: &[u8]) -> Option<Delta> {
     bounded(bytes.len(), factor, || Delta::decode(bytes)).ok()
 }
 
-/// Checks that a delta has only one encoding. The exceptions are compression, the full form of a compact delta that
-/// creates containers or removes several runs, and the narrow form of a wide delta. Returns whether `bytes` decode.
+/// Checks that re-encoding a decoded delta reproduces `bytes`. Returns whether `bytes` decode.
+///
+/// A few alternative encodings are allowed: compressed deltas, the full form of a compact delta that creates containers
+/// or removes several runs, and the ordinary form of a delta that qualifies for the many-container ([`WIDE`]) form.
 pub(crate) fn delta(bytes: &[u8]) -> bool {
     let Some(delta) = decode(bytes) else {
         return false;
@@ -92,7 +94,7 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     let in_full = bytes[0] & 0xc0 == 0 && plain[0] & 0xc0 != 0;
     let own = delta.encode();
     let is_wide = bytes[0] & !7 == WIDE && (own == bytes || own[0] == PACKED);
-    // An older encoding also names the container of an element that has a Fugue parent.
+    // An older encoding is also valid: it includes the container's path even if the element's Fugue parent implies the container.
     let names_more = plain.len() <= bytes.len() && says_the_same(&plain, bytes);
     let is_own = is_packed || in_full || is_wide || names_more || plain == bytes;
     assert!(is_own, "another encoding");
@@ -104,7 +106,7 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     true
 }
 
-/// Whether the encodings differ only in the container's location, which may name one more replica.
+/// Whether two encodings of a delta differ only in how they identify the container. That part may list one more replica ID.
 fn says_the_same(plain: &[u8], bytes: &[u8]) -> bool {
     let alike = |(a, b): &(&u8, &u8)| a == b;
     let before = plain.iter().zip(bytes).take_while(alike).count();
@@ -178,7 +180,7 @@ fn contest(docs: &mut [Doc; 3]) -> Result<(), EditError> {
     Ok(())
 }
 
-/// The delta sent in reply to `MissingAnchors`, to a replica that has garbage-collected a Fugue parent.
+/// Builds the delta that answers a `MissingAnchors` error from a replica that has garbage-collected a Fugue parent.
 pub(crate) fn answer() -> Delta {
     let [mut one, mut other] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
     let mut edit = one.edit(0);
@@ -231,7 +233,8 @@ pub(crate) fn write(
     edit.counter("c").add([-1, 0, 1][number])
 }
 
-/// Merges `bytes` into an empty and a filled document, and checks that the merge commutes with an unrelated one.
+/// Merges `bytes` into an empty document and into one with content. Also checks that this merge commutes with the merge
+/// of an unrelated delta.
 pub(crate) fn merge(bytes: &[u8]) {
     let filled = filled();
     let Some(delta) = decode(bytes) else {
@@ -345,17 +348,18 @@ pub(crate) fn value(bytes: &[u8]) {
 /// A delta that puts a value in a set.
 pub(crate) fn with_value(bytes: &[u8]) -> Vec<u8> {
     let mut out = Writer::new();
-    // Full form with timestamps from minute 0; one replica, from the empty version to dot 2; the set ""; one element.
+    // Header: full encoding, timestamps from minute 0, and one replica, from the empty version to dot 2. The content is
+    // a set named "" with one element.
     out.raw(&[0x0a, 0, 1]);
     out.u64_le(7);
     out.raw(&[0, 1, 2, 2, 0, 0x13, 0, 0, 1]);
     out.raw(bytes);
-    // Dot 1, at millisecond 0; nothing was removed.
+    // The element has dot 1 and timestamp 0. The delta has no removals.
     out.raw(&[2, 0, 0, 0]);
     out.into_vec()
 }
 
-/// A version vector.
+/// Decodes `bytes` as a version vector, within the memory limit.
 pub(crate) fn version(bytes: &[u8]) {
     let read = || VersionVector::decode(bytes);
     if let Ok(version) = bounded(bytes.len(), DECODE_FACTOR, read) {
@@ -389,7 +393,7 @@ fn open_journal(bytes: &[u8]) {
         return;
     };
     assert!(journal.to_bytes() == bytes, "another encoding");
-    // Limit the number of versions, because each one replays all earlier changes.
+    // Check at most 32 versions, because building each version replays all earlier changes.
     let versions: Vec<_> = journal.versions().take(32).collect();
     for version in &versions {
         if let Ok(doc) = journal.at(version) {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs};
 
-/// Holds the path prefix of Callgrind's dumps. It is set only in the process that Callgrind runs.
+/// The environment variable that holds the path prefix of Callgrind's dumps. It is set only in the process that Callgrind runs.
 const DUMP_PREFIX: &str = "DRIFTWOOD_CALLGRIND_DUMPS";
 
 /// Checks instruction limits from inside a process that Callgrind runs.

@@ -6,7 +6,7 @@ use driftwood_crdt::{limits, Kind, Value};
 
 use super::{Dot, History, Holds, Key, Op, OpId, Place, Replica, View, What};
 
-/// The edit is invalid and changed nothing.
+/// The error for an invalid edit, which changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Refused;
 
@@ -33,7 +33,7 @@ impl<'w> Edit<'w> {
         View::of(self.history, self.replica)
     }
 
-    /// The history, for naming containers.
+    /// The shared operation history, through which callers look up or assign container indexes.
     pub(crate) fn history(&mut self) -> &mut History {
         self.history
     }
@@ -65,8 +65,8 @@ impl<'w> Edit<'w> {
         self.view().is_writable(place).then_some(()).ok_or(Refused)
     }
 
-    /// Writes an existence mark for a container and for each ancestor that has none. A new mark replaces the plain
-    /// values at its key.
+    /// Records that a container exists (a `What::Mark` operation), and does the same for each ancestor that has no such
+    /// record. A new record replaces the plain values at the container's key.
     pub(super) fn mark(&mut self, place: Place) {
         for place in self.history.upwards(place) {
             let name = self.history.names[place].clone();
@@ -154,7 +154,7 @@ impl<'w> Edit<'w> {
         Ok(())
     }
 
-    /// The cells of the elements before and after an index.
+    /// The operations that hold the positions of the list elements before and after `index`.
     fn around(&self, list: Place, index: usize) -> Result<(Option<OpId>, Option<OpId>), Refused> {
         let cells: Vec<OpId> = self.view().elements(list).iter().map(|e| e.cell).collect();
         if index > cells.len() {

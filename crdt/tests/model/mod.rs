@@ -36,7 +36,7 @@ pub(crate) struct Dot {
     pub seq: u64,
 }
 
-/// Milliseconds and a counter.
+/// A hybrid logical clock timestamp: milliseconds and a counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(crate) struct Timestamp {
     pub millis: u64,
@@ -60,7 +60,7 @@ impl Timestamp {
     }
 }
 
-/// Where in its parent a container is.
+/// The key under which a container is stored in its parent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Key {
     Name(String),
@@ -85,22 +85,22 @@ pub(crate) enum Holds {
     Node {
         under: Option<OpId>,
     },
-    /// The target position of a moved list element or tree node.
+    /// A move: the new position of the list element or tree node `of`.
     Place {
         of: OpId,
         under: Option<OpId>,
     },
 }
 
-/// An end of a mark: right before or right after a character.
+/// The start or end of a formatting mark: directly before or after a character.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Anchor {
-    /// `None` is the start of the text, or its end if `after` is set.
+    /// The anchor's character. `None` means the start of the text, or its end if `after` is set.
     pub at: Option<OpId>,
     pub after: bool,
 }
 
-/// A mark on a text.
+/// A formatting mark on a range of a text.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Mark {
     pub name: String,
@@ -115,7 +115,7 @@ pub(crate) struct Mark {
 pub(crate) enum What {
     Nothing,
     Value(Place, String, Value),
-    /// An existence mark: records in the parent that the container exists.
+    /// Records in the parent that this container exists. It is unrelated to formatting marks.
     Mark(Place),
     Element {
         place: Place,
@@ -125,7 +125,7 @@ pub(crate) enum What {
         holds: Holds,
     },
     Member(Place, Value),
-    /// A mark on a text.
+    /// A formatting mark on a text.
     Format(Place, Mark),
     /// One replica's total increments and decrements since the counter was last removed.
     Tally {
@@ -142,7 +142,7 @@ pub(crate) struct Op {
     pub what: What,
     /// The live operations that this one removed.
     pub removes: Vec<OpId>,
-    /// The operations that the replica knew when it made this one.
+    /// The operations that the replica had already applied when it made this one.
     pub seen: OpSet,
 }
 
@@ -195,7 +195,7 @@ impl History {
         id
     }
 
-    /// The highest timestamp of `replica` among `ops`. Characters, elements and tallies carry no timestamp.
+    /// The highest timestamp of `replica` among `ops`. Characters, list elements and counter totals carry no timestamp.
     pub(crate) fn last_stamp(&self, ops: impl Iterator<Item = OpId>, replica: u64) -> Timestamp {
         let own = ops.map(|op| &self.ops[op]).filter(|op| {
             let bears = match &op.what {
@@ -251,12 +251,12 @@ impl History {
     }
 }
 
-/// A replica: its ID and the operations that it knows.
+/// A model replica: its ID and the set of operations that it has applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Replica {
     pub id: u64,
     pub known: OpSet,
-    /// The operations removed by a known operation.
+    /// The operations that have been removed by an operation that this replica has applied.
     gone: OpSet,
     pub stamp: Timestamp,
 }
@@ -278,12 +278,12 @@ impl Replica {
         }
     }
 
-    /// The known operations that no known operation has removed.
+    /// The live operations: those that this replica has applied and has not seen removed.
     pub(crate) fn living(&self) -> OpSet {
         self.known.without(&self.gone)
     }
 
-    /// The version vector of the known operations.
+    /// The version vector of the operations that this replica has applied.
     pub(crate) fn version(&self, history: &History) -> BTreeMap<u64, u64> {
         let mut version = BTreeMap::new();
         for op in self.known.iter() {

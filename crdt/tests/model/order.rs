@@ -3,8 +3,8 @@
 use super::{History, OpId, OpSet, Place, What};
 
 impl History {
-    /// The known elements of a sequence in document order, including tombstones. A replica that knows an element also
-    /// knows its Fugue parent.
+    /// The elements of a sequence that are in `known`, in document order and including tombstones. If `known` contains
+    /// an element, it also contains the element's Fugue parent.
     pub(super) fn walk(&self, known: &OpSet, place: Place) -> Vec<OpId> {
         let mut order = Vec::new();
         // A stack of pending work: `true` enters a subtree, `false` visits its element.

@@ -1,4 +1,4 @@
-//! What a replica shows, computed from the operations that it knows.
+//! The visible state of a model replica, computed from the operations that it has applied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::{Dot, History, Holds, Key, Op, OpId, OpSet, Place, Replica, Timestamp
 pub(crate) struct View<'h> {
     pub(super) history: &'h History,
     known: &'h OpSet,
-    /// The known operations that no known operation has removed.
+    /// The live operations: those that the replica has applied and has not seen removed.
     pub(super) living: OpSet,
     /// The live operations, sorted by container.
     inside: Vec<(Place, OpId)>,
@@ -28,7 +28,7 @@ pub(crate) struct Element<'h> {
     pub(crate) holds: &'h Holds,
 }
 
-/// What a reader sees at a key of a map.
+/// The visible entry at a map key: a plain value or a container.
 pub(crate) enum Seen<'h> {
     Value(&'h Value),
     Container(Place),
@@ -71,17 +71,17 @@ impl<'h> View<'h> {
             .map(|&(_, op)| (op, &self.op(op).what))
     }
 
-    /// The number of live operations that created something.
+    /// The number of live operations, excluding those that only remove.
     pub(crate) fn live_len(&self) -> usize {
         self.inside.len()
     }
 
-    /// The last-writer-wins order of conflicting operations.
+    /// The sort key by which last-writer-wins orders conflicting operations.
     pub(super) fn rank(&self, op: OpId) -> (Timestamp, Dot) {
         (self.op(op).stamp, self.op(op).dot)
     }
 
-    /// The known elements of a sequence in document order, including tombstones.
+    /// The elements of a sequence that the replica has received, in document order and including tombstones.
     pub(super) fn walk(&self, place: Place) -> Vec<OpId> {
         self.history.walk(self.known, place)
     }
@@ -104,7 +104,7 @@ impl<'h> View<'h> {
         siblings
     }
 
-    /// The existence marks of a container.
+    /// The live operations that record the container's existence in its parent.
     pub(super) fn marks(&self, container: Place) -> impl Iterator<Item = OpId> + '_ {
         self.inside(self.history.names[container].parent)
             .filter(move |(_, what)| matches!(what, What::Mark(c) if *c == container))
@@ -119,8 +119,8 @@ impl<'h> View<'h> {
             .collect()
     }
 
-    /// The newest entry at a key. A container whose content survived a concurrent removal, but whose mark did not,
-    /// loses to every other entry. Among such containers, the highest kind wins.
+    /// The newest entry at a map key. A container that was removed, and survives only through concurrently written
+    /// content, loses to every other entry. Among such containers, the highest `Kind` wins.
     pub(crate) fn seen(&self, map: Place, key: &str) -> Option<Seen<'h>> {
         let rank = |op: OpId| self.rank(op);
         let values = self.siblings(map, key).into_iter();
@@ -270,7 +270,8 @@ impl<'h> View<'h> {
         })
     }
 
-    /// The live operations in the containers at a key and in their descendants, plus the containers' existence marks.
+    /// The live operations in the containers at a key and in their descendants, plus the operations that record those
+    /// containers' existence.
     pub(super) fn all_at(&self, parent: Place, key: &Key) -> Vec<OpId> {
         let at_key = self.at_key(parent, key);
         let marks = at_key.iter().flat_map(|&place| self.marks(place));

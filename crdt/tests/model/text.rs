@@ -42,8 +42,8 @@ impl<'h> View<'h> {
         }
     }
 
-    /// Splits the text into segments. Among marks of the same name on a character, the highest level wins, then the
-    /// latest write.
+    /// Splits the text into segments with uniform formatting. If marks of the same name overlap, the one with the
+    /// highest `level` wins, and the latest write breaks ties.
     pub(crate) fn segments(&self, text: Place) -> Vec<Segment> {
         let marked = self.marked(text);
         let spans: Vec<_> = marked
@@ -111,7 +111,8 @@ impl Marked<'_> {
         }
     }
 
-    /// The anchor at an offset: after the character before it, or before the one after it.
+    /// The mark anchor for an offset. If `after` is set it attaches after the preceding character, otherwise before the
+    /// following one.
     pub(super) fn anchor(&self, offset: usize, after: bool) -> Anchor {
         if after {
             let at = offset.checked_sub(1).map(|before| self.chars[before]);
@@ -130,7 +131,7 @@ impl Marked<'_> {
         (left, self.chars.get(offset).copied())
     }
 
-    /// The deleted characters at an offset on which marks are anchored.
+    /// The tombstones at `offset` that serve as the anchor of a formatting mark.
     fn anchored_at(&self, offset: usize) -> Vec<OpId> {
         let (left, right) = self.around(offset);
         let start = left.map_or(0, |left| self.index(left) + 1);
@@ -143,7 +144,8 @@ impl Marked<'_> {
         between.filter(|&op| ends(op)).collect()
     }
 
-    /// The neighbours of text inserted at an offset. The text goes after the last non-expanding mark end there.
+    /// The left and right neighbours for text inserted at `offset`. If non-expanding marks end on tombstones there, the
+    /// text is inserted after the last such tombstone, so that it stays outside those marks.
     pub(super) fn gap(&self, offset: usize) -> (Option<OpId>, Option<OpId>) {
         let (left, right) = self.around(offset);
         let anchored = self.anchored_at(offset);
@@ -160,7 +162,7 @@ impl Marked<'_> {
         (left, after.first().copied().or(right))
     }
 
-    /// The empty marks that have an end at or next to an offset.
+    /// The formatting marks that cover no live character and have an anchor at or next to `offset`.
     pub(super) fn empty_at(&self, offset: usize) -> Vec<OpId> {
         let (left, right) = self.around(offset);
         let mut near: Vec<Option<OpId>> = self.anchored_at(offset).into_iter().map(Some).collect();

@@ -1,4 +1,4 @@
-//! Trees: the hierarchy, computed from all known operations, and tree edits.
+//! The model of the tree CRDT: its hierarchy, computed from a replica's operations, and its edits.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::{Holds, Key, OpId, Place, What};
 /// The hierarchy of a tree.
 #[derive(Default)]
 pub(crate) struct Shape {
-    /// Each node's parent, and the cell that assigns it.
+    /// Each node's parent, and the operation (creation or move) that assigned that parent.
     pub(super) spots: BTreeMap<OpId, Spot>,
     children: BTreeMap<Option<OpId>, Vec<OpId>>,
 }
@@ -19,7 +19,7 @@ pub(crate) struct Shape {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Spot {
     pub(super) under: Option<OpId>,
-    /// `None` if the node has no live cell, or if each of its cells would form a cycle.
+    /// The creation or move that positions the node. `None` if none of them is live, or if each would form a cycle.
     pub(super) cell: Option<OpId>,
 }
 
@@ -79,7 +79,7 @@ impl Shape {
 }
 
 impl View<'_> {
-    /// All known nodes, including deleted ones.
+    /// All nodes that the replica has received, including deleted ones.
     pub(crate) fn all_nodes(&self, tree: Place) -> Vec<OpId> {
         let mut nodes = self.walk(tree);
         nodes.retain(|&cell| matches!(self.holds(cell), Holds::Node { .. }));
@@ -95,7 +95,7 @@ impl View<'_> {
                 shape.spots.insert(cell, Spot::default());
             }
         }
-        // Apply moves from newest to oldest, then the parents that the nodes were created under.
+        // Assign parents by priority: moves from newest to oldest, then the parent under which each node was created.
         let living = order
             .iter()
             .copied()
@@ -168,8 +168,9 @@ impl Edit<'_> {
         Ok(())
     }
 
-    /// The live cells between which the child at `index` is inserted. It goes directly after its previous sibling. An
-    /// only child goes after its parent, and any other first child at the start of the sequence.
+    /// The neighbours, in the tree's underlying sequence, of a child inserted at `index`. The child directly follows
+    /// its previous sibling. An only child follows its parent, and any other first child is put at the start of the
+    /// sequence.
     fn around_node(
         &self,
         tree: Place,
@@ -188,7 +189,7 @@ impl Edit<'_> {
         let left = match index {
             0 if siblings.is_empty() => under.and_then(cell),
             0 => None,
-            // Siblings without a cell sort last.
+            // Siblings that have no live position in the sequence sort last, so skip them.
             _ => {
                 let before = siblings.get(..index).ok_or(Refused)?;
                 before.iter().rev().find_map(|&node| cell(node))

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// A fuzz target's name and what it calls.
+/// A fuzz target's name and the function that checks one input.
 pub(crate) type Target = (&'static str, fn(&[u8]));
 
 /// A target's folder under `fuzz/`.

@@ -35,13 +35,13 @@ pub(crate) enum Do {
     Add(Value),
     Remove(Value),
     Count(i64),
-    /// The wrapped deletion, done with the erase API.
+    /// Performs the wrapped deletion with the erase API, which also removes the content from history.
     Erase(Box<Do>),
     /// Erases the container itself.
     EraseContainer,
 }
 
-/// Resolves a draw to a container and an edit of it.
+/// Turns the random numbers in `draw` into a container and an edit of that container.
 pub(crate) fn choose(edit: &mut model::Edit<'_>, draw: &Draw) -> (Place, Do) {
     let place = walk(edit, draw);
     let kind = edit.history().names[place].kind;
@@ -286,8 +286,8 @@ pub(crate) fn on_model(edit: &mut model::Edit<'_>, place: Place, what: &Do) -> R
 }
 
 impl Do {
-    /// Whether the edit erases. It may then use one more dot than the model predicts, to announce the erasure. Whether
-    /// it does depends on what the replica has garbage-collected.
+    /// Whether the edit erases content. The engine may then use one more dot than the model predicts, to announce the
+    /// erasure. Whether it uses that dot depends on what the replica has garbage-collected.
     pub(crate) fn erases(&self) -> bool {
         matches!(self, Do::Erase(_) | Do::EraseContainer)
     }
@@ -372,7 +372,7 @@ pub(crate) fn dot_of(history: &History, op: OpId) -> Dot {
     Dot::new(ReplicaId::new(replica), seq)
 }
 
-/// Replaces a range with the most specific method that applies.
+/// Replaces a range of a text, and uses the plain insertion or deletion method where that is enough.
 fn in_text(node: NodeEdit<'_>, range: Range<usize>, new: &str) -> Result<(), EditError> {
     let mut text = TextEdit::from(node);
     if range.start == range.end {

@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    /// Checks what `to_value` does not show: conflicts, and containers hidden by another entry at the same key.
+    /// Compares with the model what `to_value` omits: conflicting values, and containers hidden by another entry at the same key.
     pub(super) fn check_everything(&self) {
         let Peer { doc, model, .. } = &self.peers[0];
         let view = View::of(&self.history, model);
@@ -134,7 +134,8 @@ impl World {
         keys
     }
 
-    /// Checks a new replica that receives the sent deltas in random order, then in order, and finally syncs the rest.
+    /// Checks a new replica. It receives all sent deltas in random order, then again in order, and finally syncs any
+    /// remaining changes.
     pub(super) fn check_newcomer(&mut self, seed: u64) {
         let id = self.new_id();
         self.peers.push(Peer {

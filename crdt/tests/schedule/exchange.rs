@@ -14,7 +14,7 @@ use crate::model::{self, OpId, OpSet};
 const ASKING_MAX: usize = 4;
 
 impl World {
-    /// Records a delta as sent.
+    /// Encodes a delta and adds it to the sent deltas, which later steps can deliver.
     pub(super) fn send(&mut self, delta: &Delta, living: OpSet) {
         let bytes = delta.encode();
         let read = decode(&bytes);
@@ -52,8 +52,8 @@ impl World {
         assert!(to.version().includes(from.version()), "synced, and behind");
     }
 
-    /// Merges a delta, which must be rejected if it leaves a gap and accepted otherwise. Returns the missing anchors if
-    /// the replica has garbage-collected tombstones that the delta needs.
+    /// Merges a delta. It must be rejected if the replica lacks earlier changes that it depends on, and accepted
+    /// otherwise. If the replica has garbage-collected tombstones that the delta needs, returns their IDs.
     fn merge(
         &mut self,
         to: usize,
@@ -67,7 +67,7 @@ impl World {
         let is_new = !version.includes(delta.to());
         let is_gap = is_new && !version.includes(delta.from());
         let lot = version.digest();
-        // Run these checks only on a sample: cloning the document costs as much as the rest of the step.
+        // Run the expensive checks on only a sample of merges: cloning the document costs as much as the rest of the step.
         let care = self.care == Care::Full;
         let refused = is_gap || !is_new || self.reclaimed;
         let saved = (refused && (care || lot % 8 == 1)).then(|| peer.doc.save());
@@ -134,7 +134,8 @@ impl World {
                 dot_of(history, op)
             );
         }
-        // A reloaded replica continues from its own latest timestamp that is still live at the sender.
+        // A reloaded replica can receive its own earlier operations. Its clock then advances to the latest of them that
+        // is still live at the sender.
         let told = living.iter();
         let told = told.filter(|op| is_in(op, delta.to()) && !is_in(op, delta.from()));
         model.stamp = model.stamp.max(history.last_stamp(told, model.id));

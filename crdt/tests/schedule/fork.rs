@@ -1,6 +1,6 @@
-//! Undo and redo, tested on a throwaway fork of some replicas.
+//! Tests undo and redo on a "fork": throwaway clones of some replicas.
 //!
-//! The engine chooses the IDs of restored content, so the model cannot follow a fork. The model can still predict each
+//! The engine chooses the IDs of restored content, so the model cannot track a fork. The model can still predict each
 //! undo of a replica that has merged nothing since the undone edits. For every replica, the fork checks that undo
 //! preserves other replicas' content and that all replicas converge.
 
@@ -15,10 +15,10 @@ use super::world::World;
 use crate::model::{History, Key, Name, Replica, View, What, TOP};
 use crate::support;
 
-/// The number of replicas in a fork. More replicas would need more steps to produce conflicts.
+/// The maximum number of replicas that are cloned for an undo test. More replicas would need more steps to produce conflicts.
 const REPLICAS_MAX: usize = 3;
 
-/// A step in a fork. Replica indexes wrap around.
+/// One step of an undo test on cloned replicas. Replica indexes are taken modulo the number of replicas.
 #[derive(Clone, Debug)]
 pub(crate) enum Act {
     Undo(usize),
@@ -60,8 +60,8 @@ impl Undo {
 struct Fork {
     world: support::World,
     undos: Vec<Option<Undo>>,
-    /// The highest character count of a replica after an undo, by text and replica ID. The undo may have restored
-    /// characters under that ID, which their original author can still undo.
+    /// For each text and replica ID, the most characters attributed to that ID after one of its undos. An undo restores
+    /// characters under the undoing replica's ID, but their original author may still remove them by undoing.
     typed_again: BTreeMap<(usize, ReplicaId), usize>,
     paths: Vec<Path>,
     now: u64,
@@ -120,7 +120,7 @@ impl World {
         }
     }
 
-    /// Compares a document with the model's view of the state `known`.
+    /// Compares a cloned document with the state of the model replica `known`.
     fn check_fork(&self, doc: &Doc, known: &Replica, what: &str) {
         let view = View::of(&self.history, known);
         let (shown, expected) = (doc.to_value(), view.value(TOP));
@@ -161,7 +161,7 @@ impl Fork {
         }
     }
 
-    /// Undoes or redoes one step. Returns whether there was one.
+    /// Undoes or redoes one step. Returns `false` if there was no step to undo or redo.
     fn undo(&mut self, who: usize, is_undo: bool) -> bool {
         let doc = &mut self.world.docs[who];
         let Some(undo) = &mut self.undos[who] else {
@@ -205,8 +205,8 @@ impl Fork {
     }
 }
 
-/// Whether every map key has at most one entry, and every counter has room for redone increments. With several entries,
-/// timestamps decide which one is visible.
+/// Whether the state is simple enough for the model to predict an undo: no map key has conflicting entries (timestamps
+/// would decide which is visible), and no counter would overflow if its increments were redone.
 fn is_plain(history: &History, known: &Replica) -> bool {
     let mut keys = BTreeSet::new();
     known.living().iter().all(|op| match &history.ops[op].what {
@@ -224,8 +224,8 @@ fn is_plain(history: &History, known: &Replica) -> bool {
     })
 }
 
-/// Whether a deleted element or node has live content. Once that content is deleted too, garbage collection can drop
-/// the element, and undo has nothing to restore the content into.
+/// Whether a deleted list element or tree node still has live content. Once that content is deleted too, garbage
+/// collection can drop the element, and undo cannot restore the content.
 fn has_kept(history: &History, known: &Replica) -> bool {
     let living = known.living();
     let is_kept = |place: usize| match history.names[place].key {
@@ -236,9 +236,11 @@ fn has_kept(history: &History, known: &Replica) -> bool {
     homes.any(|home| history.upwards(home).into_iter().any(is_kept))
 }
 
-/// The dots of the elements, nodes and values that other replicas wrote, and the number of characters by text and
-/// replica. Without `full`, [`written`] omits elements and nodes that have content: a deleted one stays visible only
-/// for its content, and disappears with it.
+/// The result of [`written`]: the dots of the elements, nodes and values that other replicas wrote, and the number of
+/// characters for each text and replica.
+///
+/// Unless its `full` argument is set, [`written`] omits elements and nodes that have content. Such an element may
+/// already be deleted, and then disappears together with its content.
 type Written = (BTreeSet<Dot>, BTreeMap<(usize, ReplicaId), usize>);
 
 fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written {

@@ -146,7 +146,7 @@ impl Hunt<'_> {
         *self.at_work[worker].lock().expect("nobody dies with it") = at;
     }
 
-    /// Keeps the failure with the lowest number, so that the result is the same on every machine.
+    /// Records a failure. Only the earliest failing schedule is kept, so that the result is the same on every machine.
     fn failed(&self, number: u64, seed: u64, why: String) {
         self.stop.store(true, Ordering::Relaxed);
         let mut failure = self.failure.lock().expect("nobody dies with it");

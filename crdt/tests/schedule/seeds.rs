@@ -1,4 +1,4 @@
-//! Seeds: initial content that any replica may write and that takes effect once.
+//! Tests `Doc::seed`, which writes initial content that takes effect only once, however many replicas write it.
 
 use driftwood_crdt::{EditError, Expand, Kind, Path, SeedError};
 
@@ -7,7 +7,7 @@ use super::world::World;
 use crate::model::{Edit, Key, Place, Replica, TOP};
 
 impl World {
-    /// Writes one of two seeds. The model treats a seed as a merge from a separate replica.
+    /// Writes one of two sets of initial content with `Doc::seed`. The model treats this as a merge from a separate replica.
     pub(super) fn seed(&mut self, who: usize, which: usize) {
         let which = which % 2;
         let calls = self.calls_of(which);

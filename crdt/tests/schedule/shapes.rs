@@ -1,4 +1,4 @@
-//! Checks what `to_value` does not show: element IDs, tree hierarchies and marks.
+//! Compares with the model what `to_value` omits: element IDs, tree hierarchies and formatting marks.
 
 use driftwood_crdt::{Doc, Dot, Kind};
 

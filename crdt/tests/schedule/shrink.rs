@@ -2,7 +2,7 @@
 
 use super::steps::{Schedule, Step};
 
-/// A schedule of 60 steps takes about 300 attempts.
+/// The maximum number of smaller schedules to try. Shrinking a schedule of 60 steps takes about 300 attempts.
 const ATTEMPTS_MAX: usize = 3_000;
 
 /// Removes replicas, steps and parts of steps while the schedule still fails.
@@ -55,7 +55,7 @@ pub(crate) fn shrink(schedule: &Schedule, fails: impl Fn(&Schedule) -> bool) -> 
     }
 }
 
-/// The number of edits or acts in a step.
+/// The number of parts of a step that shrinking can remove one by one, such as its edits.
 fn draws(step: &Step) -> usize {
     match step {
         Step::Edit { draws, .. } => draws.len(),

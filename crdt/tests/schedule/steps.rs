@@ -10,7 +10,7 @@ use crate::support;
 /// shrinking removes steps.
 #[derive(Clone, Debug)]
 pub(crate) struct Draw {
-    /// The path to a container: a name index and a kind per segment.
+    /// The path to a container. Each segment is an index that selects a name, and a container kind.
     pub way: Vec<(usize, Kind)>,
     pub what: usize,
     pub at: usize,
@@ -18,10 +18,10 @@ pub(crate) struct Draw {
     pub content: usize,
 }
 
-/// One step of a schedule. Replica and delta indexes wrap around.
+/// One step of a random schedule. Replica and delta indexes are taken modulo the number of replicas or deltas.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// A replica edits at time `now`. Uncommitted changes go out with the next commit.
+    /// A replica edits at time `now`. Uncommitted changes are sent with the next commit.
     Edit {
         who: usize,
         now: u64,
@@ -34,7 +34,7 @@ pub(crate) enum Step {
     DeliverNew { to: usize, back: usize },
     /// A replica catches up with another.
     Sync { from: usize, to: usize },
-    /// Like `Sync`, but the delta stays in flight.
+    /// A replica sends the delta that another replica needs to catch up, but the delta is not delivered yet.
     Send { from: usize, to: usize },
     /// A replica is saved and loaded, under the same ID or a new one.
     Reload { who: usize, renamed: bool },
@@ -42,7 +42,7 @@ pub(crate) enum Step {
     Rename { who: usize },
     /// A replica garbage-collects the tombstones that have been unused for `grace` milliseconds.
     Reclaim { who: usize, now: u64, grace: u64 },
-    /// A replica writes a seed.
+    /// A replica writes initial content with `Doc::seed`.
     Seed { who: usize, which: usize },
     /// A replica receives a delta with one corrupted byte.
     Damage {
@@ -51,7 +51,7 @@ pub(crate) enum Step {
         at: usize,
         byte: u8,
     },
-    /// Some replicas undo, redo and edit in a throwaway fork.
+    /// Throwaway clones of some replicas undo, redo and edit. The original replicas are unaffected.
     Fork {
         who: usize,
         now: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Schedule {
     pub steps: Vec<Step>,
 }
 
-/// The bias of one schedule. Edits concentrate on a few containers, so that they conflict.
+/// The random parameters that shape one schedule. They concentrate edits on a few containers, so that the edits conflict.
 struct Habits {
     names: usize,
     roots: Vec<Kind>,
@@ -94,7 +94,7 @@ impl Schedule {
         let mut clock = 1_000;
         let steps = (0..count).map(|_| {
             clock += rng.below(3) as u64;
-            // Sequences record the minute of each write, so cross minute boundaries.
+            // Sometimes advance the clock by up to 200 s, because lists and texts record the time of a write only to the minute.
             if rng.one_in(12) {
                 clock += 1_000 * rng.between(1, 200) as u64;
             }

@@ -18,7 +18,7 @@ pub(super) struct Peer {
     /// The sequence number of the last committed local change.
     pub(super) committed: u64,
     pub(super) canonical: Option<Vec<u8>>,
-    /// Set for every second replica.
+    /// The undo state. Only every second replica has one.
     pub(super) undo: Option<Undo>,
 }
 
@@ -34,16 +34,16 @@ impl Peer {
 /// How often a replica is compared with the model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Care {
-    /// Every few steps and at the end. A divergence rarely heals by itself.
+    /// Compare every few steps and at the end. That is enough, because a divergence rarely disappears by itself.
     Quick,
-    /// After every step.
+    /// Compare after every step.
     Full,
 }
 
 /// A sent delta.
 pub(super) struct Sent {
     pub(super) bytes: Vec<u8>,
-    /// `bytes`, decoded.
+    /// The decoded form of the sent bytes.
     pub(super) delta: Delta,
     /// The sender's live operations.
     pub(super) living: OpSet,
@@ -53,7 +53,7 @@ pub(super) struct World {
     pub(super) history: History,
     pub(super) peers: Vec<Peer>,
     pub(super) sent: Vec<Rc<Sent>>,
-    /// The operations of each seed that has been written.
+    /// The model operations of each set of initial content (`Doc::seed`) that has been written.
     pub(super) seeds: BTreeMap<usize, Vec<OpId>>,
     /// Whether any replica has dropped tombstones that a delta may need.
     pub(super) reclaimed: bool,
@@ -250,7 +250,7 @@ impl World {
             let mut edit = twin.edit(now);
             for (place, what, _) in &calls {
                 let path = path_of(&self.history, *place);
-                // Invalid edits fail on the twin too.
+                // Repeat the edit on a clone. Ignore errors: an edit that was invalid on the original fails here too.
                 let _ = on_doc(&mut edit, &self.history, &path, what);
             }
             assert_eq!(edit.commit_encoded(), delta.encode(), "other bytes at once");
@@ -333,7 +333,7 @@ impl World {
         };
         let old = self.name(who);
         self.tell(|| format!("{old:?} is saved and loaded as r{id:x}"));
-        // Save for the replica's own version, for the next replica's version, or for a part of that version.
+        // Vary the version passed to `save_for`: this replica's own, the next replica's, or the next replica's without one entry.
         let (count, lot) = (self.peers.len(), self.peers[who].doc.version().digest());
         let behind = self.peers[(who + usize::from(lot % 4 > 0)) % count]
             .doc

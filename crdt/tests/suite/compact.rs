@@ -121,7 +121,7 @@ fn corrupted_compact_deltas_are_harmless() {
                     continue;
                 };
                 let own = delta.encode();
-                // The older encoding names the container of an element with a Fugue parent. Here that name is empty.
+                // A flipped bit can yield the older encoding, which also includes the container's name. Here that name is empty.
                 let is_named = own == bytes && altered[at] == 0;
                 assert!(own == altered || is_named, "{name}: one encoding");
                 assert_eq!(Delta::decode(&own), Ok(delta.clone()), "{name}");
@@ -133,7 +133,7 @@ fn corrupted_compact_deltas_are_harmless() {
     }
 }
 
-/// The second write within a millisecond has a nonzero timestamp counter.
+/// Compares two writes within one millisecond. Only the second has a nonzero timestamp counter.
 #[test]
 fn zero_timestamp_counter_takes_no_bytes() {
     let mut ada = doc(ADA);
@@ -223,7 +223,7 @@ fn full_encoding_of_compact_delta_is_rejected() {
     out.varint(NOW / 60_000);
     out.byte(1);
     out.u64_le(ADA);
-    // From 1 to 2: a removal of the first by the second.
+    // The delta covers sequence number 2, which removes the content written by sequence number 1.
     let rest = |len: u8| [1, 1, 1, 1, 1, 0, 1, 4, 0, 1, 2, len];
     let head = out.into_vec();
     let of = |len| Delta::decode(&[&head[..], &rest(len)].concat());
@@ -231,7 +231,7 @@ fn full_encoding_of_compact_delta_is_rejected() {
         of(1).unwrap_err().reason(),
         "non-canonical delta: compact encoding required"
     );
-    // Older versions wrote a removal of several runs in full, so that form still decodes.
+    // Older versions used the full encoding for a removal of several runs, so that encoding must still decode.
     let two = [&head[..], &[1, 3, 1, 1, 1, 0, 1, 8, 0, 2, 2, 4, 1, 1]].concat();
     let delta = Delta::decode(&two).unwrap();
     let bytes = delta.encode();
@@ -287,7 +287,7 @@ fn large_delta_is_compressed_and_round_trips() {
     }
 }
 
-/// This text compresses beyond the decoder's expansion limit. It is still compressed, as far as the limit allows.
+/// This text would compress beyond the ratio that the decoder accepts. The encoder must still compress it, up to that ratio.
 #[test]
 fn prepended_text_is_compressed() {
     for (letters, part) in [(6_000, 2), (100_000, 1)] {

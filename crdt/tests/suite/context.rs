@@ -13,7 +13,7 @@ fn sharing_before_commit_keeps_dependencies() {
     a.merge(&c.delta_since(a.version())).unwrap();
     drop(a.edit(2).commit());
     let delta = write(&mut a, 3, |e| e.text("t").insert(2, "!").unwrap());
-    // b has all of a's earlier changes, but not c's change, on which this one depends.
+    // Replica `b` has all earlier changes of `a`, but lacks the change of `c` that this delta depends on.
     let refused = b.merge(&delta).unwrap_err();
     assert!(matches!(refused, MergeError::Gap { .. }), "{refused}");
 }

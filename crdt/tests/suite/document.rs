@@ -79,7 +79,7 @@ fn conflicts_remain_until_overwritten() {
     exchange(&mut a, &mut b);
     assert_eq!(b.map("meta").get("title"), Some(Item::Value("A".into())));
     assert_eq!(b.map("meta").conflicts("title").len(), 2);
-    // A write replaces the values that it has seen, even if its clock is behind.
+    // A write replaces the values that its replica has already received, even if that replica's clock is behind.
     write(&mut b, 1, |e| e.map("meta").set("title", "C").unwrap());
     exchange(&mut a, &mut b);
     assert_eq!(a.map("meta").get("title"), Some(Item::Value("C".into())));
@@ -400,7 +400,7 @@ fn changes_of_several_merges_combine() {
         let change = driftwood_crdt::ChangeKind::Map(keys);
         assert_eq!(all.of(path), Some(&change), "{path}");
     }
-    // The list and the text are the other two.
+    // Besides the maps in `expected`, the list "l" and the text "t" changed.
     assert_eq!(paths.len(), expected.len() + 2);
     assert_eq!(all.of(&Path::root("m", Kind::List)), None);
     assert_eq!(all.of(&Path::top()), None);
@@ -410,7 +410,7 @@ fn changes_of_several_merges_combine() {
     assert_eq!(again, all);
 }
 
-/// A paste longer than a leaf gets its own leaves at any position, both locally and in a merge.
+/// A paste that exceeds one B-tree leaf is stored in new leaves. It must land at the right position, both locally and in a merge.
 #[test]
 fn long_paste_keeps_its_position() {
     let (mut ada, mut ben) = (doc(1), doc(2));
@@ -429,7 +429,7 @@ fn long_paste_keeps_its_position() {
             doc.assert_invariants();
         }
     }
-    // Delete most of the text, which removes whole leaves.
+    // Delete most of the text, which removes whole B-tree leaves.
     let len = text.chars().count();
     let delta = write(&mut ben, 2_000, |edit| {
         edit.text("t").delete(9..len - 9).unwrap();

@@ -1,4 +1,4 @@
-//! Erased content is in no bytes of any replica that has merged the erasure, and replicas still converge.
+//! Once a replica has merged an erasure, none of its encodings contains the erased content, and replicas still converge.
 
 use std::ops::RangeInclusive;
 
@@ -91,7 +91,7 @@ fn bring(from: &Doc, to: &mut Doc) {
 type Fill = fn(&mut Doc);
 type Erase = fn(&mut Doc);
 
-/// Each case has a name, a function that writes the needle, and a function that erases it.
+/// Each case has a name, a function that writes the marker string `NEEDLE`, and a function that erases it.
 const CASES: [(&str, Fill, Erase); 9] = [
     (
         "a root text",
@@ -224,7 +224,7 @@ fn erased_content_leaves_no_bytes() {
         whole.merge(&there.whole()).unwrap();
         assert_clean(&whole, NEEDLE);
         assert_eq!(whole.canonical(), here.canonical(), "{name}");
-        // So does a delta from a freshly loaded replica.
+        // A delta from a freshly loaded replica also conveys the erasure.
         let loaded = Doc::load(ReplicaId::new(3), &here.save()).unwrap();
         assert_eq!(loaded.canonical(), here.canonical());
         behind.merge(&loaded.delta_since(behind.version())).unwrap();
@@ -240,7 +240,7 @@ fn erasure_outlives_the_removal_log() {
         fill(&mut here);
         bring(&here, &mut there);
         erase(&mut here);
-        // Consecutive changes never remove consecutive dots, so each takes its own entry in the removal log.
+        // Overflow the log of recent removals. Consecutive writes never remove consecutive dots, so each takes its own log entry.
         for i in 0..9_000 {
             let mut edit = here.edit(3);
             let key = (i * i % 1_009 % 37).to_string();
@@ -373,7 +373,7 @@ fn corrupted_erase_deltas_are_harmless() {
     assert_ne!(*here.version(), before);
 }
 
-/// Accepting such an erasure would make journals redact changes that are yet to be written.
+/// Accepting an erasure of dots that do not exist yet would make journals redact future changes.
 #[test]
 fn erasure_of_unknown_dots_is_refused() {
     // A delta with dots 1 and 2 of replica 7. It has no content, and dot 2 erases `len` dots from `start` on.
@@ -417,7 +417,7 @@ fn changes_by(replicas: RangeInclusive<u64>) -> Vec<u8> {
     out.into_vec()
 }
 
-/// Erasing deleted content deletes nothing, but still takes a dot.
+/// Erasing content that is already deleted still takes a dot, so the erasing replica counts against the limit on replicas.
 #[test]
 fn erase_respects_the_replica_limit() {
     type Erase<'a> = &'a dyn Fn(&mut Edit<'_>) -> Result<bool, EditError>;

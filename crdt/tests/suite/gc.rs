@@ -228,7 +228,8 @@ fn offline_replica_merges_after_many_collections() {
     );
 }
 
-/// One retry must supply all anchors. Otherwise the receiver asks for the block and its text in turn, forever.
+/// The answer to the first `MissingAnchors` error must supply all missing tombstones. Otherwise the receiver would
+/// alternate forever between requesting the list element and requesting its text.
 #[test]
 fn insert_in_erased_block_needs_one_retry() {
     let (mut here, mut there) = (doc(1), doc(2));

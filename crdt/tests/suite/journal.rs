@@ -11,7 +11,7 @@ use proptest::prelude::*;
 const NAMES: [&str; 3] = ["a", "b", "c"];
 const NEEDLE: &str = "n33dle";
 
-/// What a reader sees of a document.
+/// The visible content of a document.
 #[derive(Clone, PartialEq, Debug)]
 struct View {
     value: Value,
@@ -50,7 +50,7 @@ fn has(bytes: &[u8], needle: &str) -> bool {
     bytes.windows(needle.len()).any(|w| w == needle.as_bytes())
 }
 
-/// A document, its journal, and its view at each recorded version.
+/// A document, its journal, and the document's visible content at each recorded version.
 struct Kept {
     doc: Doc,
     journal: Journal,
@@ -288,7 +288,7 @@ fn committed(kept: &mut Kept, edit: impl FnOnce(&mut driftwood_crdt::Edit<'_>)) 
     delta
 }
 
-/// Writes the needle repeatedly into maps, texts, lists, a set and a tree, then erases all of it.
+/// Writes the marker string `NEEDLE` repeatedly into maps, texts, lists, a set and a tree, then erases all of it.
 #[test]
 #[allow(clippy::too_many_lines)]
 fn erase_removes_content_from_journals() {
@@ -422,7 +422,8 @@ fn erase_removes_content_from_journals() {
     );
 }
 
-/// The document forgets the dots of deleted content, but a journal keeps them.
+/// A document does not keep the dots of deleted content, but its journal does, so the journal can supply them for a
+/// later erasure.
 #[test]
 fn deleted_content_can_be_erased_later() {
     let mut here = Kept::new(1);
@@ -609,7 +610,7 @@ fn catch_up_handles_erased_anchors() {
     assert_eq!(view(&journal.at(doc.version()).unwrap()), view(&doc));
 }
 
-/// Two replicas that share a text. The second has since appended to it.
+/// Two replicas that share a text. The second replica has appended to it, and the first has not received that edit.
 fn written_on() -> (Doc, Doc) {
     let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     other.edit(1).text("a").insert(0, "hello").unwrap();

@@ -1,4 +1,4 @@
-//! Limit errors identify their limit by type.
+//! An error for an exceeded limit identifies that limit in a form that callers can match on.
 
 use crate::docs::doc;
 use crate::testing::test;

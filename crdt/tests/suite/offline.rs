@@ -4,7 +4,7 @@ use crate::testing::test;
 use driftwood_crdt::{ChangeKind, Changes, Doc, Edit, ReplicaId};
 use proptest::prelude::*;
 
-/// A position, a length to delete and an index into [`WORDS`]. Each wraps around.
+/// A text edit: a position, a length to delete and an index into [`WORDS`]. Each is reduced modulo its valid range.
 type Step = (usize, usize, usize);
 
 /// The strings to insert.
@@ -82,7 +82,8 @@ proptest! {
     ) {
         let mut docs = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         write(&mut docs[0], &base);
-        // Insert last into the shared base, so that the first replica can continue the same run offline.
+        // Make the first replica's last edit before the initial sync an append, so that its offline edits can extend
+        // the same run.
         let len = docs[0].text("text").to_string().chars().count();
         write(&mut docs[0], &[(len, 0, 3)]);
         let known = docs[0].delta_since(docs[1].version());

@@ -126,7 +126,7 @@ proptest! {
                 _ => {
                     let from = at % 4;
                     let delta = texts[from].delta_since(texts[who].version());
-                    // Apply the patches of the merge to the mirror.
+                    // Apply the merge's patches to a plain string that mirrors the text.
                     for patch in texts[who].merge(&delta).unwrap() {
                         let mut chars: Vec<char> = mirrors[who].chars().collect();
                         let inserted = patch.inserted.iter().flat_map(|c| c.as_str().chars());

@@ -1,5 +1,5 @@
-//! A short text that arrives in one piece stays frozen, as its runs and visible content, until it needs its editing
-//! index. Frozen and hydrated texts must behave identically.
+//! A short text that is merged in one piece is stored "frozen": only its runs and visible content. It is "hydrated"
+//! (gets its editing index) on first need. Frozen and hydrated texts must behave identically.
 
 use crate::testing::test;
 use driftwood_crdt::{
@@ -9,7 +9,7 @@ use driftwood_crdt::{
 use driftwood_crdt::{UndoManager, UndoOptions, VersionVector};
 use proptest::prelude::*;
 
-/// The replica, the action and three random parameters, which wrap around.
+/// A random step: the replica, the action and three parameters, each reduced modulo its valid range.
 type Step = (usize, u8, usize, usize, usize);
 
 fn word(number: usize) -> String {
@@ -23,7 +23,7 @@ fn word(number: usize) -> String {
     }
 }
 
-/// Two copies of one replica. In the second, every text is hydrated.
+/// Two copies of one replica. In the second copy, every text is forced to build its editing index.
 struct Twice {
     docs: [Doc; 2],
     undo: [UndoManager; 2],
@@ -79,7 +79,7 @@ impl Twice {
             assert!(one.encode_since(since) == other.encode_since(since));
             assert_eq!(news(one, since), news(other, since));
         }
-        // Check a clone, because the check hydrates the texts.
+        // Check a clone, because the check builds each text's editing index, which this copy must not get.
         #[cfg(debug_assertions)]
         one.clone().assert_invariants();
         if self.past.last() != Some(one.version()) {
@@ -88,7 +88,7 @@ impl Twice {
     }
 }
 
-/// Hydrates every text by attempting an out-of-bounds insertion.
+/// Forces every text to build its editing index, by attempting an out-of-bounds insertion.
 fn build_all(doc: &mut Doc, now: u64) {
     let blocks = doc.list("page").len();
     let full: Vec<usize> = (0..blocks)
@@ -294,7 +294,8 @@ fn play(steps: &[Step]) {
     }
 }
 
-/// A redo emits one patch per stored piece of the text that it restores, and the two copies split the text differently.
+/// A redo emits one patch per stored piece of the restored text. Texts with and without an editing index store
+/// different pieces, so their patches match only after adjacent ones are joined.
 #[test]
 fn redo_of_a_long_insertion_has_equivalent_patches() {
     play(&[
@@ -308,7 +309,7 @@ fn redo_of_a_long_insertion_has_equivalent_patches() {
     ]);
 }
 
-/// The same for a text that returns with its list element.
+/// A redo that restores a list element with its text must emit equivalent patches whether or not the text has an editing index.
 #[test]
 fn redo_of_a_block_has_equivalent_patches() {
     play(&[

@@ -1,4 +1,4 @@
-//! The join laws for each primitive CRDT, used without a document.
+//! Merging is commutative, associative and idempotent for each primitive CRDT, used without a document.
 
 use crate::testing::test;
 use driftwood_crdt::{Change, Delta, DotStore, LwwMap, MvRegister, OrSet, PnCounter, ReplicaId};
@@ -53,7 +53,7 @@ where
         twice.merge(delta).expect("nothing is missing");
     }
     assert_eq!(show(twice.store()), show(one.store()), "idempotent");
-    // Merging the individual deltas, each as soon as it has no gap, gives the same state.
+    // Merging the individual deltas, each as soon as its dependencies are merged, gives the same state.
     let mut step_by_step = Replicated::<S>::new(ReplicaId::new(9));
     for _ in 0..=deltas.len() {
         for delta in deltas.iter().rev() {

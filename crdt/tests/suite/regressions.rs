@@ -174,8 +174,8 @@ fn undo_restores_parent_and_moved_child() {
     assert_eq!(a.to_value(), before);
 }
 
-/// A move and the deletion of the node's original parent are separate steps, with many restorations between their
-/// undos.
+/// One undo step moves a node, and the next deletes its original parent. Hundreds of other deletions are undone between
+/// the undos of these two steps.
 #[test]
 fn node_returns_to_parent_after_many_undos() {
     let mut a = doc(1);
@@ -275,21 +275,21 @@ fn redo_repeats_move_over_concurrent_moves() {
     assert_eq!(a.to_value(), after);
 }
 
-/// A move of an unknown element can refer to a replica that has made no changes.
+/// A move of an element that was never received can refer to a replica that has made no changes. Encodings must still list it.
 #[test]
 fn replica_without_changes_is_encoded() {
     let mut ada = doc(7);
     write(&mut ada, 0, |e| e.list("").push(1).unwrap());
     let seen = ada.version().get(ReplicaId::new(7));
     let mut moved = Writer::new();
-    // Full form with timestamps from minute 0; two replicas; one change after all of Ada's.
+    // Header: full encoding, timestamps from minute 0, two replicas, and one change that follows all of Ada's.
     moved.raw(&[0x0a, 0, 2]);
     moved.u64_le(3);
     moved.u64_le(7);
     moved.raw(&[1, 1]);
     moved.varint(seen);
     moved.raw(&[1, 1, 1]);
-    // The list "" with a one-element run: a move of element 5 of the other replica. No removals.
+    // Content: the list named "" with one entry, a move of element 5 of the other replica. The delta has no removals.
     moved.raw(&[2, 0, 0x11, 0, 0]);
     moved.raw(&[1, 3, 1, 1]);
     moved.varint(seen);
@@ -298,7 +298,8 @@ fn replica_without_changes_is_encoded() {
     sync(&ada, &mut ben);
     ben.merge(&Delta::decode(&moved.into_vec()).unwrap())
         .unwrap();
-    // The first round encodes one writer and the second two. Both must also list the referenced replica.
+    // The document has one writer in the first round and two in the second. Both encodings must also list replica 3,
+    // which only the move refers to.
     for _ in 0..2 {
         let whole = ben.canonical();
         assert!(whole.windows(8).any(|id| id == 3u64.to_le_bytes()));
@@ -351,7 +352,7 @@ fn survivor_stays_while_its_value_is_replaced() {
     sync(&a, &mut b);
     sync(&b, &mut a);
     for times in [1, 2] {
-        // The single write takes the fast path.
+        // Test one write and two writes per edit, because an edit with a single write takes a fast path.
         write(&mut a, 2, |e| {
             let mut list = e.list("l");
             let mut map = list.map(1).unwrap();
@@ -464,7 +465,7 @@ fn an_embed_may_be_null() {
     assert_eq!(doc.text("t").segments()[0].embed, Some(Value::Null));
 }
 
-/// The dots of these sets span several chunks of the dot index.
+/// The sets have enough elements to span several chunks of the index that maps each dot to its container.
 #[test]
 fn delete_from_one_of_many_sets() {
     let (mut doc, mut other) = (doc(1), doc(2));
@@ -507,12 +508,13 @@ fn resurrected_key_is_reported() {
     assert!(matches!(told, Some(ChangeKind::Map(keys)) if keys.contains("milk")));
 }
 
-/// The generator of random edits must not hide an error, or the tests skip their checks of a refused edit.
+/// The generator of random edits must return the error of a refused edit. Otherwise the tests would skip their checks
+/// for that case.
 #[test]
 fn random_edit_reports_a_refused_move() {
     let mut doc = doc(1);
     doc.edit(0).tree("a").create(None, 0).unwrap();
-    // These selectors all move the only node under itself.
+    // Each of these values of `what` selects a move of the only node under itself.
     for what in (25..=u8::MAX).step_by(28) {
         let moved = crate::support::edit(&mut doc, |doc| doc.edit(1), what, 0, 1, 1);
         assert!(moved.is_err(), "{what}");

@@ -110,7 +110,7 @@ fn adjacent_equal_marks_are_stored_once() {
     ];
     let mut doc = doc(1);
     apply(&mut doc, Unit::Utf16, &ops);
-    // The characters, the text's existence mark, two bold marks and one italic mark.
+    // The live operations are the characters, the record of the text's creation, two bold marks and one italic mark.
     assert_eq!(doc.live_len(), "To be or not to be".len() + 1 + 3);
     // No existing mark reaches the end of the text, so this insertion needs only one new mark.
     apply(&mut doc, Unit::Utf16, &[retain(18), insert("?", bold())]);
@@ -157,7 +157,7 @@ fn line_format_does_not_expand() {
         &[insert("Tides", Marks::new()), insert("\n", header)],
     );
     let marked = doc.live_len();
-    // If it expanded, every new line would need a mark that clears the format.
+    // Insert a plain line after the header. If the header mark expanded, this line would need an extra mark to clear the format.
     apply(
         &mut doc,
         Unit::Chars,

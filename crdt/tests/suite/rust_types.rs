@@ -154,15 +154,15 @@ proptest! {
         assign(&mut a, "trip", &ann);
         assign(&mut b, "trip", &ben);
         exchange(&mut a, &mut b);
-        // Required fields of the trip survive. A day may lose fields if one replica deletes it while the other edits
-        // it.
+        // The required fields of the `Trip` survive the merge. One of its days may lose fields if one replica deletes
+        // that day while the other edits it.
         let kept: BTreeMap<String, Value> = a.map("trip").read().unwrap();
         prop_assert_eq!(kept["title"] == to_value(&ann.title).unwrap()
             || kept["title"] == to_value(&ben.title).unwrap(), true);
         from_value::<Transport>(&kept["by"]).unwrap();
         let both = ann.likes.0 + ben.likes.0 - base.likes.0;
         prop_assert_eq!(&kept["likes"], &Value::Int(both));
-        // The next assignment repairs any merge result.
+        // Whatever the merge produced, assigning a complete value makes the map a valid `Trip` again.
         assign(&mut a, "trip", &base);
         prop_assert_eq!(a.map("trip").read::<Trip>().unwrap(), base);
     }

@@ -88,7 +88,7 @@ proptest! {
 proptest! {
     #![proptest_config(crate::testing::cases(48))]
 
-    /// The chunked encoding of a full state equals its delta, and merges into empty and non-empty documents.
+    /// A full state that is encoded in chunks decodes to the same delta, and merges into both empty and non-empty documents.
     #[test]
     fn chunked_full_state_merges_anywhere(
         before in strokes(),
@@ -142,7 +142,7 @@ fn extreme_texts_round_trip() {
             let text = "a".repeat(3 << 20);
             doc.edit(0).text("t").insert(0, &text).expect("the start");
         },
-        // Several such texts, and one that is too short for a chunk.
+        // Several highly compressible texts, and one text that is too short to get its own chunk.
         |doc| {
             for name in ["a", "b", "c"] {
                 let text = "a".repeat(500_000);
@@ -181,7 +181,8 @@ fn extreme_texts_round_trip() {
 /// Enough keys to fill several chunks.
 const KEYS: usize = if cfg!(debug_assertions) { 70 } else { 9_000 };
 
-/// An action on a large map. The fields are the replica, the first key in thousandths, and the number of keys.
+/// An action on a large map. The fields are the replica, the first key's position (in thousandths of all keys), and the
+/// key count.
 #[derive(Clone, Debug)]
 enum Turn {
     Set(usize, usize, usize),
@@ -270,7 +271,7 @@ proptest! {
     }
 }
 
-/// A reloaded replica continues after its own latest timestamp, whichever chunk holds it.
+/// A reloaded replica's clock continues from its own latest timestamp, whichever chunk of the snapshot holds that timestamp.
 #[test]
 fn timestamps_continue_after_loading_large_map() {
     let mut doc = doc(1);
@@ -320,7 +321,7 @@ fn with_checksum(content: &[u8]) -> Vec<u8> {
 /// Loads arbitrary bytes and exercises the text. Returns whether they loaded.
 fn try_it(saved: &[u8]) -> bool {
     let loaded = Doc::load(ReplicaId::new(9), saved);
-    // The same bytes are a valid delta exactly if they are a valid snapshot.
+    // The bytes after the header must merge as a delta if and only if the snapshot loads.
     let sent = &saved[START..];
     let mut merged = Doc::new(ReplicaId::new(9));
     assert_eq!(merged.merge_without_events(sent).is_ok(), loaded.is_ok());
@@ -352,7 +353,7 @@ fn corrupted_chunks_are_harmless() {
     let saved = doc.save();
     let (head, page, rest) = taken_apart(&saved);
     assert!(try_it(&sealed((&head, &page, &rest))), "compressed or not");
-    // Corrupt all column bytes, but only the first few bytes of the text that follows them.
+    // Corrupt each byte of the chunk's run metadata, but only the first few bytes of the characters that follow it.
     let columns = page.len() - doc.text("t").to_string().len();
     let (mut sound, mut refused) = (0, 0);
     for at in 0..(columns + 9) {
@@ -390,7 +391,8 @@ fn inconsistent_chunks_are_rejected() {
     );
 }
 
-/// Each chunk is valid alone. They come from two documents that wrote the same keys in opposite orders under one ID.
+/// Combines chunks from two documents that wrote the same keys in opposite orders under one replica ID. Each chunk is
+/// valid alone, but together they use a dot twice.
 #[test]
 fn dot_in_two_map_chunks_is_rejected() {
     let saved = [false, true].map(|is_backwards| {
@@ -438,7 +440,8 @@ fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
     (head, pages, &bytes[input.offset()..])
 }
 
-/// Each chunk is valid alone. A misplaced or too new chunk is detected in the first and in the last position.
+/// Each chunk is valid alone. Loading must detect a chunk that is out of order or newer than the snapshot's version,
+/// whether it is the first or the last chunk.
 #[test]
 fn misordered_or_future_map_chunks_are_rejected() {
     let mut doc = doc(1);

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use crate::testing::test;
 
-/// An action on a list of blocks. `block` is a position in thousandths of the length.
+/// An action on a list of editor blocks. `block` selects one by its position, in thousandths of the list's length.
 #[derive(Clone, Debug)]
 struct Turn {
     who: usize,
@@ -213,7 +213,8 @@ fn clones_have_independent_encoding_caches() {
     assert_eq!(shown, ["oneblock 3", "otherblock 3"]);
 }
 
-/// Large texts, lists and maps all get chunks in a snapshot, but only some do in a delta.
+/// A snapshot stores every large text, list and map in chunks, whereas a delta does so for only some of them. Both must
+/// also carry the small containers.
 #[test]
 fn small_containers_coexist_with_chunks() {
     let mut page = Page::new();

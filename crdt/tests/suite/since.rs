@@ -1,4 +1,4 @@
-//! `changes_since`, `blame` and seeds.
+//! Tests of `changes_since`, `blame`, and initial content written with `Doc::seed`.
 
 use crate::testing::test;
 use driftwood_crdt::{
@@ -131,12 +131,12 @@ fn changes_since_covers_every_container_kind() {
     let tree = news.of(&Path::root("tree", Kind::Tree));
     assert!(matches!(tree, [Difference::NodeDeleted { node, by: BEN, .. }] if Some(*node) == made));
 
-    // A snapshot omits the removal log, so the result is marked incomplete.
+    // A snapshot omits the log of recent removals, so `changes_since` on a loaded document is marked incomplete.
     let loaded = Doc::load(ANN, &ann.save()).unwrap();
     assert!(!loaded.changes_since(&away).complete);
 }
 
-/// The deletion removes a newer value than the one that existed at `before`.
+/// The key is overwritten and then deleted, so the deletion removes a newer value than the one at the version being compared.
 #[test]
 fn overwritten_then_deleted_key_is_reported() {
     let mut ann = Doc::new(ANN);
@@ -183,7 +183,8 @@ fn moved_then_deleted_element_is_reported() {
     );
 }
 
-/// A delta omits values that were written and removed within its range. A peer that has some of them gets a full state.
+/// A delta omits values that were both written and removed within its version range. A peer that received some of those
+/// values gets a full state instead.
 #[test]
 fn delta_omits_transient_values() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
@@ -212,14 +213,14 @@ fn delta_omits_transient_values() {
         .unwrap();
     assert_eq!(ben.canonical(), ann.canonical());
 
-    // Ben knows about every deletion of content that existed at `away`.
+    // Ben can report every deletion of content that existed at the version `away`.
     let news = ben.changes_since(&away);
     assert!(news.complete);
     let gone = |what: &&Difference| matches!(what, Difference::Deleted { key, by: ANN, .. } if key == "old");
     let meta = news.of(&Path::root("m", Kind::Map));
     assert_eq!(meta.iter().filter(gone).count(), 1, "{meta:?}");
 
-    // Ben cannot tell which of Cat's values were removed, only that she is behind.
+    // Ben's delta omitted the overwritten values that Cat received, so Ben cannot list all changes since Cat's version.
     assert!(!ben.changes_since(cat.version()).complete);
     sync(&ben, &mut cat);
     assert_eq!(cat.canonical(), ann.canonical());
@@ -277,7 +278,7 @@ fn seeding_ten_times_is_seeding_once() {
     assert_eq!(docs[0].to_value(), one);
     assert_eq!(docs[0].version().len(), 1);
 
-    // Seeding again restores no deleted content, and user edits win over the seed.
+    // Writing the initial content again restores no deleted content, and user edits win over the initial content.
     write(&mut docs[0], 1, |e| {
         e.text("body").delete(0..5).unwrap();
         e.map("meta").map("deep").set("k", 2).unwrap();
@@ -380,7 +381,7 @@ fn deleting_last_key_of_element_is_reported() {
         };
         assert!(matches!(&gone[..], [Difference::Deleted { key, .. }] if key == "k"));
     }
-    // The empty map is not part of the state.
+    // The map that is now empty must not affect the encoding: a reloaded document has the same bytes.
     let loaded = Doc::load(BEN, &ann.save()).unwrap();
     assert_eq!(loaded.canonical(), ann.canonical());
     assert_eq!(loaded.save(), ann.save());

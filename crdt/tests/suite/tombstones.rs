@@ -1,4 +1,4 @@
-//! Garbage collection can be resumed after a reload and reversed, in every kind of container.
+//! In every kind of container, garbage collection can resume after a reload, and collected tombstones can be restored.
 
 use crate::support::{self, Step, World};
 use driftwood_crdt::{Doc, ReplicaId};

@@ -27,7 +27,7 @@ struct Case {
     ben: Doc,
     now_ms: u64,
     deltas: Vec<Vec<u8>>,
-    /// A delta that fails with `MissingAnchors` if it is merged before the last one.
+    /// A delta that fails with `MissingAnchors` if the reader merges it before the case's last delta.
     refused: Option<Vec<u8>>,
 }
 
@@ -217,7 +217,7 @@ fn sequences() -> [Case; 5] {
     [list, moves, text, marks, embeds]
 }
 
-/// Editors expect an embed to be an object with one member.
+/// A map with a single entry, which is the form that editors expect for an embed.
 fn object(name: &str, value: &str) -> Value {
     let entry = (name.to_owned(), Value::from(value));
     Value::Map(std::iter::once(entry).collect())
@@ -293,7 +293,7 @@ fn seed() -> Case {
         .ben(|e| e.list("l").delete(0..1))
 }
 
-/// Enough containers for the wide encoding, in which containers share columns.
+/// A case with enough containers to trigger the "wide" delta encoding, in which all containers share the same columns.
 fn page() -> Case {
     Case::new("a page of blocks that two wrote")
         .ada(|e| {
@@ -469,8 +469,8 @@ fn golden_bytes_round_trip() {
     }
 }
 
-/// Older encodings use the full form for edits that create containers, and name the container of an element that has a
-/// Fugue parent.
+/// Older deltas are longer in two ways: an edit that creates containers uses the full encoding instead of the compact
+/// one, and an insertion includes its container's path even if it has a Fugue parent.
 #[test]
 fn older_longer_encodings_still_decode() {
     let golden = golden();
@@ -499,7 +499,7 @@ fn read_as_today(before: &Json, golden: &[Json]) {
     assert_eq!(hex(&doc.canonical()), case["canonical"]);
 }
 
-/// The same edits still produce the same bytes and the same result.
+/// The edits of each case still produce the bytes and the result that the vector file records.
 #[test]
 fn generated_cases_match_the_file() {
     for (case, golden) in cases().iter().zip(golden()) {

@@ -3,7 +3,7 @@
 use driftwood_crdt::{Delta, Doc, Edit, EditError, Expand, Kind, MergeError};
 use driftwood_crdt::{ReplicaId, Unit, Value};
 
-/// One random step of a schedule. Indexes wrap around.
+/// One random step of a schedule. Replica and delta indexes are taken modulo the number of replicas or deltas.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
     /// An edit: the replica, the kind of edit, and three random parameters.
@@ -16,7 +16,7 @@ pub(crate) enum Step {
     Reload(usize),
     /// A replica garbage-collects all tombstones that it does not need, even if other replicas still do.
     Reclaim(usize),
-    /// A replica writes the seed.
+    /// A replica writes the initial content with `Doc::seed`.
     Seed(usize),
 }
 
@@ -70,8 +70,8 @@ impl World {
         match *step {
             Step::Edit(who, what, a, b, c) => {
                 self.now += 20_011;
-                // The step crosses minute boundaries often. Each replica also has a small clock
-                // skew.
+                // The clock advances 20 s per edit, so that edits often fall into different minutes. Each replica also
+                // has a small clock skew.
                 let now = self.now + (who % count) as u64 * 37;
                 let doc = &mut self.docs[who % count];
                 let before = doc.canonical();
@@ -166,7 +166,7 @@ impl World {
         self.docs.iter().for_each(Doc::assert_invariants);
     }
 
-    /// Equal versions must mean equal state, at any time.
+    /// Asserts that any two replicas with equal version vectors have equal state.
     pub(crate) fn assert_equal_where_versions_are(&self) {
         for (i, a) in self.docs.iter().enumerate() {
             for b in &self.docs[i + 1..] {

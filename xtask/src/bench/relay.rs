@@ -12,7 +12,7 @@ use std::process::Command;
 const PROGRAM: &str = "driftwood-bench-relay";
 const PEERS: [&str; 3] = ["y-websocket", "hocuspocus", "y-sweet"];
 const Y_SWEET: &str = "0.9.1";
-/// The prefix of the cluster rows' names.
+/// The name prefix of the benchmark scenarios that run several relays on one database.
 const CLUSTER: &str = "cluster";
 
 /// The options of `cargo xtask bench relay`.
@@ -47,7 +47,7 @@ pub(crate) struct Args {
     relay: Option<PathBuf>,
 }
 
-/// A group of rows with its own part of `bench/RESULTS.md`.
+/// A group of benchmark scenarios that has its own section in `bench/RESULTS.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Suite {
     /// One server with its own storage.
@@ -66,7 +66,8 @@ impl Args {
         all.filter(move |row| row.starts_with(CLUSTER) == (suite == Suite::Cluster))
     }
 
-    /// A short run needs no database, unless `--only` asks for the cluster rows.
+    /// Whether the options select `suite`. A quick or smoke run skips the cluster suite, which needs a database, unless
+    /// `--only` names it.
     fn runs(&self, suite: Suite) -> bool {
         if !self.only.is_empty() {
             return self.filters(suite).next().is_some();
@@ -76,7 +77,8 @@ impl Args {
         suite == Suite::Single || (has_servers && !self.is_short())
     }
 
-    /// Whether all of the suite's rows run with all servers and the standard load.
+    /// Whether the suite's results go into `bench/RESULTS.md`: only if all its scenarios run, with all servers and the
+    /// standard load.
     fn records(&self, suite: Suite) -> bool {
         let standard = match suite {
             Suite::Single => self.only.is_empty(),
@@ -88,7 +90,7 @@ impl Args {
         standard && self.peers.is_empty() && !self.is_short()
     }
 
-    /// Whether a third-party server takes part.
+    /// Whether the options select the third-party server `peer`.
     fn wants(&self, peer: &str) -> bool {
         let named = match &self.peers[..] {
             [] => !self.is_short(),
@@ -194,7 +196,7 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     )
 }
 
-/// Runs each cluster row with a tiny load.
+/// Runs each multi-relay benchmark scenario with a tiny load.
 pub(crate) fn cluster_smoke(workspace: &Workspace) -> Result<()> {
     if !cfg!(target_os = "linux") {
         println!("Skipped: the load generator needs Linux");
@@ -236,7 +238,7 @@ fn install(workspace: &Workspace, peers: &[&str], only_clusters: bool) -> Result
         println!("Install: y-websocket and Hocuspocus (minutes: their databases may be compiled)");
         let install = ["ci", "--prefix", "bench/relay", "--no-audit", "--no-fund"];
         let mut npm = workspace.npm(&install);
-        // The cluster rows use none of the native modules that the install scripts compile.
+        // The cluster benchmarks use none of the native modules that npm's install scripts compile.
         npm.args(only_clusters.then_some("--ignore-scripts"));
         process::run(&mut npm).context("cannot install the other servers")?;
     }

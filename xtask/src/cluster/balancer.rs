@@ -24,7 +24,7 @@ pub(super) fn serve(listener: &TcpListener, ports: Vec<u16>) {
     }
 }
 
-/// Copies one direction in a new thread, and passes the end of the stream on.
+/// Copies bytes from `from` to `to` in a new thread, and shuts `to` down when the stream ends.
 fn copy(mut from: TcpStream, mut to: TcpStream) -> io::Result<()> {
     to.set_nodelay(true)?;
     let forward = move || {
@@ -49,7 +49,8 @@ mod tests {
         (listener, port)
     }
 
-    /// Answers `requests` connections with its name and their input, and stops listening before the last answer.
+    /// Starts a mock relay that answers `requests` connections with `name` followed by their input. It stops listening
+    /// before the last answer.
     fn backend(name: &'static str, requests: usize) -> u16 {
         let (listener, port) = listen();
         let answer = move |mut stream: TcpStream| {

@@ -21,7 +21,8 @@ impl Database {
     /// Creates a database with the programs in `bin`, and waits until it accepts connections or `stop` is set.
     pub(super) fn start(bin: &Path, stop: &AtomicBool) -> Result<Self> {
         let folder = Folder::create(bin)?;
-        // Other users of the machine can reach the port. `RandomState` takes its keys from the operating system.
+        // Use a random password, because other users of the machine can reach the port. `RandomState` is seeded by the
+        // operating system.
         let password = format!("{:016x}", RandomState::new().hash_one(()));
         folder.initialise(&password)?;
 
@@ -30,9 +31,11 @@ impl Database {
             format!("postgres://driftwood:{password}@127.0.0.1:{port}/postgres?sslmode=disable");
         let mut server = folder.command("postgres");
         server.args(["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port]);
-        // In this setting, LOG ranks above WARNING and ERROR. The relays report the errors of their own statements.
+        // Log only fatal errors and LOG messages, which this setting ranks above WARNING and ERROR. The relays report
+        // the errors of their own statements.
         server.args(["-c", "log_min_messages=fatal"]);
-        // `pg_ctl` reads the same status line. A connection attempt during start-up would log a fatal error.
+        // Detect readiness from the status line in `postmaster.pid`, as `pg_ctl` does. A connection attempt during
+        // start-up would log a fatal error.
         let status = folder.path.path().join("data/postmaster.pid");
         let is_ready = move || {
             let status = fs::read_to_string(&status).unwrap_or_default();
@@ -59,7 +62,8 @@ impl Database {
 
     /// Ends the server and deletes its folder.
     pub(super) fn delete(mut self) -> Result<()> {
-        // SIGTERM alone would wait for every open `psql` session. If this fails, `end` still stops the server.
+        // Stop with `pg_ctl`, because SIGTERM would wait for every open `psql` session. If `pg_ctl` fails, `end` still
+        // stops the server.
         let mut stop = self.folder.command("pg_ctl");
         process::read(stop.args(["stop", "-D", "data", "-m", "immediate"]));
         self.server.end();

@@ -44,7 +44,7 @@ pub(super) fn pack_relay(workspace: &Workspace, all: &[Binaries], out: &Path) ->
     pack(workspace, &folder, out)
 }
 
-/// Returns the package's name.
+/// Packs the npm package with the relay binary for one platform, and returns the package's name.
 fn pack_platform(workspace: &Workspace, binaries: &Binaries, out: &Path) -> Result<String> {
     let (os, cpu) = (binaries.platform.os, binaries.platform.cpu);
     let name = format!("driftwood-relay-{os}-{cpu}");

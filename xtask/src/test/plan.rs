@@ -4,13 +4,14 @@ use super::record::{Entry, Record};
 use super::steps::{Step, Tier, STEPS};
 use anyhow::{Context, Result};
 
-/// Which recorded results replace running a step.
+/// Which results of earlier runs are reused instead of running their steps again.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reuse {
     Nothing,
-    /// Passes from any commit. The dependencies of the remaining steps run again, because the source may have changed.
+    /// Reuse passed results from any commit. The dependencies of the remaining steps run again, because the source may
+    /// have changed.
     Passed,
-    /// Passes and failures from the current commit. No step runs twice.
+    /// Reuse passed and failed results from the current commit, so that no step runs twice.
     SameCommit,
 }
 

@@ -10,7 +10,7 @@ use anyhow::{ensure, Result};
 use std::env;
 use std::path::PathBuf;
 
-/// Returns each name suffix, and whether its prerequisite is met here.
+/// Returns each test-name suffix that marks a prerequisite, and whether this machine meets that prerequisite.
 pub(super) fn suffixes(workspace: &Workspace) -> Vec<(&'static str, bool)> {
     let traces =
         env::var_os("DRIFTWOOD_TRACES").is_some() || workspace.path("../shared/traces").is_dir();

@@ -28,7 +28,8 @@ pub(super) struct Record {
 }
 
 impl Record {
-    /// Full-scale runs have their own record, so that a quick run does not discard hours of their progress.
+    /// Opens the stored results. Full-scale runs use a separate folder, so that a quick run does not discard hours of
+    /// their progress.
     pub(super) fn of(workspace: &Workspace) -> Self {
         let folder = if system::is_full_scale() {
             "results-full"

@@ -19,7 +19,7 @@ const FAILURE_MARKS: [&str; 7] = [
     "error[",
 ];
 
-/// An excerpt has at most this many failure lines, followed by this many final lines.
+/// The summary quotes at most this many failure lines from a failed step's output, followed by this many final lines.
 const EXCERPT_LINES: usize = 20;
 
 /// The result of one step.
@@ -28,7 +28,7 @@ struct Verdict {
     end: End,
     suites: Vec<Suite>,
     excerpt: Vec<String>,
-    /// The commit of the earlier run that produced this result.
+    /// If this result is reused from an earlier run, the commit of that run.
     kept_from: Option<String>,
 }
 
@@ -113,9 +113,9 @@ impl Verdict {
 pub(super) struct Report {
     record: Record,
     started: Instant,
-    /// The duration of the earlier runs in the record.
+    /// The total duration of the earlier runs that this run continues.
     elapsed_earlier: Duration,
-    /// The number of steps, including those with a kept result.
+    /// The number of steps, including those whose result is reused from an earlier run.
     steps: usize,
     /// The output of the current step.
     lines: Vec<String>,
@@ -154,7 +154,7 @@ impl Audience for Report {
 }
 
 impl Report {
-    /// Starts from the `kept` results, and removes the outdated results of the `pending` steps from the record.
+    /// Starts a report with the results reused from earlier runs (`kept`), and deletes the stored results of the `pending` steps.
     pub(super) fn start(
         record: Record,
         kept: Vec<(&Step, Entry)>,
@@ -185,12 +185,13 @@ impl Report {
         failed.map(|verdict| verdict.name).collect()
     }
 
-    /// Returns the summary, whose last line is the test count that CI reads. If a whole `tier` ran, it names what was left out.
+    /// Returns the summary, whose last line is the test count that CI reads. If a whole `tier` ran, the summary also
+    /// lists the steps of higher tiers, which did not run.
     ///
     /// Steps overlap, so the total time is less than the sum of the steps.
     pub(super) fn summary(&self, tier: Option<Tier>) -> String {
         let mut lines = Vec::new();
-        // A CI service may keep only the end of the output.
+        // Repeat each failed step's output in the summary, because a CI service may keep only the end of the log.
         for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
             lines.push(format!("\n== From the output of {} ==", verdict.name));
             lines.extend_from_slice(&verdict.excerpt);

@@ -25,11 +25,11 @@ const SMOKE_TAG: &str = "@smoke";
 /// A set of steps. Running a tier also runs the tiers before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tier {
-    /// What a contributor runs.
+    /// The checks that a contributor runs locally.
     Quick,
-    /// What CI requires of every change.
+    /// The checks that CI requires of every change.
     Gate,
-    /// What a release requires.
+    /// The checks that a release requires.
     Full,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Step {
     pub(super) about: &'static str,
     /// The steps that must pass before this one runs.
     pub(super) needs: &'static [&'static str],
-    /// Whether it starts early, in the background at low priority. Only for steps without time limits.
+    /// Whether the step starts early, in the background at low priority. Set it only for steps without time limits.
     pub(super) ahead: bool,
     /// The lowest tier that runs this step.
     pub(super) tier: Tier,
@@ -89,7 +89,8 @@ const WASM: [&str; 6] = [
     "--config",
     NO_DEBUG_INFO,
 ];
-/// Debug information is nine tenths of a test module, and costs wasm-bindgen 20 s for each. Function names are kept without it.
+/// Omits debug information, which is nine tenths of a wasm test module and costs wasm-bindgen 20 s per module. Function
+/// names remain.
 const NO_DEBUG_INFO: &str = "profile.dev.debug=false";
 
 pub(super) static STEPS: &[Step] = &[
@@ -221,7 +222,8 @@ pub(super) static STEPS: &[Step] = &[
         run: |workspace| browser::FIREFOX.ensure(workspace),
         ..STEP
     },
-    // The next three steps use no build folder that `wasm32` locks while it compiles in the background.
+    // The next three steps can run while the `wasm32` step compiles in the background, because they use no build folder
+    // that it locks.
     Step {
         name: "bench",
         about: "the benchmarks compile; at full scale they also run briefly",
@@ -257,7 +259,7 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(tally::cargo),
         ..STEP
     },
-    // This step uses one core, and leaves the other to the background steps.
+    // This step uses only one core, so the background steps can run beside it.
     Step {
         name: "bounds",
         about: "memory and instruction bounds for hostile deltas (release build)",
@@ -282,7 +284,8 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(schedules::suites),
         ..STEP
     },
-    // All background steps end before this one. Even at low priority, the schedules double the time of the Firefox tests.
+    // All background steps end before this one. Even at low priority, the random-schedule tests would double the time
+    // of the Firefox tests.
     Step {
         name: "smoke",
         about: "a few end-to-end tests in Chromium: tabs, relays, offline edits and reloads",
@@ -446,7 +449,8 @@ fn cargo_test(workspace: &Workspace) -> Command {
     test
 }
 
-/// Filters out the tests of the `conditional` step, so that they are not also counted as skipped.
+/// Runs the native tests, except those with prerequisites. The `conditional` step runs those, and they must not also
+/// count as skipped here.
 fn native_tests(workspace: &Workspace) -> Result<()> {
     let suffixes = prerequisites::suffixes(workspace).into_iter();
     let filters = suffixes.flat_map(|(suffix, _)| ["--skip", suffix]);
@@ -474,7 +478,8 @@ fn conditional_tests(workspace: &Workspace) -> Result<()> {
     run(false).and(run(true))
 }
 
-/// Instruction limits need Valgrind. Outside CI, they are skipped if it cannot be installed.
+/// Runs the memory and instruction limit tests. The instruction tests need Valgrind; outside CI they are skipped if it
+/// cannot be installed.
 fn bounds(workspace: &Workspace) -> Result<()> {
     if process::find("valgrind").is_none() {
         system::try_install(workspace, &["valgrind"])?;
@@ -517,10 +522,11 @@ fn wasm_tests(workspace: &Workspace) -> Result<()> {
     process::run(&mut test)
 }
 
-/// Doctests are omitted because each would be a separate module. The other test binaries need threads, files or a clock.
+/// Runs the `suite` test binaries in WebAssembly. Doctests are omitted because each would be a separate wasm module,
+/// and the other test binaries because they need threads, files or a clock.
 fn wasm32_suites(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &CORE_IN_WASM);
-    // The wasm crate has no `suite`. Selecting it gives the dependencies the same features as in the `wasm` step.
+    // `driftwood-wasm` has no `suite` test, but selecting it gives the dependencies the same features as in the `wasm` step.
     test.args(["--package", "driftwood-wasm"]);
     process::run(test.args(["--test", "suite", "--no-fail-fast"]))
 }
@@ -603,7 +609,7 @@ fn release_tests(workspace: &Workspace, project: &str) -> Result<Command> {
 
 fn git_install(workspace: &Workspace) -> Result<()> {
     let mut test = release_tests(workspace, "git-install")?;
-    // Compiled dependencies are kept between runs, apart from those of this checkout.
+    // Keep compiled dependencies between runs, in a target folder separate from this checkout's.
     test.env("CARGO_TARGET_DIR", workspace.cache().join("git-install"))
         .env(
             "DRIFTWOOD_USER_PATH",

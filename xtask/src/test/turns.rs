@@ -60,7 +60,7 @@ pub(super) fn take(
 }
 
 struct Run<P> {
-    /// Each step, and whether it passed once it has been reported.
+    /// Each step and whether it passed. The flag is set once the step's result has been reported.
     steps: Vec<(&'static Step, OnceLock<bool>)>,
     failed_earlier: Vec<&'static str>,
     perform: P,

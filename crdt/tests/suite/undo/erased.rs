@@ -5,7 +5,7 @@ use driftwood_crdt::{Dot, Edit, Journal, ReplicaId};
 
 use super::copies::{exchange, pair, Copy};
 
-/// An edit. It also receives the tree's first node.
+/// An edit in a test case. The `Dot` argument is the ID of the tree's first node.
 type Write = fn(&mut Edit<'_>, Dot);
 
 /// Each case has a name and the edits that create, delete and erase the content.
@@ -75,18 +75,18 @@ fn edit(copy: &mut Copy, write: Write) {
     copy.edit(|e| write(e, node));
 }
 
-/// The replica that erases.
+/// Which replica erases the content, after two replicas have deleted it and one of them has restored it.
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum By {
-    /// The replica that restored the content. The other deleter has not seen the restoration.
+    /// The replica that restored the content erases it, before the other deleting replica has received the restoration.
     Owner,
-    /// A third replica that saw the original content.
+    /// A third replica, which received the content before it was deleted, erases it.
     Third,
-    /// A third replica that joins after both deleters have seen the restoration.
+    /// A third replica erases the content. It first syncs after both deleting replicas have the restored content.
     Newcomer,
 }
 
-/// Two replicas delete the content and one restores it. After an erasure, the other's undo does not restore it.
+/// Two replicas delete the content and one restores it. After an erasure, an undo on the second replica must not restore it.
 #[test]
 fn restored_then_erased_content_stays_erased() {
     for (name, make, delete, erase) in CASES {
@@ -161,7 +161,7 @@ fn erasing_restored_content_cleans_journals() {
     }
 }
 
-/// The erasure must cover the original element, although `revert_to` and not undo restored it.
+/// Here `revert_to`, not undo, restores the element. Erasing the restored element must still cover the original.
 #[test]
 fn reverted_then_erased_content_stays_erased() {
     let (mut a, mut b) = pair(|e| {
@@ -185,7 +185,7 @@ fn reverted_then_erased_content_stays_erased() {
     assert!(a.doc.list("l").is_empty() && a.doc.tree("t").nodes().is_empty());
 }
 
-/// The tombstone of the original element lies in the erased gap next to the restored element.
+/// The erased range is next to the restored element and contains that element's old tombstone. The element must survive.
 #[test]
 fn erasing_adjacent_gap_spares_restored_element() {
     let (mut a, mut b) = pair(|e| e.list("l").insert_map(0).unwrap().set("n", 1).unwrap());

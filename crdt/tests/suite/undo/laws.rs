@@ -138,7 +138,7 @@ proptest! {
     }
 }
 
-/// (action, what, who, a, b, c)
+/// Random steps. Each holds an action, the kind of edit, the replica, and three parameters for the edit.
 type Steps = Vec<(u8, u8, usize, usize, usize, usize)>;
 
 fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError> {

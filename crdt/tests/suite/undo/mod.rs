@@ -68,7 +68,7 @@ fn undo_restores_container_with_content() {
     );
 }
 
-/// The first figure of Stewen & Kleppmann. In Driftwood, the remote write stays.
+/// The first example in Stewen & Kleppmann's paper on undo in replicated registers. In Driftwood, undo keeps the remote write.
 #[test]
 fn undo_keeps_remote_overwrite() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", "black").unwrap());
@@ -306,7 +306,7 @@ fn tree_edits_undo_and_redo() {
     }
 }
 
-/// The node's original parent is deleted and restored too.
+/// The parent under which the node was created is also deleted and restored.
 #[test]
 fn created_and_moved_node_survives_repeated_undo() {
     let mut doc = Doc::new(ReplicaId::new(1));
@@ -740,7 +740,7 @@ fn content_deleted_twice_is_restored_once() {
     assert_eq!(seen(&b.doc), before);
 }
 
-/// Otherwise the undo would skip this step and revert an earlier one.
+/// Another replica deletes an edit and restores it. The author's undo must still revert that edit, not skip to an earlier one.
 #[test]
 fn remotely_restored_edit_can_be_undone() {
     let (mut a, mut b) = pair(|e| e.text("t").insert(0, "<>").unwrap());
@@ -781,7 +781,7 @@ fn restored_node_regains_remote_children() {
     exchange(&mut a, &mut b);
 }
 
-/// Only the list's existence mark is left of the last step, so undo continues with the step before it.
+/// All that remains of the last undo step is the creation of a list, so undo continues with the step before it.
 #[test]
 fn undo_skips_steps_with_no_visible_effect() {
     let (mut a, mut b) = pair(|_| ());

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use super::copies::{bring, exchange, pair, seen, Copy};
 use super::item;
 
-/// A list of cards and a plain value, and a tree of two nodes.
+/// Two synced replicas with a list (of maps, called cards, and one plain value) and a tree of two nodes.
 fn board() -> (Copy, Copy) {
     pair(|e| {
         let mut list = e.list("l");
@@ -124,7 +124,7 @@ proptest! {
     }
 }
 
-/// With a new ID, the concurrent write would resurrect the old card as a duplicate.
+/// If undo restored the element under a new ID, the concurrent write would resurrect the old element as a duplicate.
 #[test]
 fn concurrent_write_reaches_restored_element() {
     let (mut a, mut b) = board();
@@ -168,7 +168,7 @@ fn concurrent_restorations_give_one_element() {
     assert!(a.doc.list("l").is_empty());
 }
 
-/// A restored element is live itself. One that is visible only for its content would disappear here.
+/// A restored element stays visible when its content is deleted, unlike a deleted element that survived only through its content.
 #[test]
 fn restored_element_stays_when_emptied() {
     let (mut a, mut b) = board();
@@ -200,7 +200,7 @@ fn revert_keeps_ids() {
     assert_eq!(b.doc.list("l").map(1).get("due"), item("Monday"));
 }
 
-/// A replica that has garbage-collected the tombstones receives them again.
+/// A replica that has garbage-collected the deleted elements' tombstones receives them again when the elements are restored.
 #[test]
 fn ids_survive_remote_garbage_collection() {
     let (mut a, mut b) = board();

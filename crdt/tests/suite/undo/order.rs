@@ -49,7 +49,8 @@ fn exchange_all(all: &mut [Copy]) {
 /// The action, the replica, a position and a length.
 type Step = (u8, usize, usize, u32);
 
-/// Every number and letter is unique, and the replicas sync after each step.
+/// Runs the steps and checks that no two elements swap order. Every inserted value is unique, and the replicas sync
+/// after each step.
 fn play(people: u64, steps: Vec<Step>) -> Result<(), TestCaseError> {
     let mut all: Vec<Copy> = (1..=people).map(Copy::new).collect();
     let mut orders = [Order::default(), Order::default()];
@@ -173,7 +174,7 @@ fn restored_run_encodes_compactly() {
     assert!(len < 3_000, "{len} bytes");
 }
 
-/// Without their tombstones, the characters would be restored at the wrong position.
+/// Garbage collection must keep the tombstones that undo needs. Otherwise characters would be restored at the wrong position.
 #[test]
 fn gc_roots_protect_restorable_text() {
     let (mut ada, _) = pair(|e| e.text("t").insert(0, "x").unwrap());

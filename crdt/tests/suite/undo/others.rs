@@ -18,7 +18,7 @@ struct One {
     copy: Copy,
     wrote: BTreeSet<char>,
     removed: BTreeSet<char>,
-    /// The letters that this replica knows to be erased, and that nobody has written again.
+    /// The letters whose erasure this replica has received, and that no replica has written again.
     erased: BTreeSet<char>,
 }
 
@@ -188,7 +188,7 @@ fn restored_text_between_tombstones_keeps_order() {
     assert_eq!(ada.values(), ["a", "c", "d"].map(Value::from));
 }
 
-/// A browser tab changes its replica ID after a relay has answered.
+/// Undo must work across a change of replica ID, because a browser tab changes its ID after a relay has answered.
 #[test]
 fn undo_spans_replica_id_changes() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
@@ -219,7 +219,8 @@ fn undo_spans_replica_id_changes() {
     assert_eq!(b.doc.to_value(), both);
 }
 
-/// A replica that garbage-collected the restored elements also lacks their anchors. One request must supply them all.
+/// A replica that garbage-collected the deleted elements lacks the tombstones that their restoration refers to. One
+/// `MissingAnchors` round trip must supply them all.
 #[test]
 fn restoration_merges_after_garbage_collection() {
     let (mut a, mut b) = pair(|e| e.list("l").push("one").unwrap());
@@ -235,8 +236,9 @@ fn restoration_merges_after_garbage_collection() {
     assert_eq!(a.values().len(), 3);
 }
 
-/// Two replicas move two nodes under each other, and one move wins. Moving the winner away activates the other move.
-/// Undoing that must deactivate it again.
+/// Two replicas concurrently move two nodes under each other, and only one move takes effect. Moving the winning node
+/// elsewhere breaks the cycle, so the losing move takes effect. Undoing that last move must suppress the losing move
+/// again.
 #[test]
 fn undo_restores_winner_of_cyclic_moves() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
