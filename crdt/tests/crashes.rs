@@ -22,13 +22,13 @@ const TARGETS: [Target; 7] = [
 ];
 
 #[test]
-fn corpus_and_recorded_crashes_pass() {
+fn fuzz_corpus_and_past_crash_inputs_pass_all_checks() {
     replay::all(&TARGETS);
 }
 
 /// The `value` fuzz target wraps its input in a delta. If that delta were invalid, the input would never reach the value decoder.
 #[test]
-fn value_wrapper_is_a_valid_delta() {
+fn value_fuzz_target_wraps_input_in_a_valid_delta() {
     for value in [&[0, 0][..], &[5, 3, b'a', b'b', b'c']] {
         let bytes = checks::with_value(value);
         assert!(checks::delta(&bytes), "{:?}", Delta::decode(&bytes));
@@ -38,7 +38,7 @@ fn value_wrapper_is_a_valid_delta() {
 /// Writes the seed corpus: deltas for every kind of edit, on a filled and on an empty document.
 #[test]
 #[ignore = "writes fuzz/corpus"]
-fn write_seeds() {
+fn write_seeds_to_fuzz_corpus() {
     let filled = checks::filled();
     let mut doc = filled.clone();
     let id = ReplicaId::new(5);

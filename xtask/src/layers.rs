@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn downward_imports_comments_and_tests_pass() {
+    fn downward_imports_and_imports_in_comments_or_tests_are_allowed() {
         let code = "use crate::{low::A, middle::B}; use super::high;
             /// See [`crate::high`].
             pub(crate) fn f() {}

@@ -237,7 +237,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn an_old_version_is_not_a_recent_server() {
+    fn server_below_minimum_version_is_not_accepted() {
         for (version, is_recent) in [("15.8 (Debian 15.8-0+deb12u1)", false), ("18beta1", true)] {
             let folder = tempfile::tempdir().unwrap();
             for program in ["initdb", "pg_ctl", "psql"] {
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_program_is_located_by_its_file() {
+    fn single_program_server_resolves_to_its_file_path() {
         let folder = tempfile::tempdir().unwrap();
         let file = create(folder.path(), "pgbouncer");
         assert_eq!(PGBOUNCER.locate_in(folder.path()), Some(file));

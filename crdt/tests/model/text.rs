@@ -162,7 +162,7 @@ impl Marked<'_> {
         (left, after.first().copied().or(right))
     }
 
-    /// The formatting marks that cover no live character and have an anchor at or next to `offset`.
+    /// The formatting marks that cover no live character and are anchored at or next to `offset`, or at either end of the text.
     pub(super) fn empty_at(&self, offset: usize) -> Vec<OpId> {
         let (left, right) = self.around(offset);
         let mut near: Vec<Option<OpId>> = self.anchored_at(offset).into_iter().map(Some).collect();

@@ -106,7 +106,7 @@ fn single_edits_encode_as_compact_deltas() {
 }
 
 #[test]
-fn corrupted_compact_deltas_are_harmless() {
+fn corrupted_compact_deltas_are_rejected_or_keep_invariants() {
     for (name, bytes) in steps() {
         for end in 0..bytes.len() {
             assert!(Delta::decode(&bytes[..end]).is_err(), "{name} cut at {end}");
@@ -151,7 +151,7 @@ fn zero_timestamp_counter_takes_no_bytes() {
 /// An insertion with a Fugue parent omits the container's path, whoever wrote the parent. A keystroke or a paste is
 /// therefore as small in a nested container as in a root container.
 #[test]
-fn anchored_insert_omits_container_path() {
+fn insert_next_to_existing_element_omits_container_path() {
     let (mut ada, mut ben) = (doc(ADA), doc(BEN));
     for doc in [&mut ada, &mut ben] {
         write(doc, NOW, |e| e.map("own").set("k", 1).unwrap());
@@ -320,7 +320,7 @@ fn write_everywhere(edit: &mut Edit<'_>, round: u32) -> Result<(), EditError> {
 
 /// Encoding straight from the document gives the same bytes as building a `Delta` and encoding that.
 #[test]
-fn direct_encoding_matches_for_many_containers() {
+fn encoding_many_containers_directly_equals_encoding_their_delta() {
     const BLOCKS: usize = 70;
     let mut docs = [doc(ADA), doc(BEN)];
     for round in 0..4 {

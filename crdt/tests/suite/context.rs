@@ -5,7 +5,7 @@ use crate::testing::test;
 use driftwood_crdt::{Doc, MergeError};
 
 #[test]
-fn sharing_before_commit_keeps_dependencies() {
+fn syncing_uncommitted_edit_keeps_causal_dependencies_of_later_deltas() {
     let (mut a, mut b, mut c) = (doc(1), doc(2), doc(3));
     drop(a.edit(1).text("t").insert(0, "a"));
     b.merge(&a.delta_since(b.version())).unwrap();

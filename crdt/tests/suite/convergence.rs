@@ -4,6 +4,6 @@ use crate::schedule::{run, Care, Schedule};
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 #[test]
-fn first_schedules_match_the_model() {
+fn random_schedules_match_the_model_in_wasm() {
     (1..=100).for_each(|seed| run(&Schedule::new(seed), Care::Full, None));
 }

@@ -7,7 +7,7 @@ use driftwood_crdt::{
 };
 
 #[test]
-fn concurrent_creation_of_a_child_merges() {
+fn concurrently_created_containers_at_one_key_merge() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1, |e| {
         e.map("notes").map("trip").set("title", "Rome").unwrap();
@@ -52,7 +52,7 @@ fn concurrent_write_survives_map_deletion() {
 }
 
 #[test]
-fn newest_container_kind_wins_other_is_kept() {
+fn newest_container_at_a_key_wins_and_the_loser_stays_readable() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 5, |e| {
         e.map("m").text("k").insert(0, "text").unwrap();
@@ -108,7 +108,7 @@ fn deleting_list_element_deletes_its_container() {
 }
 
 #[test]
-fn deleted_node_vanishes_with_its_last_content() {
+fn deleted_tree_node_disappears_once_its_concurrent_data_is_deleted() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut edit = a.edit(1);
     let node = edit.tree("t").create(None, 0).unwrap();
@@ -128,7 +128,7 @@ fn deleted_node_vanishes_with_its_last_content() {
 }
 
 #[test]
-fn replacement_precedes_concurrent_append() {
+fn replacement_text_is_ordered_before_concurrent_append() {
     for (first, second) in [(1, 2), (2, 1)] {
         let (mut a, mut b) = (doc(first), doc(second));
         write(&mut a, 1, |e| e.text("t").insert(0, "hello").unwrap());
@@ -141,7 +141,7 @@ fn replacement_precedes_concurrent_append() {
 }
 
 #[test]
-fn delta_after_gap_is_rejected() {
+fn delta_with_missing_predecessor_is_rejected() {
     let (mut a, mut b) = (doc(1), doc(2));
     let first = write(&mut a, 1, |e| e.text("t").insert(0, "a").unwrap());
     let second = write(&mut a, 2, |e| e.text("t").insert(1, "b").unwrap());
@@ -160,7 +160,7 @@ fn delta_after_gap_is_rejected() {
 }
 
 #[test]
-fn dropped_edit_joins_the_next_commit() {
+fn uncommitted_edit_is_included_in_the_next_commit() {
     let (mut a, mut b) = (doc(1), doc(2));
     drop(a.edit(1).text("t").insert(0, "first "));
     let delta = write(&mut a, 2, |e| e.text("t").insert(6, "second").unwrap());
@@ -312,7 +312,7 @@ fn edits_above_limits_are_rejected() {
 }
 
 #[test]
-fn merge_reports_changes() {
+fn merge_returns_change_events_for_maps_and_texts() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1, |e| e.text("body").insert(0, "🌊 sea").unwrap());
     exchange(&mut a, &mut b);
@@ -361,7 +361,7 @@ fn replica_limit_rejects_new_writers() {
 }
 
 #[test]
-fn changes_of_several_merges_combine() {
+fn change_events_of_several_merges_can_be_combined() {
     let (mut a, mut b) = (doc(1), doc(2));
     let deltas = [
         write(&mut a, 1, |e| {
@@ -442,7 +442,7 @@ fn long_paste_keeps_its_position() {
 }
 
 #[test]
-fn list_child_errors_name_kind_or_bounds() {
+fn list_child_error_distinguishes_wrong_kind_from_bad_index() {
     let mut doc = doc(1);
     let mut edit = doc.edit(0);
     let mut list = edit.list("l");

@@ -201,7 +201,7 @@ const CASES: [(&str, Fill, Erase); 9] = [
 ];
 
 #[test]
-fn erased_content_leaves_no_bytes() {
+fn erased_content_appears_in_no_encoding() {
     for (name, fill, erase) in CASES {
         let mut here = doc(1);
         here.edit(0).map("m").set("other", 1).unwrap();
@@ -234,7 +234,7 @@ fn erased_content_leaves_no_bytes() {
 }
 
 #[test]
-fn erasure_outlives_the_removal_log() {
+fn erasure_still_syncs_after_thousands_of_later_removals() {
     for (name, fill, erase) in CASES {
         let (mut here, mut there) = (doc(1), doc(2));
         fill(&mut here);
@@ -290,7 +290,7 @@ fn erasing_nothing_is_a_no_op() {
 }
 
 #[test]
-fn churn_costs_no_memory() {
+fn creating_and_deleting_containers_does_not_grow_the_document() {
     let mut doc = doc(1);
     doc.edit(0).map("m").set("stays", 1).unwrap();
     let mut other = Doc::new(ReplicaId::new(2));
@@ -419,7 +419,7 @@ fn changes_by(replicas: RangeInclusive<u64>) -> Vec<u8> {
 
 /// Erasing content that is already deleted still takes a dot, so the erasing replica counts against the limit on replicas.
 #[test]
-fn erase_respects_the_replica_limit() {
+fn erase_by_new_replica_fails_at_the_replica_limit() {
     type Erase<'a> = &'a dyn Fn(&mut Edit<'_>) -> Result<bool, EditError>;
     let mut doc = doc(1);
     let mut edit = doc.edit(0);

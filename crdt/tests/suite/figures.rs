@@ -57,7 +57,7 @@ fn peritext_1_mark_covers_concurrent_insert() {
 }
 
 #[test]
-fn peritext_2_overlapping_marks_join() {
+fn peritext_2_overlapping_bold_ranges_are_joined() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -70,7 +70,7 @@ fn peritext_2_overlapping_marks_join() {
 }
 
 #[test]
-fn peritext_3_different_marks_overlap() {
+fn peritext_3_overlapping_bold_and_italic_both_apply() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -86,7 +86,7 @@ fn peritext_3_different_marks_overlap() {
 }
 
 #[test]
-fn peritext_4_conflicting_values_resolve() {
+fn peritext_4_later_color_wins_where_marks_overlap() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -99,7 +99,7 @@ fn peritext_4_conflicting_values_resolve() {
 }
 
 #[test]
-fn peritext_5_concurrent_bold_and_unbold() {
+fn peritext_5_concurrent_bold_and_unbold_converge() {
     both_ways(
         |e| {
             e.text("t").insert(0, "The fox jumped.").unwrap();
@@ -172,7 +172,7 @@ fn peritext_7_truncated_link_does_not_expand() {
 }
 
 #[test]
-fn concurrent_comments_overlap() {
+fn overlapping_concurrent_comments_are_both_kept() {
     both_ways(
         |e| e.text("t").insert(0, "The fox jumped.").unwrap(),
         |a, b| {
@@ -373,7 +373,7 @@ fn concurrent_moves_form_no_cycle() {
 }
 
 #[test]
-fn unrelated_edits_do_not_rebuild_conflicted_tree() {
+fn tree_with_conflicting_moves_is_not_rebuilt_by_unrelated_edits() {
     both_ways(
         |e| (0..4).for_each(|index| _ = e.tree("t").create(None, index).unwrap()),
         |a, b| {

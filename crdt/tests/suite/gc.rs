@@ -5,7 +5,7 @@ use crate::testing::test;
 use driftwood_crdt::{Cursor, Doc, Expand, Kind, MergeError, Path, Side, Unit};
 
 #[test]
-fn churn_leaves_nothing() {
+fn gc_shrinks_snapshot_after_many_inserts_and_deletes() {
     let mut doc = doc(1);
     let report = |what: &str, doc: &mut Doc| {
         let before = doc.save().len();
@@ -49,7 +49,7 @@ fn churn_leaves_nothing() {
 }
 
 #[test]
-fn a_million_characters_typed_and_deleted() {
+fn gc_frees_a_million_deleted_characters() {
     let mut doc = doc(1);
     let line =
         "The tide comes in, the tide goes out, and driftwood stays on the beach. ".repeat(14);
@@ -231,7 +231,7 @@ fn offline_replica_merges_after_many_collections() {
 /// The answer to the first `MissingAnchors` error must supply all missing tombstones. Otherwise the receiver would
 /// alternate forever between requesting the list element and requesting its text.
 #[test]
-fn insert_in_erased_block_needs_one_retry() {
+fn insert_into_erased_list_element_merges_after_one_retry() {
     let (mut here, mut there) = (doc(1), doc(2));
     write(&mut here, 1, |e| {
         let mut page = e.list("page");

@@ -468,7 +468,7 @@ fn deleted_content_can_be_erased_later() {
 }
 
 #[test]
-fn versions_have_names() {
+fn named_version_can_be_loaded_until_compacted() {
     let mut kept = Kept::new(1);
     committed(&mut kept, |edit| edit.counter("n").add(1).unwrap());
     kept.journal.name("one", 120_000).unwrap();
@@ -502,7 +502,7 @@ fn versions_have_names() {
 }
 
 #[test]
-fn record_rejects_a_gap() {
+fn recording_delta_with_missing_predecessor_fails() {
     let mut kept = Kept::new(1);
     let mut other = Journal::new(&kept.doc);
     let first = committed(&mut kept, |edit| edit.set("s").add(1).unwrap());
@@ -544,7 +544,7 @@ fn revert_writes_only_the_differences() {
 }
 
 #[test]
-fn erasing_neighbour_erases_deleted_survivor() {
+fn erasing_list_element_also_erases_its_deleted_neighbour_from_journal() {
     let (mut kept, mut other) = (Kept::new(1), Doc::new(ReplicaId::new(2)));
     committed(&mut kept, |edit| {
         edit.list("a").insert_map(0).unwrap();
@@ -566,7 +566,7 @@ fn erasing_neighbour_erases_deleted_survivor() {
 }
 
 #[test]
-fn write_that_resurrected_list_can_be_erased() {
+fn journal_matches_document_after_erasing_in_resurrected_list() {
     fn inner<'e>(edit: &'e mut Edit<'_>, element: Dot) -> ListEdit<'e> {
         let outer = Path::root("a", Kind::Map).key("k", Kind::List);
         edit.at(&outer.element(element, Kind::List)).into()
@@ -588,7 +588,7 @@ fn write_that_resurrected_list_can_be_erased() {
 }
 
 #[test]
-fn catch_up_handles_erased_anchors() {
+fn journal_catches_up_with_insert_next_to_erased_element() {
     let (mut doc, mut other) = (Doc::new(ReplicaId::new(1)), Doc::new(ReplicaId::new(2)));
     let push = |doc: &mut Doc, value| {
         let mut edit = doc.edit(1);
@@ -620,7 +620,7 @@ fn written_on() -> (Doc, Doc) {
 }
 
 #[test]
-fn catch_up_handles_collected_anchors() {
+fn journal_catches_up_with_insert_next_to_garbage_collected_text() {
     let (mut doc, other) = written_on();
     doc.edit(3).text("a").delete(0..5).unwrap();
     assert_eq!(doc.collect_garbage(4, 0, &[]), 5);
@@ -632,7 +632,7 @@ fn catch_up_handles_collected_anchors() {
 }
 
 #[test]
-fn overlapping_delta_is_recorded_with_anchors() {
+fn journal_records_partly_known_delta_that_extends_erased_text() {
     let (mut doc, other) = written_on();
     let mut journal = Journal::new(&doc);
     let mut edit = doc.edit(3);
@@ -645,7 +645,7 @@ fn overlapping_delta_is_recorded_with_anchors() {
 }
 
 #[test]
-fn erase_dots_accepts_run_from_zero() {
+fn erase_dots_accepts_range_starting_at_sequence_number_zero() {
     let (mut doc, other) = written_on();
     doc.edit(3).text("a").delete(0..5).unwrap();
     let start = Dot::new(other.replica(), 0);

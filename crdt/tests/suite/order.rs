@@ -150,7 +150,7 @@ proptest! {
 
     /// Character and UTF-16 offsets agree with a plain count.
     #[test]
-    fn offsets_count_both_units(words in prop::collection::vec("[a🌊é]{0,4}", 1..8)) {
+    fn character_and_utf16_offsets_match_a_plain_count(words in prop::collection::vec("[a🌊é]{0,4}", 1..8)) {
         let mut text = replicas(1).remove(0);
         for (i, word) in words.iter().enumerate() {
             let at = i * 7 % (text.store().extent().chars + 1);
@@ -175,7 +175,7 @@ proptest! {
 /// Runs typed concurrently at one position stay contiguous. See Kleppmann et al., "Interleaving anomalies in
 /// collaborative text editors", 2019, and the forward and backward cases of Weidner & Kleppmann 2023, §1.
 #[test]
-fn runs_do_not_interleave() {
+fn concurrently_typed_words_do_not_interleave() {
     for backwards in [false, true] {
         let mut texts = replicas(3);
         type_at(&mut texts[0], 0, "[]");

@@ -297,7 +297,7 @@ fn play(steps: &[Step]) {
 /// A redo emits one patch per stored piece of the restored text. Texts with and without an editing index store
 /// different pieces, so their patches match only after adjacent ones are joined.
 #[test]
-fn redo_of_a_long_insertion_has_equivalent_patches() {
+fn redo_of_long_insertion_emits_same_patches_for_packed_and_unpacked_text() {
     play(&[
         (1, 0, 0, 0, 0),
         (1, 0, 20, 0, 2386),
@@ -311,7 +311,7 @@ fn redo_of_a_long_insertion_has_equivalent_patches() {
 
 /// A redo that restores a list element with its text must emit equivalent patches whether or not the text has an editing index.
 #[test]
-fn redo_of_a_block_has_equivalent_patches() {
+fn redo_of_list_element_emits_same_patches_for_packed_and_unpacked_text() {
     play(&[
         (0, 6, 130, 696, 1068),
         (0, 3, 636, 585, 1070),
@@ -328,7 +328,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(100))]
 
     #[test]
-    fn frozen_text_behaves_like_hydrated_text(
+    fn packed_text_behaves_like_unpacked_text(
         steps in prop::collection::vec(any::<(usize, u8, usize, usize, usize)>(), 1..40)
     ) {
         play(&steps);

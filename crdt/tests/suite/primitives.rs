@@ -79,7 +79,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(400))]
 
     #[test]
-    fn register(edits in edits()) {
+    fn register_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<MvRegister<u8>>(
             &edits,
             |register, value, change| {
@@ -90,7 +90,7 @@ proptest! {
     }
 
     #[test]
-    fn map(edits in edits()) {
+    fn map_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<LwwMap<u8, u8>>(
             &edits,
             |map, n, change| {
@@ -105,7 +105,7 @@ proptest! {
     }
 
     #[test]
-    fn set(edits in edits()) {
+    fn set_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<OrSet<u8>>(
             &edits,
             |set, n, change| {
@@ -120,7 +120,7 @@ proptest! {
     }
 
     #[test]
-    fn counter(edits in edits()) {
+    fn counter_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<PnCounter>(
             &edits,
             |counter, n, change| {
@@ -131,7 +131,7 @@ proptest! {
     }
 
     #[test]
-    fn list(edits in edits()) {
+    fn list_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<List<u8>>(
             &edits,
             |list, n, change| {
@@ -148,7 +148,7 @@ proptest! {
     }
 
     #[test]
-    fn text(edits in edits()) {
+    fn text_merge_is_commutative_associative_and_idempotent(edits in edits()) {
         check_laws::<Text>(
             &edits,
             |text, n, change| {

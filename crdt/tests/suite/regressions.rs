@@ -26,7 +26,7 @@ fn one_by_one() -> UndoManager {
 }
 
 #[test]
-fn full_state_restores_erased_anchors() {
+fn full_state_sync_converges_after_concurrent_tree_erasure() {
     let (mut a, mut b) = (doc(1), doc(2));
     let (top, node) = write(&mut a, 1_000, |e| {
         let top = e.tree("t").create(None, 0).unwrap();
@@ -98,7 +98,7 @@ fn undoing_deletion_preserves_marks() {
 }
 
 #[test]
-fn undo_keeps_hidden_value_hidden() {
+fn undo_does_not_reveal_value_that_lost_a_conflict() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     write(&mut a, 1_000, |e| e.map("m").set("k", "value").unwrap());
@@ -177,7 +177,7 @@ fn undo_restores_parent_and_moved_child() {
 /// One undo step moves a node, and the next deletes its original parent. Hundreds of other deletions are undone between
 /// the undos of these two steps.
 #[test]
-fn node_returns_to_parent_after_many_undos() {
+fn undoing_move_restores_parent_after_many_other_undos() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let (parent, node) = write(&mut a, 10, |edit| {
@@ -204,7 +204,7 @@ fn node_returns_to_parent_after_many_undos() {
 }
 
 #[test]
-fn counter_undo_spans_replica_id_change() {
+fn counter_undo_works_across_replica_id_change() {
     let mut a = doc(1);
     let mut undo = one_by_one();
     let add = |a: &mut Doc, by, undo: &mut UndoManager| {
@@ -230,7 +230,7 @@ fn counter_undo_spans_replica_id_change() {
 }
 
 #[test]
-fn redo_deletes_zero_counter_again() {
+fn redo_repeats_deletion_of_counter_with_value_zero() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     write(&mut b, 10, |edit| {
@@ -248,7 +248,7 @@ fn redo_deletes_zero_counter_again() {
 }
 
 #[test]
-fn redo_repeats_move_over_concurrent_moves() {
+fn redo_reapplies_move_that_overrode_concurrent_moves() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut undo = UndoManager::default();
     let (left, right, node) = write(&mut a, 10, |edit| {
@@ -277,7 +277,7 @@ fn redo_repeats_move_over_concurrent_moves() {
 
 /// A move of an element that was never received can refer to a replica that has made no changes. Encodings must still list it.
 #[test]
-fn replica_without_changes_is_encoded() {
+fn encoding_lists_referenced_replica_that_made_no_changes() {
     let mut ada = doc(7);
     write(&mut ada, 0, |e| e.list("").push(1).unwrap());
     let seen = ada.version().get(ReplicaId::new(7));
@@ -310,7 +310,7 @@ fn replica_without_changes_is_encoded() {
 }
 
 #[test]
-fn moved_survivor_stays_after_bulk_merge() {
+fn resurrected_and_moved_element_survives_a_large_merge() {
     let (mut a, mut b, mut c) = (doc(1), doc(2), doc(3));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -337,7 +337,7 @@ fn moved_survivor_stays_after_bulk_merge() {
 }
 
 #[test]
-fn survivor_stays_while_its_value_is_replaced() {
+fn resurrected_element_stays_visible_when_its_value_is_overwritten() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -377,7 +377,7 @@ fn survivor_stays_while_its_value_is_replaced() {
 }
 
 #[test]
-fn last_content_of_survivor_can_be_deleted() {
+fn last_content_of_resurrected_element_can_be_deleted() {
     for kind in [Kind::List, Kind::Tree] {
         let (mut a, mut b) = (doc(1), doc(2));
         let node = write(&mut a, 0, |e| {
@@ -467,7 +467,7 @@ fn an_embed_may_be_null() {
 
 /// The sets have enough elements to span several chunks of the index that maps each dot to its container.
 #[test]
-fn delete_from_one_of_many_sets() {
+fn deletions_from_sets_with_interleaved_writes_sync_correctly() {
     let (mut doc, mut other) = (doc(1), doc(2));
     let mut edit = |change: &dyn Fn(&mut Edit<'_>)| {
         let mut edit = doc.edit(1_000);
@@ -488,7 +488,7 @@ fn delete_from_one_of_many_sets() {
 }
 
 #[test]
-fn resurrected_key_is_reported() {
+fn merge_emits_change_event_for_resurrected_key() {
     let (mut a, mut b) = (doc(1), doc(2));
     let milk = Path::root("todos", Kind::Map).key("milk", Kind::Map);
     write(&mut a, 0, |e| MapEdit::from(e.at(&milk)).set("done", false)).unwrap();
@@ -511,7 +511,7 @@ fn resurrected_key_is_reported() {
 /// The generator of random edits must return the error of a refused edit. Otherwise the tests would skip their checks
 /// for that case.
 #[test]
-fn random_edit_reports_a_refused_move() {
+fn random_edit_helper_returns_error_for_cyclic_move() {
     let mut doc = doc(1);
     doc.edit(0).tree("a").create(None, 0).unwrap();
     // Each of these values of `what` selects a move of the only node under itself.

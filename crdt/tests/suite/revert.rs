@@ -72,7 +72,7 @@ fn revert_restores_node_with_concurrent_child() {
 }
 
 #[test]
-fn revert_distinguishes_text_from_string() {
+fn revert_distinguishes_text_container_from_equal_string() {
     let mut doc = doc(1);
     write(&mut doc, 1, |edit| {
         let mut list = edit.list("l");

@@ -39,7 +39,7 @@ fn apply(doc: &mut Doc, unit: Unit, ops: &[DeltaOp]) {
 }
 
 #[test]
-fn marks_shown_per_character_are_limited() {
+fn number_of_visible_marks_per_character_is_limited() {
     let mut doc = doc(1);
     let mut edit = doc.edit(1);
     edit.text("t").insert(0, "abc").unwrap();
@@ -64,7 +64,7 @@ fn marks_shown_per_character_are_limited() {
 }
 
 #[test]
-fn inserted_text_has_exactly_its_marks() {
+fn inserted_text_gets_only_the_requested_marks() {
     let mut doc = doc(1);
     apply(&mut doc, Unit::Chars, &[insert("bold", bold())]);
     apply(
@@ -148,7 +148,7 @@ fn retain_adds_changes_and_removes_marks() {
 }
 
 #[test]
-fn line_format_does_not_expand() {
+fn header_mark_does_not_expand_to_the_next_line() {
     let mut doc = doc(1);
     let header = marks(&[("header", Value::Int(1))]);
     apply(
@@ -411,7 +411,7 @@ fn continued_typing_stays_outside_concurrent_link() {
 /// Two replicas mark the same ranges with different `Expand` settings. A revert restores the first mark's setting,
 /// however many marks there are.
 #[test]
-fn reverted_marks_keep_their_expansion() {
+fn revert_restores_the_expand_setting_of_marks() {
     const MARKS: usize = 12;
     let [mut ann, mut ben] = [doc(1), doc(2)];
     let mut edit = ann.edit(0);

@@ -169,7 +169,7 @@ proptest! {
 }
 
 #[test]
-fn an_equal_value_takes_no_dot() {
+fn assigning_an_equal_value_creates_no_operation() {
     let mut doc = doc(1);
     assert!(!assign(&mut doc, "trip", &trip()).is_empty());
     let version = doc.version().clone();
@@ -178,7 +178,7 @@ fn an_equal_value_takes_no_dot() {
 }
 
 #[test]
-fn one_field_takes_one_dot() {
+fn changing_one_field_creates_one_operation() {
     let mut doc = doc(1);
     let mut trip = trip();
     assign(&mut doc, "trip", &trip);
@@ -309,7 +309,7 @@ fn text_assignment_edits_only_the_difference() {
 }
 
 #[test]
-fn plain_values_update_counters_and_sets() {
+fn assigning_integer_or_vec_updates_existing_counter_or_set() {
     #[derive(Serialize, Deserialize, PartialEq, Debug)]
     struct Plain {
         n: i64,
@@ -331,7 +331,7 @@ fn plain_values_update_counters_and_sets() {
 }
 
 #[test]
-fn missing_keys_are_deleted_unless_flattened() {
+fn assignment_deletes_unknown_keys_unless_a_flattened_field_keeps_them() {
     #[derive(Serialize, Deserialize)]
     struct Old {
         a: i32,
@@ -542,7 +542,7 @@ impl Chain {
 }
 
 #[test]
-fn depth_is_bounded() {
+fn assigning_value_above_depth_limit_fails() {
     let mut doc = doc(1);
     let deepest = Chain::new(limits::DEPTH_MAX);
     assign(&mut doc, "m", &deepest);

@@ -90,7 +90,7 @@ proptest! {
 
     /// A full state that is encoded in chunks decodes to the same delta, and merges into both empty and non-empty documents.
     #[test]
-    fn chunked_full_state_merges_anywhere(
+    fn chunked_full_state_merges_into_empty_and_non_empty_documents(
         before in strokes(),
         after in strokes(),
     ) {
@@ -116,7 +116,7 @@ proptest! {
 }
 
 #[test]
-fn extreme_texts_round_trip() {
+fn fragmented_and_highly_compressible_texts_round_trip() {
     let makes: [fn(&mut Doc); 4] = [
         // Alternating live characters and tombstones.
         |doc| {
@@ -273,7 +273,7 @@ proptest! {
 
 /// A reloaded replica's clock continues from its own latest timestamp, whichever chunk of the snapshot holds that timestamp.
 #[test]
-fn timestamps_continue_after_loading_large_map() {
+fn timestamps_keep_increasing_after_loading_large_map() {
     let mut doc = doc(1);
     for key in 0..KEYS {
         doc.edit(5_000)
@@ -343,7 +343,7 @@ fn try_it(saved: &[u8]) -> bool {
 }
 
 #[test]
-fn corrupted_chunks_are_harmless() {
+fn corrupted_chunk_is_rejected_or_loads_a_valid_document() {
     let strokes: Vec<Stroke> = (0..12)
         .map(|i| (i * 83 % 1_000, i % 4, "né".repeat(i)))
         .collect();
@@ -394,7 +394,7 @@ fn inconsistent_chunks_are_rejected() {
 /// Combines chunks from two documents that wrote the same keys in opposite orders under one replica ID. Each chunk is
 /// valid alone, but together they use a dot twice.
 #[test]
-fn dot_in_two_map_chunks_is_rejected() {
+fn snapshot_with_same_dot_in_two_map_chunks_is_rejected() {
     let saved = [false, true].map(|is_backwards| {
         let mut doc = doc(1);
         for turn in 0..KEYS {
@@ -475,7 +475,7 @@ fn misordered_or_future_map_chunks_are_rejected() {
 }
 
 #[test]
-fn text_chunk_ahead_of_version_is_rejected() {
+fn text_chunk_newer_than_snapshot_version_is_rejected() {
     let strokes = [(100, 0, "one".to_owned()), (700, 0, "other".to_owned())];
     for ahead in 0..2 {
         let mut docs = written(&strokes);

@@ -184,7 +184,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(192))]
 
     #[test]
-    fn block_snapshot_reflects_every_edit(turns in turns()) {
+    fn snapshot_of_many_small_containers_reflects_every_edit(turns in turns()) {
         let mut page = Page::new();
         for turn in &turns {
             page.take_turn(turn);
@@ -216,7 +216,7 @@ fn clones_have_independent_encoding_caches() {
 /// A snapshot stores every large text, list and map in chunks, whereas a delta does so for only some of them. Both must
 /// also carry the small containers.
 #[test]
-fn small_containers_coexist_with_chunks() {
+fn document_with_small_and_large_containers_round_trips() {
     let mut page = Page::new();
     let doc = &mut page.docs[0];
     write(doc, 1, |e| {

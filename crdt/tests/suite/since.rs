@@ -186,7 +186,7 @@ fn moved_then_deleted_element_is_reported() {
 /// A delta omits values that were both written and removed within its version range. A peer that received some of those
 /// values gets a full state instead.
 #[test]
-fn delta_omits_transient_values() {
+fn delta_omits_values_overwritten_within_its_range() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     let mut cat = Doc::new(ReplicaId::new(3));
     write(&mut ann, 1, |e| {
@@ -264,7 +264,7 @@ fn defaults(edit: &mut Edit<'_>) -> Result<(), EditError> {
 }
 
 #[test]
-fn seeding_ten_times_is_seeding_once() {
+fn seeding_initial_content_is_idempotent() {
     let mut docs: Vec<Doc> = (1..=10).map(|id| Doc::new(ReplicaId::new(id))).collect();
     for doc in &mut docs {
         assert!(doc.seed("defaults", defaults).unwrap().is_some());
@@ -294,7 +294,7 @@ fn seeding_ten_times_is_seeding_once() {
 }
 
 #[test]
-fn changed_seed_is_an_error() {
+fn reseeding_with_different_initial_content_fails() {
     let mut doc = Doc::new(ANN);
     doc.seed("defaults", defaults).unwrap();
     let before = doc.canonical();
@@ -322,7 +322,7 @@ fn changed_seed_is_an_error() {
 
 /// An element and its move or restoration must not be reported as two deletions.
 #[test]
-fn moved_or_restored_element_is_deleted_once() {
+fn deletion_of_moved_or_restored_element_is_reported_once() {
     let (mut ann, mut undo) = (Doc::new(ANN), UndoManager::default());
     let mut edit = ann.edit(1_000);
     (0..4).for_each(|i| edit.list("l").push(i).unwrap());
@@ -407,7 +407,7 @@ fn backspaces_do_not_force_a_full_state() {
 }
 
 #[test]
-fn forgotten_keys_make_changes_incomplete() {
+fn changes_since_is_incomplete_after_mass_deletion_or_erasure() {
     for (count, erases) in [(5_000, false), (2, true)] {
         let mut ann = Doc::new(ANN);
         let keys = || (0..count).map(|number| format!("{number:04}"));
@@ -428,7 +428,7 @@ fn forgotten_keys_make_changes_incomplete() {
 }
 
 #[test]
-fn saved_removals_have_no_keys() {
+fn changes_since_is_incomplete_for_keys_deleted_before_reload() {
     let mut ann = Doc::new(ANN);
     write(&mut ann, 0, |e| e.map("m").set("k", 1).unwrap());
     let before = ann.version().clone();

@@ -8,7 +8,7 @@ proptest! {
     #![proptest_config(crate::testing::cases(32))]
 
     #[test]
-    fn restored_tombstones_allow_any_remote_edit(
+    fn any_remote_edit_merges_after_tombstones_are_restored(
         edits in prop::collection::vec((0..28u8, 0..99usize, 0..99usize), 20..200),
     ) {
         let mut world = World::new(2);
@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_ages_never_collect_live_elements(ages in prop::collection::vec(0..4u8, 0..20)) {
+    fn gc_keeps_live_elements_despite_arbitrary_tombstone_ages(ages in prop::collection::vec(0..4u8, 0..20)) {
         let mut doc = Doc::new(ReplicaId::new(0));
         doc.edit(0).text("t").insert(0, "alive").unwrap();
         let _ = doc.set_tombstone_ages(&ages);

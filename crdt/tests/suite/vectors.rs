@@ -419,7 +419,7 @@ fn golden() -> Vec<Json> {
 
 #[test]
 #[ignore = "writes the vectors"]
-fn write_vectors() {
+fn regenerate_test_vector_file() {
     let cases: Vec<Json> = cases().iter().map(Case::to_json).collect();
     let file = json!({
         "about": "Deltas, documents and what they say, in version 1 of the data format. Bytes are in hex.",
@@ -501,7 +501,7 @@ fn read_as_today(before: &Json, golden: &[Json]) {
 
 /// The edits of each case still produce the bytes and the result that the vector file records.
 #[test]
-fn generated_cases_match_the_file() {
+fn generated_cases_match_the_stored_test_vectors() {
     for (case, golden) in cases().iter().zip(golden()) {
         assert_eq!(case.to_json(), golden, "{}", case.name);
     }

@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_complete_suite_with_the_standard_load_is_recorded() {
+    fn results_are_recorded_only_for_complete_runs_with_standard_load() {
         use Suite::{Cluster, Single};
         assert_eq!(plan(&[]), [(Single, true), (Cluster, true)]);
         assert_eq!(plan(&["--only", "cluster"]), [(Cluster, true)]);

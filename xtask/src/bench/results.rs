@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_section_replaces_the_one_with_its_heading() {
+    fn new_section_replaces_old_section_with_same_heading() {
         let engine = |said| format!("# Results of `engine`\n\n## table\n{said}\n");
         let js = "# Results of `js`\n\nnumbers\n";
         let first = replaced("", js);

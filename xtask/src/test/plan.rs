@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn only_selects_a_step_and_its_dependencies() {
+    fn only_flag_selects_a_step_and_its_dependencies() {
         let only = |name: &str| choose(Tier::Quick, &[name.to_owned()]).map(|steps| names(&steps));
         assert_eq!(only("fmt").unwrap(), ["fmt"]);
         assert_eq!(only("page").unwrap(), ["setup", "package", "page"]);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn continue_runs_each_gate_step_once_despite_a_failure() {
+    fn continue_flag_runs_each_step_once_despite_a_failure() {
         let (quick, gate) = (tier(Tier::Quick), tier(Tier::Gate));
         let folder = recorded(&quick, "native");
         let plan = Plan::new(&gate, Reuse::SameCommit, &Record::new(folder.path(), "old"));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn results_are_ignored_without_a_flag_or_from_another_commit() {
+    fn earlier_results_are_ignored_by_default_or_if_commit_differs() {
         let gate = tier(Tier::Gate);
         let folder = recorded(&gate, "");
         for (reuse, commit) in [(Reuse::Nothing, "old"), (Reuse::SameCommit, "new")] {
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn dependencies_come_earlier_and_from_no_higher_tier() {
+    fn steps_depend_only_on_earlier_steps_of_same_or_lower_tier() {
         for (index, step) in STEPS.iter().enumerate() {
             let earlier = &STEPS[..index];
             assert!(earlier.iter().all(|other| other.name != step.name));

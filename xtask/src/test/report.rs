@@ -247,7 +247,7 @@ mod tests {
     use crate::test::steps::STEP;
 
     #[test]
-    fn an_excerpt_keeps_an_early_failure_and_the_end() {
+    fn output_excerpt_keeps_early_failure_line_and_last_lines() {
         let mut lines: Vec<String> = (0..100)
             .map(|index| format!("test {index} ... ok"))
             .collect();

@@ -18,7 +18,7 @@ fn assert_undoes(copy: &mut Copy, write: impl FnOnce(&mut Edit<'_>)) {
 }
 
 #[test]
-fn restored_text_next_to_erased_text() {
+fn deleting_restored_text_next_to_erased_text_can_be_undone() {
     let mut ann = Copy::new(1);
     ann.edit(|e| e.text("t").insert(0, "abc").unwrap());
     ann.edit(|e| e.text("t").delete(0..3).unwrap());
@@ -28,7 +28,7 @@ fn restored_text_next_to_erased_text() {
 }
 
 #[test]
-fn container_with_surviving_element() {
+fn deleting_list_with_resurrected_element_can_be_undone() {
     let (mut ann, mut ben) = (Copy::new(1), Copy::new(2));
     ann.edit(|e| _ = e.map("m").list("l").insert_map(0).unwrap());
     bring(&ann.doc, &mut ben.doc);
@@ -39,7 +39,7 @@ fn container_with_surviving_element() {
 }
 
 #[test]
-fn value_replaced_by_reverted_containers() {
+fn revert_that_replaces_value_with_containers_can_be_undone() {
     let mut ann = Copy::new(1);
     ann.edit(|e| e.map("m").text("k").insert(0, "t").unwrap());
     ann.edit(|e| e.map("m").list("k").push(1).unwrap());
@@ -49,7 +49,7 @@ fn value_replaced_by_reverted_containers() {
 }
 
 #[test]
-fn element_restored_by_two_replicas() {
+fn deleting_element_restored_by_two_replicas_can_be_undone() {
     let mut copies = [Copy::new(1), Copy::new(2)];
     let [ann, ben] = &mut copies;
     ann.edit(|e| e.list("l").push("x").unwrap());
@@ -65,7 +65,7 @@ fn element_restored_by_two_replicas() {
 }
 
 #[test]
-fn move_that_overrode_a_concurrent_move() {
+fn undoing_winning_move_applies_the_concurrent_move() {
     for is_tree in [false, true] {
         let (mut a, mut b) = (Copy::new(1), Copy::new(2));
         let mut nodes = Vec::new();
@@ -99,7 +99,7 @@ fn move_that_overrode_a_concurrent_move() {
 }
 
 #[test]
-fn deletion_of_moved_survivor() {
+fn deleting_resurrected_and_moved_element_can_be_undone() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let mut nodes = Vec::new();
     for i in 0..2 {

@@ -141,7 +141,7 @@ fn erase_wins_over_concurrent_undo_and_redo() {
 
 /// Erasing restored content also removes the original from journals, and nothing else.
 #[test]
-fn erasing_restored_content_cleans_journals() {
+fn erasing_restored_content_removes_original_from_journals() {
     for (name, make, delete, erase) in CASES {
         let nobody = Dot::new(ReplicaId::new(0), 1);
         let (mut a, _) = pair(|e| make(e, nobody));
@@ -185,9 +185,9 @@ fn reverted_then_erased_content_stays_erased() {
     assert!(a.doc.list("l").is_empty() && a.doc.tree("t").nodes().is_empty());
 }
 
-/// The erased range is next to the restored element and contains that element's old tombstone. The element must survive.
+/// The erased range is an empty gap next to the restored element, and holds its old tombstone. The element must survive.
 #[test]
-fn erasing_adjacent_gap_spares_restored_element() {
+fn restored_element_survives_erasure_of_adjacent_range() {
     let (mut a, mut b) = pair(|e| e.list("l").insert_map(0).unwrap().set("n", 1).unwrap());
     let before = a.doc.to_value();
     a.edit(|e| e.list("l").delete(0..1).unwrap());

@@ -191,7 +191,7 @@ fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError
 
 /// An element is deleted while another replica writes to it. It stays visible until that write is undone.
 #[test]
-fn undoing_write_hides_deleted_element() {
+fn undoing_write_that_resurrected_an_element_hides_it_again() {
     let steps = vec![
         (0, 24, 1, 78, 0, 0),
         (11, 0, 0, 523, 77, 0),

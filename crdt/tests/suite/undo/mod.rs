@@ -21,7 +21,7 @@ fn item(value: impl Into<Value>) -> Option<Item> {
 }
 
 #[test]
-fn undo_restores_value_or_absence() {
+fn undo_restores_previous_value_or_removes_new_key() {
     let mut a = Copy::new(1);
     a.edit(|e| e.map("m").set("k", 1).unwrap());
     a.edit(|e| e.map("m").set("k", 2).unwrap());
@@ -337,7 +337,7 @@ fn created_and_moved_node_survives_repeated_undo() {
 }
 
 #[test]
-fn undoing_node_keeps_remote_children() {
+fn undoing_node_creation_keeps_remotely_added_children() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| assert!(e.tree("t").create(None, 0).is_ok()));
     exchange(&mut a, &mut b);
@@ -351,7 +351,7 @@ fn undoing_node_keeps_remote_children() {
 }
 
 #[test]
-fn sets_and_counters() {
+fn undo_reverses_only_own_set_and_counter_edits() {
     let (mut a, mut b) = pair(|e| {
         e.set("s").add("there").unwrap();
         e.counter("c").add(10).unwrap();
@@ -382,7 +382,7 @@ fn sets_and_counters() {
 }
 
 #[test]
-fn undo_subtracts_from_changed_counter() {
+fn undoing_increment_keeps_later_increments() {
     let mut a = Copy::new(1);
     a.edit(|e| e.counter("c").add(5).unwrap());
     let mut edit = a.doc.edit(5_000);
@@ -395,7 +395,7 @@ fn undo_subtracts_from_changed_counter() {
 }
 
 #[test]
-fn undoing_container_keeps_remote_content() {
+fn undoing_container_creation_keeps_remote_content() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| e.map("m").map("trip").set("mine", 1).unwrap());
     a.edit(|e| e.list("l").insert_map(0).unwrap().set("mine", 1).unwrap());
@@ -432,7 +432,7 @@ fn undo_skips_remotely_deleted_containers() {
 }
 
 #[test]
-fn edits_close_in_time_form_one_step() {
+fn edits_close_in_time_form_one_undo_step() {
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut undo = UndoManager::default();
     let typed = |doc: &mut Doc, now, undo: &mut UndoManager| {
@@ -456,7 +456,7 @@ fn edits_close_in_time_form_one_step() {
 }
 
 #[test]
-fn depth_scopes_and_data() {
+fn undo_respects_depth_limit_and_scopes_and_returns_attached_data() {
     let scope = Path::root("m", Kind::Map).key("in", Kind::Text);
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut undo = UndoManager::new(UndoOptions {
@@ -485,7 +485,7 @@ fn depth_scopes_and_data() {
 }
 
 #[test]
-fn forget_removes_content_from_steps() {
+fn forgetting_a_path_removes_its_content_from_undo_history() {
     let mut a = Copy::new(1);
     a.edit(|e| e.list("l").insert_map(0).unwrap().set("secret", 1).unwrap());
     a.edit(|e| e.text("t").insert(0, "public").unwrap());
@@ -550,7 +550,7 @@ fn undo_skips_remotely_erased_content() {
 }
 
 #[test]
-fn redo_works_inside_remotely_undone_text() {
+fn redo_restores_insert_after_text_that_another_replica_undid() {
     for nested in [false, true] {
         let (mut a, mut b) = pair(|_| {});
         let write = |e: &mut Edit<'_>, at, text| {
@@ -574,7 +574,7 @@ fn redo_works_inside_remotely_undone_text() {
 }
 
 #[test]
-fn write_in_deleted_element_undoes_and_redoes() {
+fn write_in_deleted_element_can_be_undone_and_redone() {
     let (mut a, mut b) = pair(|e| {
         e.list("l").insert_map(0).unwrap();
     });
@@ -592,7 +592,7 @@ fn write_in_deleted_element_undoes_and_redoes() {
 }
 
 #[test]
-fn deletion_of_survivor_can_be_undone() {
+fn deleting_resurrected_element_can_be_undone() {
     type Delete = fn(&mut Edit<'_>);
     let deletions: [Delete; 3] = [
         |e| e.list("l").delete(0..1).unwrap(),
@@ -643,7 +643,7 @@ fn undo_does_not_restore_erased_counter() {
 }
 
 #[test]
-fn undoing_restore_returns_previous_key() {
+fn undoing_a_revert_restores_the_previous_container_at_a_key() {
     let mut a = Copy::new(1);
     a.edit(|e| e.map("m").list("k").push("old").unwrap());
     let old = a.doc.clone();
@@ -656,7 +656,7 @@ fn undoing_restore_returns_previous_key() {
 }
 
 #[test]
-fn restored_block_keeps_marks_on_tombstones() {
+fn restored_text_keeps_marks_anchored_on_deleted_characters() {
     let mut a = Copy::new(1);
     a.edit(|e| {
         let mut list = e.list("blocks");
@@ -742,7 +742,7 @@ fn content_deleted_twice_is_restored_once() {
 
 /// Another replica deletes an edit and restores it. The author's undo must still revert that edit, not skip to an earlier one.
 #[test]
-fn remotely_restored_edit_can_be_undone() {
+fn own_edit_can_be_undone_after_remote_delete_and_restore() {
     let (mut a, mut b) = pair(|e| e.text("t").insert(0, "<>").unwrap());
     a.edit(|e| e.text("t").insert(1, "first").unwrap());
     a.edit(|e| e.text("t").insert(6, " second").unwrap());

@@ -37,7 +37,7 @@ fn delete_all(copy: &mut Copy) {
 }
 
 #[test]
-fn ids_survive_repeated_undo_and_redo() {
+fn element_ids_survive_repeated_undo_and_redo() {
     let (mut a, mut b) = board();
     let (before, names) = (seen(&a.doc), ids(&a));
     delete_all(&mut a);
@@ -126,7 +126,7 @@ proptest! {
 
 /// If undo restored the element under a new ID, the concurrent write would resurrect the old element as a duplicate.
 #[test]
-fn concurrent_write_reaches_restored_element() {
+fn concurrent_write_applies_to_restored_element() {
     let (mut a, mut b) = board();
     let names = ids(&a);
     let node = a.doc.tree("t").nodes()[1];
@@ -186,7 +186,7 @@ fn restored_element_stays_when_emptied() {
 }
 
 #[test]
-fn revert_keeps_ids() {
+fn revert_keeps_element_ids() {
     let (mut a, mut b) = board();
     let (before, names, old) = (seen(&a.doc), ids(&a), a.doc.clone());
     delete_all(&mut a);
@@ -202,7 +202,7 @@ fn revert_keeps_ids() {
 
 /// A replica that has garbage-collected the deleted elements' tombstones receives them again when the elements are restored.
 #[test]
-fn ids_survive_remote_garbage_collection() {
+fn restored_elements_keep_ids_after_remote_garbage_collection() {
     let (mut a, mut b) = board();
     let (before, names) = (seen(&a.doc), ids(&a));
     delete_all(&mut a);
@@ -219,7 +219,7 @@ fn ids_survive_remote_garbage_collection() {
 }
 
 #[test]
-fn undo_restores_mark_beside_redeleted_text() {
+fn undo_restores_mark_next_to_text_deleted_by_a_redo() {
     let (mut a, mut b) = pair(|e| e.text("a").insert(0, "a").unwrap());
     a.edit(|e| e.text("a").delete(0..1).unwrap());
     a.undo().unwrap();

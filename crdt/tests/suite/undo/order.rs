@@ -119,7 +119,7 @@ fn adjacent_deletions_are_restored_in_order() {
 }
 
 #[test]
-fn remote_insert_is_restored_inside_own_text() {
+fn redo_on_two_replicas_restores_nested_inserts_in_order() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, ".").unwrap());
     ada.edit(|e| e.text("t").insert(0, "Hello").unwrap());
     exchange(&mut ada, &mut bob);
@@ -135,7 +135,7 @@ fn remote_insert_is_restored_inside_own_text() {
 }
 
 #[test]
-fn undo_completes_partly_restored_text() {
+fn undo_restores_rest_of_text_that_a_peer_partly_restored() {
     for range in [0..2, 2..3, 3..5] {
         let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "Hello").unwrap());
         ada.edit(|e| e.text("t").delete(0..5).unwrap());
@@ -176,7 +176,7 @@ fn restored_run_encodes_compactly() {
 
 /// Garbage collection must keep the tombstones that undo needs. Otherwise characters would be restored at the wrong position.
 #[test]
-fn gc_roots_protect_restorable_text() {
+fn gc_keeps_text_tombstones_that_undo_needs() {
     let (mut ada, _) = pair(|e| e.text("t").insert(0, "x").unwrap());
     ada.edit(|e| e.text("t").insert(1, "yz").unwrap());
     ada.edit(|e| e.text("t").delete(0..2).unwrap());
@@ -191,7 +191,7 @@ fn gc_roots_protect_restorable_text() {
 
 /// The mark is anchored on characters that another replica deleted.
 #[test]
-fn gc_roots_protect_restorable_mark_anchors() {
+fn gc_keeps_mark_anchors_that_undo_needs() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "abcd").unwrap());
     for gone in [0..1, 2..3] {
         ada.edit(|e| e.text("t").delete(gone).unwrap());

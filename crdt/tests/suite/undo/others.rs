@@ -190,7 +190,7 @@ fn restored_text_between_tombstones_keeps_order() {
 
 /// Undo must work across a change of replica ID, because a browser tab changes its ID after a relay has answered.
 #[test]
-fn undo_spans_replica_id_changes() {
+fn undo_works_across_replica_id_changes() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let write = |copy: &mut Copy, text: &str| {
         copy.edit(|e| {
@@ -222,7 +222,7 @@ fn undo_spans_replica_id_changes() {
 /// A replica that garbage-collected the deleted elements lacks the tombstones that their restoration refers to. One
 /// `MissingAnchors` round trip must supply them all.
 #[test]
-fn restoration_merges_after_garbage_collection() {
+fn undone_deletion_merges_into_garbage_collected_replica() {
     let (mut a, mut b) = pair(|e| e.list("l").push("one").unwrap());
     b.edit(|e| e.list("l").push("two").unwrap());
     b.edit(|e| _ = e.list("l").insert_child(2, Kind::Counter).unwrap());
