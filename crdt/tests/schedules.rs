@@ -23,7 +23,7 @@ use schedule::{hold_panics, hunt, quietly, shrink, Care, Failure, Schedule, Step
 fn number_of(name: &str) -> Option<u64> {
     let value = std::env::var(name).ok()?;
     let number = value.replace(['_', ','], "").parse();
-    Some(number.unwrap_or_else(|_| panic!("{name} is {value:?}, which is no whole number")))
+    Some(number.unwrap_or_else(|_| panic!("{name} must be an integer, not {value:?}")))
 }
 
 #[test]

@@ -97,7 +97,7 @@ fn use_document(counter: &mut Counter, name: &str, doc: &Doc) {
         ("segments", BULK_MAX, &|| drop(doc.text("").segments())),
         ("nodes", BASIC_MAX, &|| drop(doc.tree("").nodes())),
         ("save and load", BULK_MAX, &|| {
-            drop(Doc::load(replica, &doc.save()).expect("its own save"));
+            drop(Doc::load(replica, &doc.save()).expect("a fresh snapshot loads"));
         }),
         ("remove all", BULK_MAX, &|| {
             doc.clone().merge(&remove).expect("no gap");

@@ -97,12 +97,12 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     // An older encoding is also valid: it includes the container's path even if the element's Fugue parent implies the container.
     let names_more = plain.len() <= bytes.len() && says_the_same(&plain, bytes);
     let is_own = is_packed || in_full || is_wide || names_more || plain == bytes;
-    assert!(is_own, "another encoding");
+    assert!(is_own, "a non-canonical encoding was accepted");
     let mut again = vec![7];
     delta.encode_into(&mut again);
     assert!(again[1..] == own && again[0] == 7);
     let again = Delta::decode(&again[1..]).expect("own delta");
-    assert!(again.canonical() == plain, "another delta");
+    assert!(again.canonical() == plain, "re-encoding changed the delta");
     true
 }
 
@@ -131,7 +131,7 @@ fn fill() -> Doc {
         }
         exchange(&mut docs);
     }
-    contest(&mut docs).expect("all copies have the same");
+    contest(&mut docs).expect("all replicas start with the same content");
     exchange(&mut docs);
     let [mut doc, ..] = docs;
     let seeded = doc.seed("seed", |edit| edit.text("seeded").insert(0, "Hello"));
@@ -145,7 +145,7 @@ fn exchange(docs: &mut [Doc; 3]) {
     let deltas = docs.each_ref().map(Doc::whole);
     for doc in docs {
         for delta in &deltas {
-            doc.merge(delta).expect("a whole state starts from nothing");
+            doc.merge(delta).expect("the delta has no dependencies");
         }
     }
 }
@@ -185,7 +185,9 @@ pub(crate) fn answer() -> Delta {
     let [mut one, mut other] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
     let mut edit = one.edit(0);
     edit.text("t").insert(0, "abc").expect("the start");
-    other.merge(&edit.commit()).expect("from nothing");
+    other
+        .merge(&edit.commit())
+        .expect("the delta has no dependencies");
     let mut edit = one.edit(1);
     edit.text("t").delete(1..3).expect("three characters");
     let _ = edit.commit();
@@ -195,7 +197,7 @@ pub(crate) fn answer() -> Delta {
     edit.text("t").insert(2, "d").expect("three characters");
     let refused = one.merge(&edit.commit());
     let Err(MergeError::MissingAnchors { anchors }) = refused else {
-        panic!("it hangs on what was dropped: {refused:?}");
+        panic!("expected MissingAnchors: {refused:?}");
     };
     other.delta_with_anchors(one.version(), &anchors)
 }
@@ -239,7 +241,7 @@ pub(crate) fn merge(bytes: &[u8]) {
     let filled = filled();
     let Some(delta) = decode(bytes) else {
         let merged = filled.clone().merge_without_events(bytes);
-        assert!(merged.is_err(), "no delta, and merged");
+        assert!(merged.is_err(), "bytes that do not decode were merged");
         return;
     };
     let empty = Doc::new(ReplicaId::new(9));
@@ -291,16 +293,18 @@ fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
     check_invariants(&merged);
     let after = merged.canonical();
     if !changed {
-        assert!(after == before, "refused, and changed");
-        assert!(merged.version() == doc.version(), "refused, and changed");
+        assert!(after == before, "a rejected operation changed the document");
+        assert!(
+            merged.version() == doc.version(),
+            "a rejected operation changed the document"
+        );
         return;
     }
     let mut twice = merged.clone();
-    twice.merge(delta).expect("what was merged can be merged");
-    assert!(
-        twice.canonical() == after,
-        "merging twice is not merging once"
-    );
+    twice
+        .merge(delta)
+        .expect("a delta that merged once merges again");
+    assert!(twice.canonical() == after, "merging is not idempotent");
     let saved = merged.save();
     // After the 9-byte header, a saved document equals its encoded full state, unless it stores large texts in chunks.
     let nothing = VersionVector::new();
@@ -314,7 +318,7 @@ fn merge_into(doc: &Doc, delta: &Delta, len: usize) {
         written == Ok(merged.delta_since(&nothing)),
         "written otherwise"
     );
-    let loaded = Doc::load(doc.replica(), &saved).expect("what was merged can be saved and loaded");
+    let loaded = Doc::load(doc.replica(), &saved).expect("the merged document saves and loads");
     assert!(loaded.canonical() == after, "saving changed it");
     let _ = merged.to_value();
 }
@@ -335,7 +339,7 @@ fn load(bytes: &[u8]) {
     let load = || Doc::load(ReplicaId::new(9), bytes);
     if let Ok(doc) = bounded(bytes.len(), MERGE_FACTOR_PACKED, load) {
         check_invariants(&doc);
-        let again = Doc::load(ReplicaId::new(9), &doc.save()).expect("its own save");
+        let again = Doc::load(ReplicaId::new(9), &doc.save()).expect("a fresh snapshot loads");
         assert!(again.canonical() == doc.canonical(), "saving changed it");
     }
 }
@@ -363,7 +367,10 @@ pub(crate) fn with_value(bytes: &[u8]) -> Vec<u8> {
 pub(crate) fn version(bytes: &[u8]) {
     let read = || VersionVector::decode(bytes);
     if let Ok(version) = bounded(bytes.len(), DECODE_FACTOR, read) {
-        assert!(version.encode() == bytes, "another encoding");
+        assert!(
+            version.encode() == bytes,
+            "a non-canonical encoding was accepted"
+        );
         assert!(version.includes(&version));
     }
 }
@@ -372,7 +379,10 @@ pub(crate) fn version(bytes: &[u8]) {
 pub(crate) fn cursor(bytes: &[u8]) {
     let read = || Cursor::decode(bytes);
     if let Ok(cursor) = bounded(bytes.len(), DECODE_FACTOR, read) {
-        assert!(cursor.encode() == bytes, "another encoding");
+        assert!(
+            cursor.encode() == bytes,
+            "a non-canonical encoding was accepted"
+        );
         let mut doc = filled();
         let (text, list) = (doc.text("t"), doc.list("l"));
         assert!(text.resolve(&cursor).chars <= text.len());
@@ -392,7 +402,10 @@ fn open_journal(bytes: &[u8]) {
     let Ok(mut journal) = bounded(bytes.len(), DECODE_FACTOR_LARGE, read) else {
         return;
     };
-    assert!(journal.to_bytes() == bytes, "another encoding");
+    assert!(
+        journal.to_bytes() == bytes,
+        "a non-canonical encoding was accepted"
+    );
     // Check at most 32 versions, because building each version replays all earlier changes.
     let versions: Vec<_> = journal.versions().take(32).collect();
     for version in &versions {

@@ -89,7 +89,7 @@ impl<'h> View<'h> {
     pub(super) fn holds(&self, element: OpId) -> &'h Holds {
         match &self.op(element).what {
             What::Element { holds, .. } => holds,
-            _ => unreachable!("only elements are in an order"),
+            _ => unreachable!("a sequence contains only elements"),
         }
     }
 
@@ -223,7 +223,7 @@ impl<'h> View<'h> {
                         .history
                         .find(place, &Key::Element(op), *kind)
                         .map_or_else(|| empty(*kind), |child| self.value(child)),
-                    _ => unreachable!("a list holds no characters and nodes"),
+                    _ => unreachable!("a list holds neither characters nor nodes"),
                 });
                 Value::List(values.collect())
             }

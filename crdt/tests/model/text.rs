@@ -89,7 +89,7 @@ impl<'h> View<'h> {
 impl Marked<'_> {
     fn index(&self, op: OpId) -> usize {
         let at = self.order.iter().position(|&other| other == op);
-        at.expect("what a mark is anchored on is known")
+        at.expect("the replica has the mark's anchor")
     }
 
     /// The number of live characters before an anchor.

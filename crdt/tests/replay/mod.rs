@@ -44,6 +44,6 @@ pub(crate) fn all(targets: &[Target]) {
 /// Writes a file to a target's seed corpus.
 pub(crate) fn put(target: &str, name: &str, bytes: &[u8]) {
     let folder = fuzz("corpus", target);
-    fs::create_dir_all(&folder).expect("a folder of ours");
-    fs::write(folder.join(name), bytes).expect("a folder of ours");
+    fs::create_dir_all(&folder).expect("the corpus folder is writable");
+    fs::write(folder.join(name), bytes).expect("the corpus folder is writable");
 }

@@ -358,7 +358,7 @@ pub(crate) fn path_of(history: &History, place: Place) -> Path {
     let step = |place: Place| (&history.names[place].key, history.names[place].kind);
     let path = match way.next().map(step) {
         Some((Key::Name(name), kind)) => Path::root(name, kind),
-        _ => unreachable!("at the top of a document are names"),
+        _ => unreachable!("root containers are keyed by name"),
     };
     way.map(step).fold(path, |path, (key, kind)| match key {
         Key::Name(name) => path.key(name, kind),

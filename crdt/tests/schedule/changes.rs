@@ -41,30 +41,30 @@ pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]
                     let is_told =
                         matches!(change, Some(ChangeKind::Map(keys)) if keys.contains(key));
                     let same = is_told || old.get(key) == new.get(key);
-                    assert!(same, "{path}/{key} changed and no change says so");
+                    assert!(same, "{path}/{key} changed without a change event");
                 }
             }
             (_, Some(_)) => {}
             (Kind::List, None) => {
                 let (old, new) = (old.as_list().ids(), new.as_list().ids());
-                assert_eq!(old, new, "a list changed and no change says so");
+                assert_eq!(old, new, "a list changed without a change event");
             }
             (Kind::Tree, None) => {
                 let (old, new) = (old.as_tree(), new.as_tree());
                 let nodes = old.nodes();
-                assert_eq!(nodes, new.nodes(), "a tree changed and no change says so");
+                assert_eq!(nodes, new.nodes(), "a tree changed without a change event");
                 let parents = |tree: TreeRef<'_>| -> Vec<_> {
                     nodes.iter().map(|&node| tree.parent(node)).collect()
                 };
                 assert_eq!(
                     parents(old),
                     parents(new),
-                    "a tree changed and no change says so"
+                    "a tree changed without a change event"
                 );
             }
             (Kind::Text, None) => {
                 let (old, new) = (old.as_text().segments(), new.as_text().segments());
-                assert_eq!(old, new, "a text changed and no change says so");
+                assert_eq!(old, new, "a text changed without a change event");
             }
             (kind, None) => {
                 // A container that does not exist counts as empty.
@@ -73,7 +73,7 @@ pub(crate) fn check(before: &Doc, after: &Doc, changes: &Changes, paths: &[Path]
                     value => value,
                 };
                 let (old, new) = (shown(old.to_value()), shown(new.to_value()));
-                assert_eq!(old, new, "changed, and no change says so: {path}");
+                assert_eq!(old, new, "{path} changed without a change event");
             }
         }
     }

@@ -43,7 +43,7 @@ impl World {
                 let other = self.canonical(other);
                 assert!(
                     other == self.canonical(who),
-                    "equal versions, and other bytes"
+                    "equal versions have different encodings"
                 );
             }
         }
@@ -63,7 +63,11 @@ impl World {
         }
         for who in 0..count {
             let (first, other) = (&self.peers[0].doc, &self.peers[who].doc);
-            assert_eq!(first.version(), other.version(), "all got all, and differ");
+            assert_eq!(
+                first.version(),
+                other.version(),
+                "replicas differ after a full sync"
+            );
             // Compare every replica with the others, but only the first and the last with the model.
             let is_end = who == 0 || who == count - 1;
             self.check(who, if is_end { 0 } else { 3 });
@@ -78,14 +82,18 @@ impl World {
         let whole = decode(&doc.canonical());
         copy.merge(&whole)
             .expect("the canonical bytes are a whole state");
-        assert_eq!(copy.to_value(), doc.to_value(), "the canonical bytes show");
+        assert_eq!(
+            copy.to_value(),
+            doc.to_value(),
+            "the canonical bytes give the same value"
+        );
         for place in 1..self.history.names.len() {
             let path = path_of(&self.history, place);
             let found = doc.at(&path);
             let shown = found.to_value();
             // A container that was never written to does not exist.
             if shown != Value::Null {
-                assert_eq!(shown, view.value(place), "what is hidden in {path}");
+                assert_eq!(shown, view.value(place), "the hidden content of {path}");
             }
             if self.history.names[place].kind == Kind::Map {
                 let map = found.as_map();

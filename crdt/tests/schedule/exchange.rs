@@ -18,7 +18,7 @@ impl World {
     pub(super) fn send(&mut self, delta: &Delta, living: OpSet) {
         let bytes = delta.encode();
         let read = decode(&bytes);
-        assert_eq!(read, *delta, "a delta changed on its way");
+        assert_eq!(read, *delta, "the delta did not round-trip");
         self.sent.push(Rc::new(Sent {
             bytes,
             delta: read,
@@ -49,7 +49,10 @@ impl World {
             delta = self.peers[from].doc.delta_with_anchors(since, &missing);
         }
         let (from, to) = (&self.peers[from].doc, &self.peers[to].doc);
-        assert!(to.version().includes(from.version()), "synced, and behind");
+        assert!(
+            to.version().includes(from.version()),
+            "the replica is still behind after a sync"
+        );
     }
 
     /// Merges a delta. It must be rejected if the replica lacks earlier changes that it depends on, and accepted
@@ -79,7 +82,8 @@ impl World {
         }
         if let Some(told) = &mut self.told {
             let result = result.as_ref().map(drop).map_err(ToString::to_string);
-            writeln!(told, "  {replica:?} merges {name}: {result:?}").expect("a string takes all");
+            writeln!(told, "  {replica:?} merges {name}: {result:?}")
+                .expect("writing to a String cannot fail");
         }
         let mut missing = None;
         match result {
@@ -95,14 +99,17 @@ impl World {
             Err(MergeError::MissingAnchors { anchors }) => {
                 assert!(
                     self.reclaimed,
-                    "misses {anchors:?}, and nothing was dropped"
+                    "anchors {anchors:?} are missing although no tombstone was dropped"
                 );
                 missing = Some(anchors);
             }
-            Err(error) => panic!("refused an honest delta: {error}"),
+            Err(error) => panic!("a valid delta was rejected: {error}"),
         }
         if let Some(saved) = saved.filter(|_| is_gap || !is_new || missing.is_some()) {
-            assert!(saved == peer.doc.save(), "refused or known, and changed");
+            assert!(
+                saved == peer.doc.save(),
+                "a rejected or known delta changed the document"
+            );
         }
         if is_new && !is_gap && missing.is_none() {
             peer.canonical = None;
@@ -145,9 +152,15 @@ impl World {
 /// Checks that `merge_encoded` has the same result as `merge`.
 fn check_encoded(mut copy: Doc, delta: &Delta, result: &Result<Changes, MergeError>, after: &Doc) {
     match (copy.merge_encoded(&delta.encode()), result) {
-        (Ok(changes), Ok(expected)) => assert!(changes == *expected, "told otherwise"),
+        (Ok(changes), Ok(expected)) => assert!(
+            changes == *expected,
+            "merging the encoded delta gave different change events"
+        ),
         (Err(ImportError::Merge(error)), Err(expected)) => assert_eq!(error, *expected),
-        (other, _) => panic!("merged otherwise: {other:?}"),
+        (other, _) => panic!("unexpected merge result: {other:?}"),
     }
-    assert!(copy.save() == after.save(), "merged otherwise from bytes");
+    assert!(
+        copy.save() == after.save(),
+        "merging the encoded delta gave a different state"
+    );
 }

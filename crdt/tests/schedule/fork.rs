@@ -180,13 +180,19 @@ impl Fork {
             manager.redo(doc, self.now)
         };
         let after = written(doc, &self.paths, own, true);
-        assert!(theirs.is_subset(&after.0), "an undo took what is others'");
+        assert!(
+            theirs.is_subset(&after.0),
+            "an undo removed another replica's content"
+        );
         back.extend(after.0.difference(&there));
         let count = |all: &BTreeMap<_, usize>, key| all.get(key).copied().unwrap_or_default();
         for (key, &before) in &typed {
             let left = count(&after.1, key) + count(&self.typed_again, key);
             let is_own = own.contains(&key.1);
-            assert!(is_own || left >= before, "an undo took what others typed");
+            assert!(
+                is_own || left >= before,
+                "an undo removed another replica's characters"
+            );
         }
         for (key, now) in after.1 {
             if own.contains(&key.1) {
@@ -197,7 +203,7 @@ impl Fork {
         assert_eq!(
             done.is_some(),
             *doc.version() != version,
-            "something was undone, or nothing"
+            "the version must change exactly when a step is undone"
         );
         let Some(done) = done else { return false };
         self.world.deltas.push(done.delta.encode());
@@ -270,7 +276,7 @@ fn written(doc: &Doc, paths: &[Path], own: &[ReplicaId], full: bool) -> Written 
             Kind::Text => {
                 let text = found.as_text();
                 let all = text.blame(Unit::Chars, 0..text.extent().chars);
-                for part in all.expect("it is as long as it is") {
+                for part in all.expect("the range covers exactly the text") {
                     let count = part.end.chars - part.start.chars;
                     *chars.entry((number, part.replica)).or_default() += count;
                 }

@@ -111,7 +111,11 @@ pub(crate) fn hunt(task: &Task, progress: impl Fn(u64, Duration)) -> Result<u64,
             }
         }
     });
-    match hunt.failure.into_inner().expect("no worker died with it") {
+    match hunt
+        .failure
+        .into_inner()
+        .expect("the mutex is not poisoned")
+    {
         Some(failure) => Err(failure),
         None => Ok(hunt.done.into_inner()),
     }
@@ -143,13 +147,15 @@ impl Hunt<'_> {
     }
 
     fn note(&self, worker: usize, at: Option<(u64, Instant)>) {
-        *self.at_work[worker].lock().expect("nobody dies with it") = at;
+        *self.at_work[worker]
+            .lock()
+            .expect("the mutex is not poisoned") = at;
     }
 
     /// Records a failure. Only the earliest failing schedule is kept, so that the result is the same on every machine.
     fn failed(&self, number: u64, seed: u64, why: String) {
         self.stop.store(true, Ordering::Relaxed);
-        let mut failure = self.failure.lock().expect("nobody dies with it");
+        let mut failure = self.failure.lock().expect("the mutex is not poisoned");
         if failure.as_ref().is_none_or(|first| number < first.number) {
             *failure = Some(Failure { number, seed, why });
         }
@@ -157,7 +163,7 @@ impl Hunt<'_> {
 
     fn exit_if_hung(&self) {
         for worker in &self.at_work {
-            let at = *worker.lock().expect("nobody dies with it");
+            let at = *worker.lock().expect("the mutex is not poisoned");
             if let Some((seed, _)) = at.filter(|(_, since)| since.elapsed() > PATIENCE) {
                 let number = seed.wrapping_sub(self.task.seed) + 1;
                 println!("schedules: FAILED after {number}: does not end (seed {seed})");

@@ -22,9 +22,12 @@ impl World {
         };
         let peer = &mut self.peers[who];
         let name = ["welcome", "template"][which];
-        let result = peer.doc.seed(name, fill).expect("it is the same each time");
+        let result = peer
+            .doc
+            .seed(name, fill)
+            .expect("the seed is deterministic");
         let again = peer.doc.seed(name, fill).expect("it is there");
-        assert_eq!(again, None, "a seed came twice");
+        assert_eq!(again, None, "the seed was applied twice");
         let changed = peer
             .doc
             .seed(name, |edit| edit.text("a").insert(0, "changed"));
@@ -35,7 +38,7 @@ impl World {
         );
         let known = self.seeds.get(&which);
         let known = known.is_some_and(|ops| ops.iter().all(|&op| peer.model.known.contains(op)));
-        assert_eq!(result.is_none(), known, "a seed came twice, or not at all");
+        assert_eq!(result.is_none(), known, "the seed must apply exactly once");
         let Some((delta, _)) = result else { return };
         peer.canonical = None;
         peer.heard();
@@ -50,7 +53,11 @@ impl World {
             self.seeds.insert(which, seeder.known.iter().collect());
         }
         let ops = &self.seeds[&which];
-        assert_eq!(ops.len() as u64, last, "what a seed writes");
+        assert_eq!(
+            ops.len() as u64,
+            last,
+            "the number of operations in the seed"
+        );
         assert_eq!(
             self.history.ops[ops[0]].dot.replica,
             replica.get(),

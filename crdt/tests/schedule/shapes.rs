@@ -19,7 +19,7 @@ pub(super) fn check(history: &History, view: &View<'_>, doc: &Doc) {
             Kind::List => {
                 let elements = view.elements(place);
                 let ids: Vec<Dot> = elements.iter().map(|element| dot(element.op)).collect();
-                assert_eq!(found.as_list().ids(), ids, "the names in {path}");
+                assert_eq!(found.as_list().ids(), ids, "the element IDs in {path}");
             }
             Kind::Tree => {
                 let (tree, shape) = (found.as_tree(), view.tree(place));

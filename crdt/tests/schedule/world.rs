@@ -120,7 +120,7 @@ impl World {
 
     pub(super) fn tell(&mut self, what: impl FnOnce() -> String) {
         if let Some(told) = &mut self.told {
-            writeln!(told, "  {}", what()).expect("a string takes all");
+            writeln!(told, "  {}", what()).expect("writing to a String cannot fail");
         }
     }
 
@@ -232,12 +232,12 @@ impl World {
                 let replica = peer.model.id;
                 let result = result.as_ref().map_err(ToString::to_string);
                 writeln!(told, "  r{replica:x} at {now}: {path} {what:?} {result:?}")
-                    .expect("a string takes all");
+                    .expect("writing to a String cannot fail");
             }
             assert_eq!(
                 result.is_err(),
                 expected.is_err(),
-                "refuses what is possible, or the reverse: {what:?} gave {result:?}"
+                "the engine and the model disagree on validity: {what:?} gave {result:?}"
             );
         }
         let delta = if commit {
@@ -253,10 +253,17 @@ impl World {
                 // Repeat the edit on a clone. Ignore errors: an edit that was invalid on the original fails here too.
                 let _ = on_doc(&mut edit, &self.history, &path, what);
             }
-            assert_eq!(edit.commit_encoded(), delta.encode(), "other bytes at once");
+            assert_eq!(
+                edit.commit_encoded(),
+                delta.encode(),
+                "commit_encoded differs from encoding the delta"
+            );
         }
         if let Some(saved) = saved {
-            assert!(saved == peer.doc.save(), "changed without a dot");
+            assert!(
+                saved == peer.doc.save(),
+                "the document changed without using a dot"
+            );
         }
         if let Some(undo) = &mut peer.undo {
             // Undo does not restore erased content.
@@ -312,14 +319,17 @@ impl World {
         self.reclaimed |= dropped > 0;
         if dropped > 0 {
             let loaded = Doc::load(replica, &doc.save());
-            let loaded = loaded.expect("what is kept has all that it hangs on");
-            assert!(loaded.canonical() == before, "dropped, saved, and changed");
+            let loaded = loaded.expect("garbage collection keeps all needed anchors");
+            assert!(
+                loaded.canonical() == before,
+                "the state changed after garbage collection and a reload"
+            );
         }
         if self.care == Care::Full && grace == 0 {
             assert_eq!(
                 doc.collect_garbage(now, 0, &held),
                 0,
-                "all is dropped at once"
+                "a second collection must find nothing"
             );
         }
         self.tell(|| format!("{replica:?} drops {dropped} deleted elements"));
@@ -344,15 +354,15 @@ impl World {
             *undo = Undo::new(ReplicaId::new(id));
         }
         let saved = peer.doc.save_for(&behind);
-        let loaded = Doc::load(ReplicaId::new(id), &saved).expect("an own save");
+        let loaded = Doc::load(ReplicaId::new(id), &saved).expect("a fresh snapshot loads");
         assert_eq!(
             loaded.delta_since(&behind).from(),
             peer.doc.delta_since(&behind).from(),
-            "has to send more than before"
+            "the reloaded replica must send a larger delta"
         );
         assert!(
             loaded.canonical() == peer.doc.canonical(),
-            "saved, loaded, and changed"
+            "the state changed after a reload"
         );
         peer.doc = loaded;
         peer.canonical = None;
@@ -372,7 +382,11 @@ impl World {
             undo.own.push(ReplicaId::new(id));
         }
         let (first, last) = (peer.committed, peer.model.seq(&self.history));
-        assert_eq!(rest.is_empty(), first == last, "what was still to be sent");
+        assert_eq!(
+            rest.is_empty(),
+            first == last,
+            "the delta is empty exactly when nothing was uncommitted"
+        );
         if !rest.is_empty() {
             let living = peer.model.living();
             self.send(&rest, living);
@@ -399,13 +413,16 @@ impl World {
         let doc = &self.peers[to].doc;
         let mut copy = doc.clone();
         if copy.merge(&delta).is_err() {
-            assert!(copy.save() == doc.save(), "refused, and changed");
+            assert!(
+                copy.save() == doc.save(),
+                "a rejected operation changed the document"
+            );
         }
     }
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Delta {
-    Delta::decode(bytes).expect("an own delta can be read")
+    Delta::decode(bytes).expect("a locally encoded delta decodes")
 }
 
 pub(super) fn stamp_of(stamp: Option<Timestamp>) -> model::Timestamp {

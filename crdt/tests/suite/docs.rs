@@ -55,7 +55,7 @@ pub(crate) fn assert_behaves_like_original<E>(
     assert_eq!(loaded.canonical(), kept.canonical());
     let whole = other.whole();
     for doc in [&mut *kept, &mut *loaded] {
-        doc.merge(&whole).expect("from nothing");
+        doc.merge(&whole).expect("the delta has no dependencies");
         #[cfg(debug_assertions)]
         doc.assert_invariants();
     }

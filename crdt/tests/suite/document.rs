@@ -47,7 +47,7 @@ fn concurrent_write_survives_map_deletion() {
     assert_eq!(
         a.map("notes").keys(),
         ["trip"],
-        "it shows again, with what survived"
+        "the map reappears with the concurrently written content"
     );
 }
 
@@ -67,7 +67,7 @@ fn newest_container_at_a_key_wins_and_the_loser_stays_readable() {
     assert_eq!(
         b.map("m").text_at("k").to_string(),
         "",
-        "a write removes what it saw"
+        "a write removes the entries that it observed"
     );
 }
 
@@ -183,7 +183,7 @@ fn changing_replica_id_loses_nothing() {
     assert_eq!(
         b.version().get(ReplicaId::new(1)),
         4,
-        "three letters and the mark of the text"
+        "three characters and the creation of the text"
     );
 }
 
@@ -267,7 +267,11 @@ fn truncated_and_altered_deltas_do_no_harm() {
             let Ok(delta) = Delta::decode(&altered) else {
                 continue;
             };
-            assert_eq!(delta.encode(), altered, "what decodes has one encoding");
+            assert_eq!(
+                delta.encode(),
+                altered,
+                "decoded bytes must re-encode identically"
+            );
             let mut b = doc(2);
             let before = b.canonical();
             if b.merge(&delta).is_err() {
@@ -356,7 +360,7 @@ fn replica_limit_rejects_new_writers() {
         matches!(refused, Err(EditError::Limit { max, .. }) if max == most),
         "{refused:?}"
     );
-    let loaded = Doc::load(ReplicaId::new(1), &a.save()).expect("it was kept loadable");
+    let loaded = Doc::load(ReplicaId::new(1), &a.save()).expect("the snapshot still loads");
     assert_eq!(loaded.counter("c").value(), most.into());
 }
 

@@ -84,7 +84,7 @@ fn bring(from: &Doc, to: &mut Doc) {
         Err(MergeError::MissingAnchors { .. }) => {
             to.merge(&from.whole()).expect("everything can be merged");
         }
-        other => drop(other.expect("nothing lies between")),
+        other => drop(other.expect("the delta starts at the receiver's version")),
     }
 }
 
@@ -490,7 +490,7 @@ fn erase_some(world: &mut World, who: usize, what: usize, a: usize, b: usize) {
             None => Ok(()),
         },
     };
-    done.expect("what is there can be erased");
+    done.expect("existing content can be erased");
     let delta = edit.commit();
     if !delta.is_empty() {
         world.deltas.push(delta.encode());

@@ -235,7 +235,7 @@ fn concurrent_moves_do_not_duplicate_element() {
             assert_eq!(
                 items(b),
                 "ABCD",
-                "who has seen both decides, whatever the clock says"
+                "a causally later move wins despite its clock"
             );
         },
     );
@@ -388,7 +388,11 @@ fn tree_with_conflicting_moves_is_not_rebuilt_by_unrelated_edits() {
             write(a, 4, |e| e.tree("t").move_to(other, Some(y), 0).unwrap());
             assert_eq!(a.tree("t").rebuild_count(), before);
             write(a, 5, |e| e.tree("t").move_to(y, None, 0).unwrap());
-            assert_eq!(a.tree("t").parent(x), Some(y), "now that one counts");
+            assert_eq!(
+                a.tree("t").parent(x),
+                Some(y),
+                "the suppressed move now takes effect"
+            );
             assert_ne!(a.tree("t").rebuild_count(), before);
         },
     );
@@ -468,7 +472,7 @@ fn nested_write_survives_parent_deletion() {
             assert_eq!(
                 trip.keys(),
                 ["body", "cost", "likes", "tags"],
-                "the title was only seen"
+                "the title had no concurrent write, so it is deleted"
             );
             assert_eq!(trip.map_at("cost").keys(), ["train"]);
             assert_eq!(trip.text_at("body").to_string(), " light");
@@ -476,7 +480,7 @@ fn nested_write_survives_parent_deletion() {
             assert_eq!(
                 trip.counter_at("likes").value(),
                 1,
-                "what was added meanwhile"
+                "only the concurrent increment survives"
             );
         },
     );

@@ -91,7 +91,7 @@ fn collection_waits_for_grace_period() {
     assert_eq!(
         doc.collect_garbage(1_000, 500, &[]),
         0,
-        "found unneeded for the first time"
+        "the grace period only starts now"
     );
     assert_eq!(doc.collect_garbage(1_499, 500, &[]), 0);
     write(&mut doc, 2, |e| e.text("t").delete(0..3).unwrap());
@@ -138,7 +138,7 @@ fn cursors_and_marks_survive_collection() {
     assert_eq!(
         doc.text("t").resolve(&cursor).chars,
         9,
-        "near where it was made"
+        "the cursor resolves near its original position"
     );
 }
 
@@ -185,7 +185,7 @@ fn offline_replica_merges_after_many_collections() {
     }
     assert!(
         sync(&away, &mut home),
-        "what it wrote hangs on what was dropped here"
+        "the offline edits need garbage-collected tombstones"
     );
     sync(&home, &mut away);
     assert_eq!(home.version(), away.version());
@@ -247,9 +247,9 @@ fn insert_into_erased_list_element_merges_after_one_retry() {
     });
     let since = there.version().clone();
     let Err(MergeError::MissingAnchors { anchors }) = there.merge(&here.delta_since(&since)) else {
-        panic!("the block was erased there");
+        panic!("expected MissingAnchors for the erased block");
     };
     let delta = here.delta_with_anchors(&since, &anchors);
-    there.merge(&delta).expect("it has all that it hangs on");
+    there.merge(&delta).expect("the delta includes its anchors");
     assert_eq!(there.list("page").len(), 1);
 }

@@ -70,7 +70,13 @@ impl Kept {
             self.seen
                 .push((self.doc.version().clone(), view(&self.doc)));
         }
-        assert!(!self.journal.record(delta).expect("it is known"), "known");
+        assert!(
+            !self
+                .journal
+                .record(delta)
+                .expect("a known delta is accepted"),
+            "known"
+        );
         assert_eq!(self.journal.version(), self.doc.version());
     }
 
@@ -107,7 +113,7 @@ fn bring(from: &Doc, to: &mut Kept) {
     match to.doc.merge(&delta) {
         Err(MergeError::MissingAnchors { .. }) => to.merge(&from.whole()),
         other => {
-            other.expect("nothing lies between");
+            other.expect("the delta starts at the receiver's version");
             to.note(&delta);
         }
     }
@@ -189,7 +195,10 @@ fn revert(kept: &mut Kept, to: usize) {
     let again = kept.doc.revert_to(&old, 9_000_001).unwrap();
     assert_eq!(view(&kept.doc), seen);
     kept.note(&again);
-    assert!(again.is_empty(), "what is as it was takes no change");
+    assert!(
+        again.is_empty(),
+        "reverting to the current state writes nothing"
+    );
 }
 
 proptest! {
@@ -382,7 +391,7 @@ fn erase_removes_content_from_journals() {
             .position(|w| w == NEEDLE.as_bytes());
         let near = found.map(|at| String::from_utf8_lossy(&bytes[at.saturating_sub(20)..at + 10]));
         assert_eq!(near, None, "{:?}", kept.doc.replica());
-        assert!(!has(&bytes, "under"), "names too");
+        assert!(!has(&bytes, "under"), "keys are erased too");
         let versions: Vec<VersionVector> = kept.journal.versions().collect();
         for (i, version) in versions.iter().enumerate() {
             let then = kept.journal.at(version).unwrap();
@@ -540,7 +549,7 @@ fn revert_writes_only_the_differences() {
     assert_eq!(view(&kept.doc), view(&old));
     // One dot for each of the four characters, the element, the move and the key.
     assert_eq!(delta.to().get(kept.doc.replica()) - before, 4 + 1 + 1 + 1);
-    assert_eq!(kept.doc.list("a").ids(), ids, "all keep their names");
+    assert_eq!(kept.doc.list("a").ids(), ids, "all elements keep their IDs");
 }
 
 #[test]
@@ -559,7 +568,10 @@ fn erasing_list_element_also_erases_its_deleted_neighbour_from_journal() {
         kept.merge(&edit.commit());
     }
     committed(&mut kept, |edit| edit.list("a").erase(2..3).unwrap());
-    assert!(has(&kept.journal.to_bytes(), NEEDLE), "it has a past");
+    assert!(
+        has(&kept.journal.to_bytes(), NEEDLE),
+        "the journal still holds the overwritten value"
+    );
     committed(&mut kept, |edit| edit.list("a").delete(0..1).unwrap());
     committed(&mut kept, |edit| edit.list("a").erase(0..1).unwrap());
     assert!(!has(&kept.journal.to_bytes(), NEEDLE));
@@ -602,7 +614,7 @@ fn journal_catches_up_with_insert_next_to_erased_element() {
     edit.erase(&Path::root("l", Kind::List)).unwrap();
     journal.record(&edit.commit()).unwrap();
     let Err(MergeError::MissingAnchors { anchors }) = doc.merge(&theirs) else {
-        panic!("the list is gone here")
+        panic!("expected MissingAnchors for the erased list")
     };
     doc.merge(&other.delta_with_anchors(doc.version(), &anchors))
         .unwrap();

@@ -31,7 +31,8 @@ fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &st
         at % (len + 1)
     };
     let gone = (gone % 5).min(len - at);
-    text.replace(at..at + gone, come).expect("it is inside");
+    text.replace(at..at + gone, come)
+        .expect("the offset is in the text");
     *last = at + come.chars().count();
     // Edit the list only sometimes, so that some characters have consecutive dots.
     if gone == 0 {
@@ -39,7 +40,9 @@ fn step(edit: &mut Edit<'_>, last: &mut usize, at: usize, gone: usize, come: &st
     }
     let mut items = edit.list("list");
     let place = at % (items.len() + 1);
-    items.insert(place, "item").expect("it is inside");
+    items
+        .insert(place, "item")
+        .expect("the index is in the list");
     if gone > 1 {
         items
             .delete(place / 2..place / 2 + 1)
@@ -87,14 +90,14 @@ proptest! {
         let len = docs[0].text("text").to_string().chars().count();
         write(&mut docs[0], &[(len, 0, 3)]);
         let known = docs[0].delta_since(docs[1].version());
-        docs[1].merge(&known).expect("it lacks nothing");
+        docs[1].merge(&known).expect("no dependency is missing");
         let deltas = [0, 1].map(|who| write(&mut docs[who], &apart[who]));
         for (who, other) in [(0, 1), (1, 0)] {
             let (mut whole, mut each) = (docs[who].clone(), docs[who].clone());
             let delta = docs[other].delta_since(docs[who].version());
-            let changes = whole.merge(&delta).expect("it lacks nothing");
+            let changes = whole.merge(&delta).expect("no dependency is missing");
             for delta in &deltas[other] {
-                each.merge_encoded(delta).expect("it lacks nothing");
+                each.merge_encoded(delta).expect("no dependency is missing");
             }
             whole.assert_invariants();
             prop_assert_eq!(whole.canonical(), each.canonical());

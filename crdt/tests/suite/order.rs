@@ -85,7 +85,7 @@ fn merge_all(texts: &mut [Replicated<Text>]) {
             let delta = texts[i].delta_since(texts[next].version());
             texts[next]
                 .merge(&delta)
-                .expect("it starts where the other stands");
+                .expect("the delta starts at the receiver's version");
         }
     }
 }
@@ -138,8 +138,8 @@ proptest! {
             }
             let text = &texts[who];
             text.store().assert_invariants();
-            prop_assert_eq!(text.store().to_string(), mirrors[who].as_str(), "what the user did");
-            prop_assert_eq!(Model::of(text).text(), mirrors[who].as_str(), "what the tree says");
+            prop_assert_eq!(text.store().to_string(), mirrors[who].as_str(), "the edits applied to a plain string");
+            prop_assert_eq!(Model::of(text).text(), mirrors[who].as_str(), "the order of the Fugue tree");
         }
         merge_all(&mut texts);
         for text in &texts {

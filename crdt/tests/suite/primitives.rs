@@ -22,7 +22,7 @@ where
             let delta = copies[who % 3].delta_since(copies[what as usize % 3].version());
             copies[what as usize % 3]
                 .merge(&delta)
-                .expect("it starts where the other stands");
+                .expect("the delta starts at the receiver's version");
         } else {
             let ((), delta) =
                 copies[who % 3].edit(now as u64, |store, change| edit(store, argument, change));
@@ -34,7 +34,7 @@ where
         let mut copy = Replicated::<S>::new(ReplicaId::new(9));
         for which in order {
             copy.merge(&whole(&copies[which]))
-                .expect("a whole state starts from nothing");
+                .expect("the delta has no dependencies");
         }
         copy
     };
@@ -67,7 +67,7 @@ where
     assert_eq!(
         show(step_by_step.store()),
         show(one.store()),
-        "deltas come to the whole"
+        "the individual deltas must equal the full state"
     );
 }
 

@@ -62,7 +62,7 @@ fn restored_tombstones_are_collected_again() {
     assert_eq!(
         b.collect_garbage(0, 0, &[]),
         4,
-        "c came back after d was there"
+        "the restored tombstones are collected again"
     );
     write(&mut b, 0, |e| {
         assert!(e.erase(&Path::root("t", Kind::Text)).unwrap());
@@ -325,7 +325,11 @@ fn resurrected_and_moved_element_survives_a_large_merge() {
         list.move_to(0, 1).unwrap();
     });
     sync(&b, &mut a);
-    assert_eq!(a.list("l").len(), 1, "somebody typed meanwhile");
+    assert_eq!(
+        a.list("l").len(),
+        1,
+        "a concurrent write keeps the element visible"
+    );
     for number in 0..80 {
         write(&mut c, 2, |e| e.list("l").insert(0, number).unwrap());
     }
@@ -411,7 +415,11 @@ fn last_content_of_resurrected_element_can_be_deleted() {
             None => assert_eq!(ListEdit::from(inner).delete(0..1), Ok(())),
         }
         let _ = edit.commit();
-        assert_eq!(a.list("l").len(), 0, "nothing keeps it any more");
+        assert_eq!(
+            a.list("l").len(),
+            0,
+            "the deleted element has no live content left"
+        );
         sync(&a, &mut b);
         assert_eq!(a.canonical(), b.canonical());
     }

@@ -167,7 +167,7 @@ fn header_mark_does_not_expand_to_the_next_line() {
     doc.edit(3)
         .text("t")
         .insert(6, "the ")
-        .expect("it is inside");
+        .expect("the offset is in the text");
     assert_eq!(doc.text("t").segments()[2..], [plain("the ebb\n")]);
 }
 

@@ -42,7 +42,9 @@ fn written(strokes: &[Stroke]) -> [Doc; 2] {
     edit.map("m").set("title", "1984").expect("a short key");
     let _ = edit.commit();
     let whole = docs[0].whole();
-    docs[1].merge(&whole).expect("from nothing");
+    docs[1]
+        .merge(&whole)
+        .expect("the delta has no dependencies");
     for (number, stroke) in strokes.iter().enumerate() {
         strike(&mut docs[number % 2], number as u64 * 40_000, stroke);
         if number % 5 == 4 {
@@ -53,8 +55,11 @@ fn written(strokes: &[Stroke]) -> [Doc; 2] {
 }
 
 fn exchange([one, other]: &mut [Doc; 2]) {
-    one.merge(&other.whole()).expect("from nothing");
-    other.merge(&one.whole()).expect("from nothing");
+    one.merge(&other.whole())
+        .expect("the delta has no dependencies");
+    other
+        .merge(&one.whole())
+        .expect("the delta has no dependencies");
     assert_eq!(one.canonical(), other.canonical());
 }
 
@@ -101,15 +106,15 @@ proptest! {
         prop_assert_eq!(Delta::decode(&sent), Ok(delta.clone()));
         let (from, to) = Delta::span(&sent).expect("just written");
         prop_assert_eq!((&from, &to), (delta.from(), delta.to()));
-        let changes = doc(3).merge(&delta).expect("from nothing");
+        let changes = doc(3).merge(&delta).expect("the delta has no dependencies");
         prop_assert_eq!(doc(3).merge_encoded(&sent), Ok(changes));
         let mut there = doc(4);
         strike(&mut there, 1, &(0, 0, "there".to_owned()));
-        there.merge_without_events(&sent).expect("from nothing");
+        there.merge_without_events(&sent).expect("the delta has no dependencies");
         prop_assert!(there.text("t").len() == kept.text("t").len() + 5);
 
         let mut empty = doc(1);
-        empty.merge_without_events(&sent).expect("from nothing");
+        empty.merge_without_events(&sent).expect("the delta has no dependencies");
         prop_assert_eq!(empty.version(), kept.version());
         assert_behaves_like_original(&mut empty, &mut kept, &mut other, &after, strike);
     }
@@ -299,7 +304,7 @@ fn taken_apart(saved: &[u8]) -> (Vec<u8>, Vec<u8>, Vec<u8>) {
         Ok(&head[..]),
         "one page, of container 2, of all replicas"
     );
-    let page = input.bytes().expect("a page");
+    let page = input.bytes().expect("a chunk");
     let rest = input.raw(input.remaining()).expect("all that is left");
     let plain = driftwood_crdt::codec::unpacked(page).expect("compressed");
     (head.to_vec(), plain, rest.to_vec())
@@ -333,11 +338,13 @@ fn try_it(saved: &[u8]) -> bool {
     assert_eq!(merged.canonical(), loaded.canonical());
     #[cfg(debug_assertions)]
     loaded.assert_invariants();
-    let again = Doc::load(ReplicaId::new(9), &loaded.save()).expect("its own save");
+    let again = Doc::load(ReplicaId::new(9), &loaded.save()).expect("a fresh snapshot loads");
     assert_eq!(again.canonical(), loaded.canonical());
     strike(&mut loaded, 9_000_000, &(500, 3, "new".to_owned()));
     let mut empty = doc(8);
-    empty.merge(&loaded.whole()).expect("from nothing");
+    empty
+        .merge(&loaded.whole())
+        .expect("the delta has no dependencies");
     assert_eq!(empty.canonical(), loaded.canonical());
     true
 }
@@ -348,8 +355,11 @@ fn corrupted_chunk_is_rejected_or_loads_a_valid_document() {
         .map(|i| (i * 83 % 1_000, i % 4, "né".repeat(i)))
         .collect();
     let [mut doc, mut other] = written(&strokes);
-    doc.merge(&other.whole()).expect("from nothing");
-    other.merge(&doc.whole()).expect("from nothing");
+    doc.merge(&other.whole())
+        .expect("the delta has no dependencies");
+    other
+        .merge(&doc.whole())
+        .expect("the delta has no dependencies");
     let saved = doc.save();
     let (head, page, rest) = taken_apart(&saved);
     assert!(try_it(&sealed((&head, &page, &rest))), "compressed or not");
@@ -408,8 +418,8 @@ fn snapshot_with_same_dot_in_two_map_chunks_is_rejected() {
         let mut input = driftwood_crdt::codec::Reader::new(&saved[START..]);
         let head = input
             .raw(4)
-            .expect("how many pages, and whose the first is");
-        let page = input.bytes().expect("a page");
+            .expect("the chunk count and the first chunk's header");
+        let page = input.bytes().expect("a chunk");
         let rest = input.raw(input.remaining()).expect("all that is left");
         (head, page, rest)
     });
@@ -433,10 +443,10 @@ fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
     let head = &bytes[..input.offset()];
     let page = |_| {
         let start = input.offset();
-        input.raw(2).and_then(|_| input.bytes()).expect("a page");
+        input.raw(2).and_then(|_| input.bytes()).expect("a chunk");
         &bytes[start..input.offset()]
     };
-    let pages = (0..count.expect("how many pages")).map(page).collect();
+    let pages = (0..count.expect("the chunk count")).map(page).collect();
     (head, pages, &bytes[input.offset()..])
 }
 

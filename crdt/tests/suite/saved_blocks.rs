@@ -102,7 +102,9 @@ impl Page {
             What::Send => {
                 let mut empty = Doc::new(ReplicaId::new(9));
                 let sent = doc.encode_since(&VersionVector::new());
-                empty.merge_encoded(&sent).expect("from nothing");
+                empty
+                    .merge_encoded(&sent)
+                    .expect("the delta has no dependencies");
                 assert_eq!(empty.canonical(), doc.canonical());
             }
             What::Reload => {
@@ -112,7 +114,7 @@ impl Page {
             What::Rename => drop(doc.set_replica(ReplicaId::new(self.now))),
             _ => {
                 let written = edit(doc, undo, self.now, (*block, what));
-                written.expect("inside of the page");
+                written.expect("the offset is in the chunk");
             }
         }
     }
@@ -177,7 +179,10 @@ fn check(doc: &Doc) {
     loaded.assert_invariants();
     assert_eq!(loaded.canonical(), doc.canonical());
     assert_eq!(loaded.to_value(), doc.to_value());
-    assert!(loaded.save() == saved, "written by who remembers nothing");
+    assert!(
+        loaded.save() == saved,
+        "a save without cached encodings gives the same bytes"
+    );
 }
 
 proptest! {
@@ -238,7 +243,9 @@ fn document_with_small_and_large_containers_round_trips() {
         check(doc);
         let sent = doc.encode_since(&VersionVector::new());
         let mut empty = Doc::new(ReplicaId::new(9));
-        empty.merge_encoded(&sent).expect("from nothing");
+        empty
+            .merge_encoded(&sent)
+            .expect("the delta has no dependencies");
         assert_eq!(empty.canonical(), doc.canonical());
         write(doc, now, |e| match now {
             2 => e.text("a").insert(5, "more ").expect("inside"),

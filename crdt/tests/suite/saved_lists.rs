@@ -76,12 +76,12 @@ proptest! {
             edit.list("l").insert(at / 2, value).expect("inside");
         }
         let _ = edit.commit();
-        other.merge(&kept.whole()).expect("from nothing");
+        other.merge(&kept.whole()).expect("the delta has no dependencies");
         for (number, turn) in before.iter().enumerate() {
             let doc = if number % 2 == 0 { &mut kept } else { &mut other };
             take_turn(doc, number as u64 * 40_000, turn);
         }
-        kept.merge(&other.whole()).expect("from nothing");
+        kept.merge(&other.whole()).expect("the delta has no dependencies");
         let saved = kept.save();
         prop_assert_eq!(kept.save(), saved.clone(), "a second time");
         let mut loaded = Doc::load(ReplicaId::new(1), &saved).expect("just saved");

@@ -349,7 +349,7 @@ fn skeletons() -> Case {
     assert!(case.ada.collect_garbage(case.now_ms, 0, &[]) > 0);
     let news = case.ben.delta_since(case.ada.version());
     let Err(MergeError::MissingAnchors { anchors }) = case.ada.merge(&news) else {
-        panic!("it hangs on what is gone");
+        panic!("the delta should need a dropped tombstone");
     };
     let answer = case.ben.delta_with_anchors(case.ada.version(), &anchors);
     case.deltas = vec![case.ada.whole().encode(), answer.encode()];

@@ -88,7 +88,10 @@ impl World {
                         }
                     }
                     Err(error) => {
-                        assert!(doc.canonical() == before, "refused, and changed: {error}");
+                        assert!(
+                            doc.canonical() == before,
+                            "a rejected operation changed the document: {error}"
+                        );
                     }
                 }
             }
@@ -101,11 +104,17 @@ impl World {
                     Ok(_) => {}
                     Err(MergeError::MissingAnchors { .. }) => {
                         assert!(self.reclaimed, "nothing was dropped");
-                        assert!(doc.canonical() == before, "refused, and changed");
+                        assert!(
+                            doc.canonical() == before,
+                            "a rejected operation changed the document"
+                        );
                     }
                     Err(error) => {
                         assert!(!doc.version().includes(delta.from()), "{error}");
-                        assert!(doc.canonical() == before, "refused, and changed");
+                        assert!(
+                            doc.canonical() == before,
+                            "a rejected operation changed the document"
+                        );
                     }
                 }
             }
@@ -120,9 +129,11 @@ impl World {
                         let have = self.docs[to].version().clone();
                         let whole = self.docs[from].delta_with_anchors(&have, &anchors);
                         let whole = Delta::decode(&whole.encode()).expect("own delta");
-                        self.docs[to].merge(&whole).expect("the anchors came along");
+                        self.docs[to]
+                            .merge(&whole)
+                            .expect("the delta includes its anchors");
                     }
-                    other => drop(other.expect("it starts where the other stands")),
+                    other => drop(other.expect("the delta starts at the receiver's version")),
                 }
                 assert!(self.docs[to].version().includes(self.docs[from].version()));
             }
@@ -142,7 +153,7 @@ impl World {
                 assert_eq!(
                     doc.collect_garbage(self.now, 0, &[]),
                     0,
-                    "all is dropped at once"
+                    "a second collection must find nothing"
                 );
             }
             Step::Seed(who) => {
@@ -155,7 +166,7 @@ impl World {
                 };
                 let seeded = doc
                     .seed("defaults", seed)
-                    .expect("it is the same each time");
+                    .expect("the seed is deterministic");
                 if let Some((delta, _)) = seeded {
                     self.deltas.push(delta.encode());
                 }

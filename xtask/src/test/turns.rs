@@ -47,7 +47,7 @@ pub(super) fn take(
         audience.begin(step);
         let end = if step.ahead {
             loop {
-                match held.recv().expect("each step that is ahead ends") {
+                match held.recv().expect("every background step reports its end") {
                     Held::Line(line) => audience.line(line),
                     Held::End(end) => break end,
                 }

@@ -72,9 +72,9 @@ pub(crate) fn bring(from: &Doc, to: &mut Doc) {
     match to.merge(&delta) {
         Err(MergeError::MissingAnchors { anchors }) => {
             let delta = from.delta_with_anchors(to.version(), &anchors);
-            to.merge(&delta).expect("the anchors came along");
+            to.merge(&delta).expect("the delta includes its anchors");
         }
-        merged => drop(merged.expect("it starts where the other stands")),
+        merged => drop(merged.expect("the delta starts at the receiver's version")),
     }
 }
 

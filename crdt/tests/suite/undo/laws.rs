@@ -165,7 +165,7 @@ fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError
                 };
                 let left = dots_of_others(doc);
                 let gone = theirs.difference(&left).find(|dot| !deleted.contains(*dot));
-                prop_assert_eq!(gone, None, "others' is gone");
+                prop_assert_eq!(gone, None, "undo removed another replica's content");
                 world
                     .deltas
                     .extend(undone.map(|undone| undone.delta.encode()));
@@ -202,7 +202,7 @@ fn undoing_write_that_resurrected_an_element_hides_it_again() {
         (8, 0, 0, 407, 414, 0),
         (4, 0, 2, 0, 0, 0),
     ];
-    whatever_is_undone(3, steps).expect("it is a law");
+    whatever_is_undone(3, steps).expect("the undo properties hold");
 }
 
 fn elements_of(doc: &Doc) -> BTreeSet<Dot> {

@@ -82,7 +82,7 @@ fn undo_keeps_remote_overwrite() {
     assert_eq!(
         b.at("k"),
         item("red"),
-        "what was before my write, whoever wrote it"
+        "undo restores the previous value, whichever replica wrote it"
     );
 }
 
@@ -140,7 +140,7 @@ fn undo_keeps_remote_text_inside_own_text() {
     assert_eq!(
         a.text(),
         "<mTHEIRSne>",
-        "what they deleted of it stays deleted"
+        "remotely deleted characters stay deleted"
     );
     exchange(&mut a, &mut b);
 }
@@ -157,7 +157,7 @@ fn undo_restores_text_in_place() {
     assert_eq!(
         a.text(),
         "ac-def",
-        "although somebody else deleted the c too"
+        "c is restored although another replica also deleted it"
     );
     exchange(&mut a, &mut b);
     a.redo().unwrap();
@@ -222,7 +222,10 @@ fn undoing_mark_restores_previous_mark() {
     exchange(&mut a, &mut b);
     b.edit(mark("black", 0..4));
     exchange(&mut a, &mut b);
-    assert!(a.undo().is_none(), "mine is covered");
+    assert!(
+        a.undo().is_none(),
+        "the remote mark overrides the local one"
+    );
 }
 
 #[test]
@@ -582,7 +585,11 @@ fn write_in_deleted_element_can_be_undone_and_redone() {
     b.edit(|e| e.list("l").delete(0..1).unwrap());
     exchange(&mut a, &mut b);
     let before = a.doc.to_value();
-    assert_eq!(a.doc.list("l").len(), 1, "in sight for what is in it");
+    assert_eq!(
+        a.doc.list("l").len(),
+        1,
+        "the deleted element stays visible for its content"
+    );
     a.undo().unwrap();
     assert_eq!(a.doc.list("l").len(), 0);
     a.redo().unwrap();
@@ -757,7 +764,11 @@ fn own_edit_can_be_undone_after_remote_delete_and_restore() {
     assert_eq!(a.text(), "<first second>");
     exchange(&mut a, &mut b);
     b.redo().unwrap();
-    assert_eq!(b.text(), "", "what it had deleted, whoever brought it back");
+    assert_eq!(
+        b.text(),
+        "",
+        "redo deletes the text again, whichever replica restored it"
+    );
 }
 
 #[test]

@@ -100,7 +100,7 @@ fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
     }
     let values = all[0].values();
     let once: BTreeSet<&Value> = values.iter().collect();
-    prop_assert_eq!(once.len(), values.len(), "a value is there twice");
+    prop_assert_eq!(once.len(), values.len(), "duplicate value");
     let tree = all[0].doc.tree("t");
     let data = tree
         .nodes()
@@ -108,7 +108,7 @@ fn play(steps: Vec<Step>) -> Result<(), TestCaseError> {
         .map(|node| tree.data(node).get("n"));
     let data: Vec<String> = data.map(|item| format!("{item:?}")).collect();
     let once: BTreeSet<&String> = data.iter().collect();
-    prop_assert_eq!(once.len(), data.len(), "a node is there twice");
+    prop_assert_eq!(once.len(), data.len(), "duplicate node");
     Ok(())
 }
 
@@ -162,7 +162,11 @@ fn concurrent_restorations_give_one_element() {
     assert_eq!((seen(&a.doc), ids(&a)), (before, names));
     b.redo().unwrap();
     exchange(&mut a, &mut b);
-    assert_eq!(ids(&a).0.len(), 3, "the other one wanted it back too");
+    assert_eq!(
+        ids(&a).0.len(),
+        3,
+        "the other replica also restored the element"
+    );
     a.redo().unwrap();
     exchange(&mut a, &mut b);
     assert!(a.doc.list("l").is_empty());

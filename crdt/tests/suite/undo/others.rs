@@ -109,8 +109,14 @@ fn play(steps: Vec<(u8, usize, Write)>) -> Result<(), TestCaseError> {
         let came: BTreeSet<char> = after.difference(&before).copied().collect();
         let went: BTreeSet<char> = before.difference(&after).copied().collect();
         if (4..=6).contains(&action) {
-            prop_assert!(came.is_subset(removed), "others had removed it: {came:?}");
-            prop_assert!(went.is_subset(wrote), "others had written it: {went:?}");
+            prop_assert!(
+                came.is_subset(removed),
+                "undo restored content that another replica removed: {came:?}"
+            );
+            prop_assert!(
+                went.is_subset(wrote),
+                "undo removed content that another replica wrote: {went:?}"
+            );
             prop_assert!(came.is_disjoint(erased), "it was erased: {came:?}");
         }
         if action < 4 && what.0 % 18 > 14 {
