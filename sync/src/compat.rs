@@ -8,7 +8,7 @@ pub use crate::protocol::message::{
 };
 
 impl crate::node::Node {
-    /// Use [`Self::purge_record`].
+    /// The name of [`Self::purge_record`] in release 0.1.0, kept for compatibility.
     #[doc(hidden)]
     pub fn mark(&self, document: &crate::base::ids::DocumentName) -> Option<&Mark> {
         self.purge_record(document)

@@ -1,8 +1,8 @@
 //! The Driftwood sync protocol as a state machine without IO.
 //!
-//! A [`Node`] takes an [`Input`] with the current [`Time`], and returns [`Output`]s and [`Event`]s. The
-//! *shell* around it owns the sockets, storage and clock. Relays, browser tabs and native clients all
-//! run the same node. It routes encoded deltas by their version vectors and never builds a document.
+//! A [`Node`] takes an [`Input`] with the current [`Time`], and returns [`Output`]s and [`Event`]s. The *I/O
+//! layer* around it (also called the shell) owns the sockets, storage and clock. Relays, browser tabs and native
+//! clients all run the same node. It routes encoded deltas by their version vectors and never builds a document.
 //! docs/reference/protocol.md specifies the messages.
 //!
 //! A link can be any transport that delivers whole messages reliably and in order. Clients can also sync

@@ -1,4 +1,4 @@
-//! [`Node`]: the public API, and the handlers that coordinate several parts.
+//! [`Node`]: the public API, and the handlers that coordinate several of its components.
 
 mod connection;
 mod ingest;
@@ -46,7 +46,7 @@ use crate::workspace::Workspaces;
 
 /// A client or relay, with any number of documents and links.
 ///
-/// The shell calls [`Node::handle`] for each input, executes the outputs, and sends [`Input::Tick`] at
+/// The I/O layer calls [`Node::handle`] for each input, executes the outputs, and sends [`Input::Tick`] at
 /// [`Node::next_deadline`]. The crate documentation has an example.
 #[derive(Debug)]
 pub struct Node {
@@ -54,7 +54,7 @@ pub struct Node {
     reassembly: Reassembly,
     rate_limiter: RateLimiter,
     admission: Admission,
-    /// Set on a relay that limits its memory.
+    /// Tracks the memory of each user's connections. Set only on a relay that limits its memory.
     state_budget: Option<Box<StateBudget>>,
     feed: Feed,
     purges: Purges,
@@ -73,8 +73,8 @@ pub struct LinkInfo {
     pub kind: LinkKind,
     /// The peer's ID, once its `Hello` has arrived.
     pub node: Option<NodeId>,
-    /// Whether the peer has accepted or refused a document or workspace. Unlike its `Hello`, this shows
-    /// that the login succeeded.
+    /// Whether the peer has accepted or refused a document or workspace. This shows that the login succeeded,
+    /// which the peer's `Hello` does not.
     pub answered: bool,
     /// The peer's program name and version; empty before its `Hello`.
     pub agent: String,
@@ -82,7 +82,7 @@ pub struct LinkInfo {
     pub principal: Option<Arc<str>>,
     /// The persistent ID of a peer relay, once it is known.
     pub relay: Option<RelayId>,
-    /// Whether document data waits, because the link is congested or the peer asked for a pause.
+    /// Whether sending of document data is suspended, because the link is congested or the peer asked for a pause.
     pub busy: bool,
 }
 
@@ -111,18 +111,19 @@ impl Node {
         }
     }
 
-    /// Processes one input. The shell must execute all outputs, in order, before the next call. Outputs
-    /// left in the iterator are lost.
+    /// Processes one input. The I/O layer must execute all outputs, in order, before the next call. Outputs left
+    /// in the iterator are lost.
     pub fn handle(&mut self, now: Time, input: Input) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         self.dispatch_input(input);
         self.finish_call()
     }
 
-    /// Accepts a change that a sibling tab has written but not yet stored, ahead of its regular message. The delta is
-    /// ignored unless it applies without a gap and all its new changes are the sibling's own.
+    /// Accepts a change that another browser tab (the sibling) has written but not yet stored, before the change
+    /// arrives as a protocol message. The delta is ignored unless it applies without a gap and all its new changes
+    /// are the sibling's own.
     ///
-    /// The shell must keep the sibling's replica ID from being reused until it has stored the change itself.
+    /// The I/O layer must keep the sibling's replica ID from being reused until it has stored the change itself.
     pub fn receive_early(
         &mut self,
         now: Time,
@@ -137,12 +138,13 @@ impl Node {
         self.finish_call()
     }
 
-    /// Takes the events of the last call that returned outputs. The next such call discards them.
+    /// Takes the events produced by the last method call that returned outputs. The next such call discards any
+    /// events that were not taken.
     pub fn events(&mut self) -> impl Iterator<Item = Event> + '_ {
         self.cx.events.drain(..)
     }
 
-    /// When the shell must next send [`Input::Tick`].
+    /// When the I/O layer must next send [`Input::Tick`].
     pub fn next_deadline(&self) -> Option<Time> {
         self.cx.timers.next()
     }
@@ -153,7 +155,7 @@ impl Node {
         document.open.then_some(&document.version)
     }
 
-    /// The version that is known to be saved at a level. On a relay, [`Level::Local`] equals
+    /// The version that is known to be saved at a durability level. On a relay, [`Level::Local`] equals
     /// [`Level::Relay`].
     pub fn saved(&self, document: &DocumentName, level: Level) -> VersionVector {
         let document = self.cx.documents.by_name(document);
@@ -162,7 +164,7 @@ impl Node {
         })
     }
 
-    /// The entries of `version` that are not known to be saved at a level. O(entries of `version`).
+    /// The entries of `version` that are not known to be saved at a durability level. O(entries of `version`).
     pub fn unsaved(
         &self,
         document: &DocumentName,
@@ -189,8 +191,8 @@ impl Node {
             && up.all(|(_, peer)| peer.theirs.is_none())
     }
 
-    /// [`ErrorCode::NOT_REPLICATED`], if every relay that has the document open has said that its changes cannot
-    /// reach [`Level::Replicated`].
+    /// [`ErrorCode::NOT_REPLICATED`], if every relay that has the document open has reported that its changes
+    /// cannot reach [`Level::Replicated`].
     pub fn replication_error(&self, document: &DocumentName) -> Option<ProtocolError> {
         let peers = &self.cx.documents.by_name(document)?.peers;
         let mut up = peers.iter().filter(|&(&link, _)| self.cx.is_uplink(link));
@@ -254,16 +256,16 @@ impl Node {
         &self.cx.config
     }
 
-    /// Makes this relay ask its shell about every Open for which the client's token grants less than
-    /// write access. The Open waits, without delaying other documents, until the shell answers the
+    /// Makes this relay ask its I/O layer about every `Open` message for which the client's token grants less than
+    /// write access. The `Open` message waits, without delaying other documents, until the I/O layer answers the
     /// [`Event::AccessRequest`] with [`Node::set_access`].
     pub fn defer_opens(&mut self) {
         self.cx.defers_opens = true;
     }
 
-    /// Sets the access that a client has to a document in addition to its token's grants. This resumes
-    /// or refuses a waiting Open, and upgrades, downgrades or closes an open document. It does nothing
-    /// unless [`Node::has_open`].
+    /// Sets the access that a client has to a document in addition to its token's grants. This resumes or refuses
+    /// a waiting `Open` message, and upgrades, downgrades or closes an open document. It does nothing unless
+    /// [`Node::has_open`].
     pub fn set_access(
         &mut self,
         now: Time,
@@ -354,8 +356,8 @@ impl Node {
         }
     }
 
-    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth`
-    /// bytes. A shell that cannot tell passes the delta's length.
+    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth` bytes. The I/O
+    /// layer that cannot tell passes the delta's length.
     pub fn measured(
         &mut self,
         now: Time,
@@ -448,8 +450,8 @@ impl Node {
         access::open_documents(&self.cx, link)
     }
 
-    /// Limits what clients may store on this relay. Without this call there is no limit. The shell
-    /// must report stored sizes with [`Node::set_size`] and answer [`Event::Measure`]. O(documents).
+    /// Limits what clients may store on this relay. Without this call there is no limit. The I/O layer must report
+    /// stored sizes with [`Node::set_size`] and answer [`Event::Measure`]. O(documents).
     pub fn set_capacity(&mut self, capacity: Capacity) {
         self.admission.set_capacity(&self.cx, capacity);
     }
@@ -483,8 +485,9 @@ impl Node {
         self.admission.admit(&mut self.cx, document, delta, growth)
     }
 
-    /// The documents to compact before a write of `growth` bytes to `document` is measured: those that
-    /// count towards an exceeded limit and have changed since this method last returned them.
+    /// The documents to compact before the size of a write of `growth` bytes to `document` is checked again. These
+    /// are the documents that count towards an exceeded limit and have changed since this method last returned
+    /// them.
     pub fn take_compactable(&mut self, document: &DocumentName, growth: u64) -> Vec<DocumentName> {
         self.admission
             .take_compactable(&mut self.cx, document, growth)
@@ -542,10 +545,10 @@ impl Node {
         })
     }
 
-    /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the
-    /// shell has persisted. If the workspace is already open, only `keep` is applied.
+    /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the I/O
+    /// layer has persisted. If the workspace is already open, only `keep` is applied.
     ///
-    /// The shell must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
+    /// The I/O layer must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
     pub fn open_workspace(
         &mut self,
         now: Time,
@@ -569,8 +572,8 @@ impl Node {
         self.finish_call()
     }
 
-    /// Reports the version that storage durably holds of a closed document. The empty version means that
-    /// the copy was removed. The node tracks open documents itself.
+    /// Reports which version of a closed workspace document is durably stored on this device. The empty version
+    /// means that the copy was removed. The node tracks open documents itself.
     pub fn workspace_stored(
         &mut self,
         now: Time,
@@ -582,8 +585,8 @@ impl Node {
         self.finish_call()
     }
 
-    /// Ends the job for one document of [`Event::Fetched`] or [`Event::Refresh`]. A failed job is retried
-    /// after a delay that doubles from 5 seconds to 5 minutes.
+    /// Reports that the I/O layer has finished the job of storing or syncing one document of [`Event::Fetched`] or
+    /// [`Event::Refresh`]. A failed job is retried after a delay that doubles from 5 seconds to 5 minutes.
     pub fn workspace_job_done(
         &mut self,
         now: Time,
@@ -617,8 +620,8 @@ impl Node {
         self.workspaces.get(prefix)?.index.get(document)
     }
 
-    /// Takes the entries that have changed since the last call, one per name. The shell persists them
-    /// at its own pace; a lost update only causes extra traffic.
+    /// Takes the entries that have changed since the last call, one per name. The I/O layer persists them at its
+    /// own pace; a lost update only causes extra traffic.
     pub fn take_workspace_changes(&mut self, prefix: &str) -> Vec<WorkspaceChange> {
         self.workspaces
             .get_mut(prefix)
@@ -673,7 +676,7 @@ impl Node {
         self.finish_call()
     }
 
-    /// Lets the workspaces react to the call, and returns its outputs.
+    /// Finishes a call into the node: applies its effects to the workspaces, and returns its outputs.
     fn finish_call(&mut self) -> impl Iterator<Item = Output> + '_ {
         if RELAY {
             for name in self.feed.take_changed() {
@@ -757,7 +760,8 @@ impl Node {
             catch_up::loaded(&mut self.cx, link, name, &deltas);
             anti_entropy::send_feed(&mut self.cx, &self.feed, link);
         }
-        // The peer's version has grown by at most the document's.
+        // Charge the user's memory budget for the peer's version vector, which has grown by at most the document's
+        // number of entries.
         let document = self.cx.documents.by_name(name).filter(|_| RELAY);
         let entries = document.map_or(0, |it| it.version.len());
         self.add_state(link, ENTRY_BYTES * entries as u64);
@@ -768,7 +772,7 @@ impl Node {
             match alarm {
                 Alarm::Listing(link) => self.listings.resume(&mut self.cx, &self.purges, link),
                 Alarm::Poll if RELAY => self.poll_store(),
-                // Retries start in `finish_call`.
+                // Nothing to do here: `finish_call` starts the download retries that are due.
                 Alarm::Downloads | Alarm::Poll => {}
                 Alarm::Link(link) => self.link_alarm(link),
                 Alarm::Document(key) => self.document_alarm(key),
@@ -792,7 +796,7 @@ impl Node {
         }
         if RELAY && due.is_some() {
             catch_up::request_missing(&mut self.cx, key);
-            // Relays that have not opened the document may have the changes too.
+            // Also open the document on the other relays, which may have the changes that this relay failed to store.
             opens::open_to_mesh(&mut self.cx, key);
         }
         presence::renew_presences(&mut self.cx, key);

@@ -1,4 +1,4 @@
-//! The wire messages, and the inputs, outputs and events that a node exchanges with its shell.
+//! The wire messages, and the inputs, outputs and events that a node exchanges with its I/O layer.
 
 pub(crate) mod control;
 pub(crate) mod event;

@@ -1,4 +1,4 @@
-//! The parts that only a relay uses.
+//! The modules that only a relay uses.
 
 pub(crate) mod access;
 pub(crate) mod admission;

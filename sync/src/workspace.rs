@@ -182,7 +182,7 @@ impl Workspaces {
         }
     }
 
-    /// Learns from this call's outputs and events which documents a relay has accepted or refused.
+    /// Scans the outputs and events of the current call to record which documents a relay has accepted or refused.
     fn observe_opens(&mut self, cx: &Context) {
         let mut record = |name: &DocumentName, link: LinkId, refusal| {
             for workspace in self.containing(name).filter(|_| cx.is_uplink(link)) {

@@ -13,20 +13,21 @@ use crate::base::time::Time;
 const WINDOW_MIN: usize = 8 << 10;
 const WINDOW_FIRST: usize = 32 << 10;
 const WINDOW_MAX: usize = 4 << 20;
-/// The number of parts in a window.
+/// The number of parts (chunks of a large delta) that fit in one congestion window.
 const PARTS: usize = 4;
 /// The target queueing delay.
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The largest base round-trip time, because the first samples may include queueing.
+/// The upper limit of the base round-trip time estimate. It is needed because the first samples may include
+/// queueing delay.
 const BASE_RTT_MAX: Duration = Duration::from_secs(3);
-/// After this long, an unanswered part no longer counts as in flight.
+/// After this long, an unacknowledged part of a large delta no longer counts as in flight.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// The parts in flight on a link.
+/// The congestion window of one connection, and the parts of large deltas that are in flight on it.
 #[derive(Debug)]
 pub(crate) struct CongestionWindow {
     window: usize,
-    /// Oldest first.
+    /// The unacknowledged parts, oldest first.
     parts: Vec<Sent>,
     /// The shortest round-trip time seen.
     base_rtt: Duration,
@@ -63,12 +64,12 @@ impl CongestionWindow {
         self.window
     }
 
-    /// Records a part that expects an answer.
+    /// Records that a part of a large delta was sent and awaits acknowledgement.
     pub(crate) fn sent(&mut self, key: DocumentKey, (end, len): (usize, usize), at: Time) {
         self.parts.push(Sent { key, end, len, at });
     }
 
-    /// Drops overdue parts and returns their documents.
+    /// Stops counting the parts that have been unacknowledged for too long, and returns their documents.
     pub(crate) fn expire(&mut self, now: Time) -> Vec<DocumentKey> {
         let overdue = self.parts.partition_point(|it| now >= it.at + SILENCE_MAX);
         if self.parts[..overdue].iter().any(|part| part.len > 0) {
@@ -77,8 +78,8 @@ impl CongestionWindow {
         self.parts.drain(..overdue).map(|part| part.key).collect()
     }
 
-    /// Records an acknowledged offset. It covers only this document, because QUIC streams overtake each
-    /// other.
+    /// Records that the receiver has the first `held` bytes of this document's delta. Other documents' parts stay
+    /// in flight, because QUIC streams can overtake each other.
     pub(crate) fn answered(&mut self, key: DocumentKey, held: usize, now: Time) {
         let is_it = |part: &Sent| part.key == key && part.end <= held;
         let Some(&Sent { len, at, .. }) = self.parts.iter().find(|part| is_it(part)) else {
@@ -94,7 +95,7 @@ impl CongestionWindow {
         };
     }
 
-    /// Drops a document's parts.
+    /// Stops counting a document's parts as in flight.
     pub(crate) fn forget(&mut self, key: DocumentKey) {
         self.parts.retain(|part| part.key != key);
     }

@@ -9,14 +9,14 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::config::RELAY;
 
-/// The smallest vector that is worth sharing.
+/// The fewest entries for which a version vector uses a shared base vector.
 const SHARED_MIN: usize = 32;
 
 /// A version vector with an optional shared base.
 #[derive(Debug, Default)]
 pub(crate) struct PeerVersion {
     shared: Option<Arc<VersionVector>>,
-    /// The entries that exceed the base.
+    /// The version entries that are higher than those of the shared base vector.
     own: VersionVector,
 }
 
@@ -27,7 +27,7 @@ impl From<VersionVector> for PeerVersion {
 }
 
 impl PeerVersion {
-    /// Always `None` in a client build, which removes the sharing code.
+    /// The shared base vector. Always `None` in a client build, so that the compiler removes the sharing code.
     fn shared(&self) -> Option<&VersionVector> {
         self.shared.as_deref().filter(|_| RELAY)
     }
@@ -71,8 +71,8 @@ impl PeerVersion {
         version
     }
 
-    /// Rebases on the shared vector `known` if this version includes `now`. Replaces `known` if it is
-    /// too old.
+    /// If this version includes the document's current version `now`, stores it as a difference from the shared
+    /// base vector `known`. Replaces `known` with `now` if it is too old.
     pub(crate) fn share(&mut self, known: &mut Weak<VersionVector>, now: &VersionVector) {
         if self.own.len() < SHARED_MIN || !self.includes(now) {
             return;

@@ -9,7 +9,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::base::limits::{Limits, Rate, RateLimit};
 use crate::base::time::Time;
 
-/// The cost of verifying a token, counted in changes.
+/// The rate-limit cost of verifying an authentication token, as an equivalent number of document changes.
 pub(crate) const LOGIN_CHANGES: u64 = 100;
 
 /// A token bucket. Its level is in thousandths of a unit.
@@ -25,11 +25,11 @@ pub(crate) enum Balance {
     /// At least half full.
     Plenty,
     Enough,
-    /// Below zero: a warning is due.
+    /// The bucket is below zero, so the peer must be warned to slow down.
     Short {
         wait_ms: u64,
     },
-    /// A whole burst below zero: the peer has ignored the warning.
+    /// The bucket is a whole burst below zero: the peer has ignored the rate-limit warning.
     Exhausted {
         wait_ms: u64,
     },
@@ -89,7 +89,7 @@ fn rate(pace: Rate) -> i64 {
 pub(crate) enum RateScope {
     Address(IpAddr),
     Principal(Arc<str>),
-    /// The logins from an address: those of one principal, or the refused ones.
+    /// The login attempts from one address: those of the given principal, or with `None` the refused ones.
     Logins(IpAddr, Option<Arc<str>>),
 }
 
@@ -178,7 +178,8 @@ impl RateLimiter {
         changes.max(meter.bytes.take(now, bytes, allowance.bytes))
     }
 
-    /// Like `take`, but a refused amount is not charged. Retries therefore cannot deepen the debt.
+    /// Takes an amount from a rate limit's buckets, but charges nothing if it is refused. Retries therefore do not
+    /// lengthen the wait.
     pub(crate) fn take_unless_exhausted(
         &mut self,
         source: &RateScope,
@@ -289,7 +290,7 @@ mod tests {
             Some(3),
             "same address, other principal"
         );
-        // An amount above the burst passes once and leaves a debt.
+        // A request larger than the burst size is admitted once, and leaves the bucket below zero.
         assert_eq!(admit(0, 3, "eve", 20_000), None);
         assert_eq!(
             admit(2, 1, "ann", 1),

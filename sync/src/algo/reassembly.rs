@@ -11,7 +11,8 @@ use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::limits::Limits;
 use crate::base::time::Time;
 
-/// Above this many transfers, a link may start only a few more, because each part scans all of them.
+/// Above this many incomplete transfers in total, a link may start only a few more, because handling a received
+/// part scans all transfers.
 const PARTIALS_MAX: usize = 2_048;
 /// The number of barely started transfers (less than one full part received) that a link may always have.
 const BEGUN_MIN: usize = 2;
@@ -27,7 +28,7 @@ pub(crate) struct TransferId {
 /// The result of receiving a part.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Assembled {
-    /// Request the bytes after this offset.
+    /// The delta is incomplete. Request the bytes after the first `held`.
     Continue { held: u64 },
     /// The delta is complete.
     Whole(Vec<u8>),
@@ -43,21 +44,22 @@ pub(crate) enum Assembled {
 #[derive(Debug, Default)]
 pub(crate) struct Reassembly {
     partials: BTreeMap<TransferId, Partial>,
-    /// The senders whose parts were left unanswered.
+    /// The senders whose parts were left unanswered, and who must be asked to resume later.
     waiting: Vec<(LinkId, DocumentKey)>,
 }
 
 #[derive(Debug)]
 struct Partial {
     bytes: Vec<u8>,
-    /// The sender; `None` after its link closed.
+    /// The link on which the delta is arriving; `None` after that link closed.
     link: Option<LinkId>,
-    /// When its link last delivered a part of any transfer.
+    /// When the sender's link last delivered a part of this or any other transfer.
     touched: Time,
 }
 
 impl Reassembly {
-    /// Adds a part, which must lie within the total. Mesh links are exempt from the global memory limit.
+    /// Adds a received byte range, which must lie within the delta's total length. Links between relays are exempt
+    /// from the global memory limit.
     pub(crate) fn take(
         &mut self,
         subject: &TransferId,
@@ -95,7 +97,8 @@ impl Reassembly {
         partial.bytes.extend_from_slice(&bytes[known..]);
         let held = partial.bytes.len() as u64;
         if known < bytes.len() || was_orphan {
-            // A link sends its transfers in turn, so the others have not stalled.
+            // A sender interleaves its transfers, so progress on one resets the idle timeout of all transfers on
+            // the link.
             let own = self
                 .partials
                 .values_mut()
@@ -146,7 +149,8 @@ impl Reassembly {
             && self.bytes(limits, |_| true) <= limits.assembly_bytes
     }
 
-    /// The bytes that count towards a bound. One delta above `delta_bytes` is exempt, or it could never finish.
+    /// The buffered bytes of the transfers that `counts` selects. One delta longer than `Limits::delta_bytes` is
+    /// left out, because otherwise it could never finish within the memory limit.
     fn bytes(&self, limits: &Limits, counts: impl Fn(&Partial) -> bool) -> usize {
         let (mut sum, mut exempt) = (0, 0);
         for (subject, partial) in self.partials.iter().filter(|(_, partial)| counts(partial)) {
@@ -158,14 +162,14 @@ impl Reassembly {
         sum - exempt
     }
 
-    /// The announced lengths of the running transfers that `counts` selects by subject and link.
+    /// The sum of the announced lengths of the running transfers for which the predicate `counts` is true.
     pub(crate) fn announced_bytes(&self, counts: impl Fn(&TransferId, LinkId) -> bool) -> u64 {
         let partials = self.partials.iter();
         let selected = partials.filter(|(id, it)| it.link.is_some_and(|link| counts(id, link)));
         selected.map(|(id, _)| id.total).sum()
     }
 
-    /// Whether a transfer is kept without a sender.
+    /// Whether this transfer's link has closed and its received bytes are kept for resumption.
     pub(crate) fn is_interrupted(&self, subject: &TransferId) -> bool {
         self.partials
             .get(subject)
@@ -179,7 +183,7 @@ impl Reassembly {
         }
     }
 
-    /// Takes the senders to resume.
+    /// Returns and clears the list of senders that wait to resume a transfer.
     pub(crate) fn waiting(&mut self) -> Vec<(LinkId, DocumentKey)> {
         std::mem::take(&mut self.waiting)
     }

@@ -15,7 +15,7 @@ use crate::base::hash::{mix, HashKey, GOLDEN};
 /// One cell of an invertible Bloom lookup table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Symbol {
-    /// The XOR of its items.
+    /// The XOR of all items in this symbol.
     pub sum: u64,
     /// The XOR of the items' checksums.
     pub check: u32,
@@ -55,7 +55,7 @@ impl Symbol {
     }
 }
 
-/// The first symbols of a set.
+/// A sketch of a set: the first symbols of its rateless invertible Bloom lookup table.
 #[derive(Clone, Debug)]
 pub(crate) struct Sketch {
     secret: HashKey,
@@ -100,7 +100,7 @@ pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>>
     let len = symbols.len();
     let mut found = BTreeSet::new();
     let mut changed: Vec<usize> = (0..len).collect();
-    // Malformed symbols could yield items forever.
+    // Limit the number of decoded items, because malformed symbols could yield items forever.
     let mut left = len;
     while let Some(place) = changed.pop() {
         let Some(item) = symbols[place].item() else {
@@ -184,7 +184,8 @@ mod tests {
 
     #[test]
     fn the_hash_is_siphash() {
-        // From the paper's appendix: the bytes 0 to 14 under the key of the bytes 0 to 15.
+        // The test vector from the appendix of the `SipHash` paper: the message is the bytes 0 to 14, and the key
+        // is the bytes 0 to 15.
         let key = [0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908];
         let rest: Vec<u8> = (8..15).collect();
         let hash = hash::siphash(key, key[0], &rest);

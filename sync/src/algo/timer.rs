@@ -5,7 +5,7 @@ use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::base::time::Time;
 
-/// The owner of a deadline.
+/// Identifies what a timer is for, such as a link or a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Alarm {
     Link(LinkId),

@@ -105,7 +105,7 @@ impl Quota {
         self
     }
 
-    /// The start of `name` that the pattern matches.
+    /// The prefix of `name` that the quota's pattern matches, if any.
     fn prefix<'a>(&self, name: &'a DocumentName) -> Option<&'a str> {
         let name = name.as_str();
         let mut literals = self.pattern.split('*');
@@ -144,15 +144,16 @@ impl Total {
     }
 }
 
-/// A shared store's total for a prefix, plus what this relay has accepted since.
+/// The storage usage of a name prefix as last read from the shared store, plus the writes that this relay has
+/// accepted since.
 #[derive(Debug)]
 struct Report {
     total: Total,
-    /// When it was last requested or received; `None` if it must be requested at once.
+    /// When the usage was last requested from or reported by the store; `None` if it must be requested at once.
     time: Option<Time>,
 }
 
-/// A capacity and the running totals of its quotas.
+/// A relay's storage limits, and the current usage of each quota.
 #[derive(Debug)]
 pub(crate) struct Usage {
     pub(crate) capacity: Capacity,
@@ -179,7 +180,7 @@ impl Usage {
         self.attachments.get(name).copied().unwrap_or(0)
     }
 
-    /// Sets the attachment bytes of a document of `size` bytes.
+    /// Sets the total size of a document's attachments to `bytes`. `size` is the size of the document itself.
     pub(crate) fn attach(&mut self, name: &DocumentName, size: u64, bytes: u64) {
         let before = self.attachments.remove(name).unwrap_or(0);
         let size = self.reports.as_ref().map_or(size, |_| 0);
@@ -189,7 +190,7 @@ impl Usage {
         }
     }
 
-    /// Carries the attachment sizes over from an earlier capacity, before any document is counted.
+    /// Copies the attachment sizes from the `Usage` that this one replaces. Call it before any document is counted.
     pub(crate) fn inherit_attachments(&mut self, earlier: &Self) {
         for (name, &bytes) in &earlier.attachments {
             self.attach(name, 0, bytes);
@@ -222,8 +223,8 @@ impl Usage {
         }
     }
 
-    /// Returns the document's quota prefixes whose usage is unknown or older than `age`. An outdated report
-    /// is marked as requested at `now`.
+    /// Returns the document's quota prefixes whose usage is unknown or older than `age`. Each returned prefix is
+    /// marked as requested at `now`.
     pub(crate) fn take_outdated(
         &mut self,
         name: &DocumentName,
@@ -242,7 +243,7 @@ impl Usage {
         prefixes.filter(is_outdated).map(Box::from).collect()
     }
 
-    /// Makes the usage of a document's prefixes outdated.
+    /// Marks the cached usage of the document's quota prefixes as outdated, so that it is read from the store again.
     pub(crate) fn expire(&mut self, name: &DocumentName) {
         for prefix in self.capacity.prefixes(name) {
             if let Some(report) = self.reports.as_mut().and_then(|it| it.get_mut(prefix)) {
@@ -259,7 +260,7 @@ impl Usage {
         }
     }
 
-    /// Drops the reports that apply to none of these documents.
+    /// Drops the cached usage of every quota prefix that matches none of these documents.
     pub(crate) fn retain_reports<'a>(&mut self, names: impl Iterator<Item = &'a DocumentName>) {
         if let Some(reports) = self.reports.as_mut().filter(|it| !it.is_empty()) {
             let used: BTreeSet<&str> = names.flat_map(|it| self.capacity.prefixes(it)).collect();
@@ -285,7 +286,8 @@ impl Usage {
             let mut total = totals.get(prefix).copied().unwrap_or_default();
             if let Some(report) = self.reports.as_ref().and_then(|it| it.get(prefix)) {
                 total.bytes += report.total.bytes;
-                // Documents with attachments are usually stored too, so the counts overlap.
+                // Take the maximum and not the sum, because a document with attachments is usually in the store's
+                // count too.
                 total.documents = total.documents.max(report.total.documents);
             }
             let gauge = |code, used, limit| Gauge {

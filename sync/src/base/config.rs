@@ -10,9 +10,9 @@ use crate::base::purge_record::RelayId;
 /// Whether a node is a client or a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
-    /// Syncs the documents that it has opened.
+    /// A client, which syncs only the documents that it has opened.
     Client,
-    /// Stores and forwards every document.
+    /// A relay, which stores and forwards every document.
     Relay,
 }
 

@@ -47,13 +47,15 @@ fn is_marker((replica, seq): (ReplicaId, u64)) -> bool {
     replica.get() >> DIGEST_BITS == MARKER_TAG && seq == 1
 }
 
-/// Markers are left out of the digest, so that concurrent deletions do not cancel each other.
+/// The marker replica ID for a version: `tag` plus a digest of the version. Existing deletion markers are left out
+/// of the digest, so that concurrent deletions do not cancel each other.
 fn tagged_id(tag: u64, version: &VersionVector) -> ReplicaId {
     let edits: VersionVector = version.iter().filter(|&entry| !is_marker(entry)).collect();
     ReplicaId::new(tag << DIGEST_BITS | edits.digest() >> (64 - DIGEST_BITS))
 }
 
-/// A general delta (see docs/reference/encoding.md) from `version` that takes one dot and changes nothing.
+/// Builds a delta in the general encoding (see docs/reference/encoding.md) that starts at `version`, adds one dot
+/// for the marker replica ID, and changes no content.
 fn marker_delta(tag: u64, version: &VersionVector) -> Option<Delta> {
     const GENERAL_COMPLETE: u8 = 0x09;
     let marker = tagged_id(tag, version);
@@ -74,7 +76,7 @@ fn marker_delta(tag: u64, version: &VersionVector) -> Option<Delta> {
             }
         }
     }
-    // One container, the root map, without items; no removals.
+    // The delta's body: one container (the root map) with no items, and no removals.
     out.raw(&[1, 0, 0]);
     Delta::decode(&out.into_vec()).ok()
 }

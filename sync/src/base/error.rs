@@ -55,7 +55,7 @@ macro_rules! codes {
 codes! {
     /// The handshake was missing or late, or the login was refused or has ended.
     Unauthenticated = 1, "UNAUTHENTICATED";
-    /// There is no common protocol version; the value is the reporter's newest.
+    /// There is no common protocol version; the value is the newest version of the node that reports the error.
     UnsupportedVersion = 2, "UNSUPPORTED_VERSION";
     /// A message is malformed; the value is the offset of the first invalid byte.
     BadFrame = 3, "BAD_FRAME";
@@ -118,7 +118,7 @@ codes! {
     ACCESS_UNAVAILABLE = 20;
     /// No connected relay speaks protocol version 4, which workspaces need.
     WORKSPACES_UNSUPPORTED = 21;
-    /// The relay's shared store has no synchronous standby, so no change reaches the replicated level.
+    /// The relay's shared store has no synchronous standby, so no change can be acknowledged as replicated.
     NOT_REPLICATED = 22;
     /// A write would exceed the document size limit; the value is the limit in bytes.
     LIMIT_DOCUMENT_SIZE = 43;
@@ -160,9 +160,9 @@ impl fmt::Display for ErrorCode {
 /// The side that detected the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reporter {
-    /// This node.
+    /// This node detected the error.
     Here,
-    /// The peer, which sent an `Error` message.
+    /// The peer detected the error and sent an `Error` message.
     Peer,
 }
 
@@ -189,7 +189,7 @@ pub enum Denial {
     Revoked = 2,
     /// The key that signed the token was removed.
     KeyRemoved = 3,
-    /// The relay does not know the signing key. It may after refreshing its key set.
+    /// The relay does not know the signing key. A retry may succeed after the relay has refreshed its key set.
     UnknownKey = 4,
 }
 

@@ -10,12 +10,13 @@ pub(crate) fn fnv1a(bytes: &[u8]) -> u64 {
     })
 }
 
-/// The key under which sketch items are hashed. Knowing it allows choosing names that collide.
+/// The key for hashing the items of a set reconciliation sketch. An attacker who knows it can choose document
+/// names that collide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HashKey(pub(crate) [u64; 2]);
 
 impl HashKey {
-    /// The sketch item for a document and the digest of its version.
+    /// Hashes a document's name and version digest into an item for set reconciliation.
     pub(crate) fn item(self, document: &DocumentName, digest: u64) -> u64 {
         siphash(self.0, digest, document.as_str().as_bytes())
     }

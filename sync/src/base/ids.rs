@@ -73,7 +73,7 @@ impl TryFrom<&str> for DocumentName {
     }
 }
 
-/// Identifies a connection. The shell assigns it and must not reuse it.
+/// Identifies a connection. The I/O layer assigns it and must not reuse it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
@@ -90,8 +90,9 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// This node's number for a document, which is also its channel on every link.
+/// This node's numeric ID for a document. It is also the `Channel` that identifies the document in this node's
+/// messages.
 pub(crate) type DocumentKey = Channel;
 
-/// The sender's number for a document. It is the same on all the sender's links.
+/// The number by which a sender identifies a document in its messages. It is the same on all the sender's links.
 pub type Channel = u64;

@@ -25,7 +25,7 @@ impl Rate {
 /// A rate limit that several connections share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RateLimit {
-    /// The rate of deltas and parts.
+    /// The allowed rate of messages that carry a delta or a part of one.
     pub changes: Rate,
     /// The rate of message bytes.
     pub bytes: Rate,
@@ -46,14 +46,14 @@ pub struct Limits {
     pub part_bytes: usize,
     /// The most unacknowledged bytes of one large delta. 512 KiB.
     pub window_bytes: usize,
-    /// The longest delta, and the memory for incomplete deltas from one link. 64 MiB. From protocol version 3
-    /// on, one delta from a relay or a sibling tab may be 16 times as long.
+    /// The longest delta, and the memory for incomplete deltas from one link. 64 MiB. From protocol version 3 on,
+    /// one delta from a relay or another tab may be 16 times as long.
     pub delta_bytes: usize,
     /// The memory for incomplete deltas from all links. 256 MiB.
     pub assembly_bytes: usize,
     /// How long an interrupted transfer is kept. 5 min.
     pub assembly_time: Duration,
-    /// The send queue size at which a shell reports `Congested`. 256 KiB.
+    /// The send queue size at which the I/O layer reports `Input::Congested`. 256 KiB.
     pub backlog_bytes: usize,
     /// Documents that one client may have open on a connection. 65,536.
     pub documents: usize,
@@ -65,11 +65,11 @@ pub struct Limits {
     pub presence_bytes: usize,
     /// The most participants per document whose presence is kept. 1,024.
     pub presence_peers: usize,
-    /// The documents in one page of the change feed. 2,048.
+    /// The most documents in one response to a change feed request between relays. 2,048.
     pub listed: usize,
     /// The document count from which relays use set reconciliation instead of full lists. 128.
     pub survey_min: usize,
-    /// The concurrent loads for one link. 16.
+    /// The most concurrent storage reads (`Output::Load`) for one link. 16.
     pub loads: usize,
     /// The message rate of one client connection. 10,000 a second, with a burst of 50,000.
     pub messages: Rate,
@@ -98,9 +98,9 @@ pub struct Limits {
     pub survey_time: Duration,
     /// The longest delay of a batched acknowledgement. 2 s.
     pub news_time: Duration,
-    /// The delay after which a batched acknowledgement may accompany a delta. 250 ms.
+    /// The delay after which a batched acknowledgement may be sent early, together with an outgoing delta. 250 ms.
     pub news_pause: Duration,
-    /// The time after which a gap that was not filled is reported again. 5 s.
+    /// The time after which an unanswered request for missing changes (`Gap`) is repeated. 5 s.
     pub gap_time: Duration,
     /// How long a relay refuses a document's changes after a storage failure. 10 s.
     pub store_retry_time: Duration,

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use driftwood_crdt::Delta;
 
-/// A delta's counted size is at least its uncompressed length divided by this. Ordinary content has a lower
-/// compression ratio.
+/// For size limits and quotas, a delta counts as at least its uncompressed length divided by this. Ordinary
+/// content has a lower compression ratio.
 const COMPRESSION_MAX: usize = 8;
 
-/// A client accepts a delta of this decoded size, or of [`CLIENT_EXPANSION_MAX`] times its length.
+/// A client accepts a delta whose decoded size is at most this, or at most [`CLIENT_EXPANSION_MAX`] times its
+/// encoded length.
 const CLIENT_DECODED_BYTES: usize = 512 << 20;
 const CLIENT_EXPANSION_MAX: usize = 8;
 
@@ -42,7 +43,7 @@ pub(crate) type User = Option<Arc<str>>;
 pub struct MemoryLimits {
     /// The [decoded size](driftwood_crdt::Delta::decode_within) of one document.
     pub decoded_bytes: u64,
-    /// The limit for one user. It applies separately to connection state, uploads and downloads.
+    /// The memory limit for one user. It applies separately to connection state, uploads and downloads.
     pub user_bytes: u64,
     /// The connection state of all users: links, open documents, presence and subscriptions.
     pub state_bytes: u64,
@@ -73,8 +74,8 @@ impl MemoryLimits {
 /// How much a write adds to a document.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Growth {
-    /// The growth of its size; see [`counted_bytes`].
+    /// The growth of the document's stored size; see [`counted_bytes`].
     pub bytes: u64,
-    /// The growth of its [decoded size](driftwood_crdt::Delta::decode_within).
+    /// The growth of the document's [decoded size](driftwood_crdt::Delta::decode_within).
     pub decoded_bytes: u64,
 }

@@ -3,8 +3,8 @@
 //! A record holds only a hash of the name. The hash is unkeyed, because a key would be stored beside it;
 //! a record lets its holder confirm a guessed name, and reveals nothing else about the name.
 //!
-//! Records merge like a CRDT. The higher count wins, and equal counts merge their relay sets. Counts
-//! follow the wall clock, so the later of two concurrent commands wins.
+//! Records merge like a CRDT. The record with the higher `count` wins, and records with equal counts merge their
+//! relay sets. Counts follow the wall clock, so the later of two concurrent commands wins.
 
 use std::fmt;
 
@@ -13,7 +13,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use crate::base::ids::DocumentName;
 use crate::base::time::Time;
 
-/// The most relays in one record.
+/// The most relays that one purge record lists.
 pub(crate) const RELAYS_MAX: usize = 256;
 
 /// Identifies a purged document: the first 16 bytes of the SHA-256 of `driftwood document`, a zero byte
@@ -35,7 +35,7 @@ impl PurgeId {
         Self(id)
     }
 
-    /// A client build has no purge records.
+    /// A stub, because a client build has no purge records.
     #[cfg(not(feature = "relay"))]
     pub(crate) fn of(_: &DocumentName) -> Self {
         Self([0; 16])
@@ -69,18 +69,20 @@ impl fmt::Display for RelayId {
 pub struct PurgeRecord {
     /// The hash of the document's name.
     pub id: PurgeId,
-    /// Odd if the document is purged, even if the purge was lifted.
+    /// A counter that increases with each command. It is an odd number while the document is purged, and an even
+    /// number after the purge was lifted (undone).
     pub count: u64,
-    /// When the command was given.
+    /// When the operator issued the purge, or lifted it.
     pub time: Time,
-    /// The relay that received the command.
+    /// The relay on which the operator issued or lifted the purge.
     pub by: RelayId,
-    /// The known relays, and whether each has completed the command.
+    /// The known relays, and whether each has finished executing the purge or its reversal.
     pub relays: BTreeMap<RelayId, bool>,
 }
 
 impl PurgeRecord {
-    /// The count for a command that reverses the record with `count`. Pass 0 if there is no record.
+    /// The `count` for the next command, which toggles a record with `count` between purged and not purged. Pass 0
+    /// if there is no record.
     pub fn count_after(count: u64, now: Time) -> u64 {
         let next = count + 1;
         next.max(2 * now.as_millis() + next % 2)
@@ -91,7 +93,7 @@ impl PurgeRecord {
         self.count % 2 == 1
     }
 
-    /// Whether all known relays have completed the command.
+    /// Whether all known relays have finished executing the purge or its reversal.
     pub fn is_done(&self) -> bool {
         self.relays.values().all(|done| *done)
     }
@@ -106,7 +108,7 @@ impl PurgeRecord {
             return true;
         }
         let before = self.clone();
-        // Of two equal commands, keep the earlier.
+        // Both records have the same count, so keep the time and relay of the earlier command.
         (self.time, self.by) = (self.time, self.by).min((other.time, other.by));
         for (&relay, &done) in &other.relays {
             self.note(relay, done);
@@ -114,7 +116,7 @@ impl PurgeRecord {
         *self != before
     }
 
-    /// Adds a relay, or records that it has completed the command.
+    /// Adds a relay to the record. With `done`, also records that the relay has executed the purge or its reversal.
     pub fn note(&mut self, relay: RelayId, done: bool) {
         *self.relays.entry(relay).or_insert(false) |= done;
         if self.relays.len() > RELAYS_MAX {

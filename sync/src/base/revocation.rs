@@ -2,7 +2,7 @@
 
 use crate::base::time::Time;
 
-/// One entry of the list of revoked users and tokens. The shell defines the meaning of its fields.
+/// One entry of the list of revoked users and tokens. The I/O layer defines the meaning of its fields.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RevocationEntry {
     /// The key that identifies the revoked user or token.

@@ -1,4 +1,4 @@
-//! Access rights. The shell authenticates a peer, and the node enforces the resulting rights.
+//! Access rights. The I/O layer authenticates a peer, and the node enforces the resulting rights.
 
 use std::fmt;
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 /// A time in milliseconds since the Unix epoch.
 ///
-/// The shell passes the current time with every input. If its clock moves backwards, it should keep
-/// passing the largest value so far.
+/// The I/O layer passes the current time with every input. If its clock moves backwards, it should keep passing
+/// the largest value so far.
 ///
 /// ```
 /// use driftwood_sync::Time;

@@ -26,7 +26,7 @@ use crate::replication::{acks, catch_up, fork_detection, opens, presence, transf
 use crate::state::document::Document;
 use crate::state::link::Link;
 
-/// The number of a heartbeat's ping.
+/// The `number` field of a `Ping` that is sent as a heartbeat.
 const HEARTBEAT: u64 = 0;
 
 /// The longest pause that a peer's `RATE_LIMITED` can impose, in milliseconds.
@@ -156,7 +156,8 @@ impl Node {
                 link,
                 token: Token(token),
             }),
-            // The accepting relay sends its token after it has verified ours.
+            // This relay initiated the connection. The accepting relay sends its token later, after it has
+            // verified ours.
             None if session.dialled => {}
             None => self.fail(link, ErrorCode::Unauthenticated, 0),
         }
@@ -191,7 +192,7 @@ impl Node {
                 self.revocations.join(&mut self.cx, link);
             }
         } else if self.cx.config.role() == Role::Client {
-            // The link may be short-lived, so documents with unsent changes go first.
+            // The link may be short-lived, so open the documents with unsent changes first.
             let waits = |key: &DocumentKey| {
                 self.cx
                     .documents
@@ -379,9 +380,10 @@ impl Node {
         });
         let Some(key) = about else { return };
         match code {
-            // This relay will receive the purge record, and reopens the document if the purge is lifted.
+            // Another relay has purged the document. Unsubscribe for now: this relay will receive the purge
+            // record, and reopens the document if the purge is lifted.
             ErrorCode::Purged if self.cx.mesh_link(link).is_some() => self.leave(link, key),
-            // The relay is short of memory, which the user's other connections may free.
+            // Retry later: the relay is short of memory, and this user's other connections may free some.
             ErrorCode::LimitDocuments if is_short_of_memory && self.cx.is_uplink(link) => {
                 uplink::retry_later(&mut self.cx, link, key, code);
             }
@@ -400,7 +402,7 @@ impl Node {
             {
                 uplink::retry_later(&mut self.cx, link, key, code);
             }
-            // The relay repeats its Open when it has a decision.
+            // The relay cannot check access right now. It sends its `Open` message again once it can.
             ErrorCode::ACCESS_UNAVAILABLE => {
                 if let Some(peer) = self.cx.peer_mut(link, key) {
                     peer.synced = false;
@@ -432,7 +434,7 @@ impl Node {
     pub(super) fn crowded(&mut self, link: LinkId, key: DocumentKey) {
         let now = self.cx.now;
         let session = self.cx.links.get_mut(&link).filter(|_| RELAY);
-        // A closed document has nothing to hold back.
+        // Ignore congestion on the stream of a closed document, which has no data to delay.
         if let Some(session) = session.filter(|it| it.documents.contains(&key)) {
             session.crowded.entry(key).or_insert(now);
             self.cx.arm_link(link);
@@ -463,14 +465,16 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // A late alarm means that this node was blocked and could not read, so the wait restarts.
+        // If the timer fired much too late, this node was blocked and could not read from the peer, so the timeout
+        // restarts.
         let late = limits.pong_time / 50;
         if !session.is_ready() {
             let due = session.connected + limits.hello_time;
             if self.cx.now > due + late {
                 session.connected = self.cx.now;
             } else if self.cx.now >= due {
-                // A slow relay or sibling is not an authentication failure.
+                // If a relay or another tab is too slow to complete the handshake, report a timeout and not an
+                // authentication failure.
                 let code = match session.kind {
                     LinkKind::Up | LinkKind::Tab => ErrorCode::Timeout,
                     _ => ErrorCode::Unauthenticated,
@@ -526,7 +530,8 @@ impl Node {
         let principal = principal.map(|name| RateScope::Principal(name.clone()));
         for source in session.address.iter().chain(&principal) {
             let changes = match (message, source) {
-                // Many users behind one address may renew their tokens at the same moment.
+                // Charge the full cost of a token renewal only to the principal, because many users behind one
+                // address may renew their tokens at the same moment.
                 (Some(Message::Login { .. }), RateScope::Principal(_)) => LOGIN_CHANGES,
                 (
                     Some(
@@ -567,7 +572,7 @@ impl Node {
         true
     }
 
-    /// Reports an error to the shell and the peer, and closes the link.
+    /// Reports an error to the I/O layer and the peer, and closes the link.
     pub(super) fn fail(&mut self, link: LinkId, code: ErrorCode, value: u64) {
         self.cx.outbox.problem(None, Some(link), code, value);
         self.end(link, code, None, value);
@@ -675,7 +680,7 @@ impl Node {
         }
         session.rights = Some(rights);
         if session.is_mesh() && !session.dialled {
-            // The caller has proved that it is a relay, so it may see our token.
+            // The connecting peer has proved that it is a relay, so it may see this relay's token.
             if let Some(token) = self.cx.config.token.clone().map(Token) {
                 self.cx.outbox.send(link, &Message::Login { token });
             }
@@ -703,7 +708,7 @@ impl Node {
         }
     }
 
-    /// Replaces this node's token, and retries the Opens that were refused.
+    /// Replaces this node's token, and retries the `Open` messages that were refused.
     pub(super) fn renew_token(&mut self, token: &Token) {
         self.cx.config.token = Some(token.0.clone());
         for session in self.cx.links.values_mut() {

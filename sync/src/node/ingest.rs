@@ -57,13 +57,15 @@ impl Node {
         let Some((delta, decoded_bytes)) = self.decode_delta(link, (channel, key), &bytes) else {
             return;
         };
-        // Charge for the growth of the peer's version, pending acknowledgements and withheld changes.
+        // Charge the user's memory budget for the growth of the peer's version vector, its pending
+        // acknowledgements and its record of refused changes.
         self.add_state(link, 4 * ENTRY_BYTES * delta.to().len() as u64);
         if RELAY && !self.cx.links.contains_key(&link) {
             return;
         }
         let (from, to) = (delta.from(), delta.to());
-        // The sender has updated its header table, even if the delta is rejected below.
+        // Update the header compression table even if the delta is rejected below, because the sender has already
+        // updated its copy of the table.
         if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
             let document = self.cx.documents.get_mut(key);
             if let Some(peer) = document.and_then(|it| it.peers.get_mut(&link)) {
@@ -125,7 +127,8 @@ impl Node {
         self.accept_delta(key, (from, to), bytes, Some(link));
     }
 
-    /// Whether a peer's delta may be stored now. If not, it has been refused, held or postponed.
+    /// Whether a peer's delta fits the size limits and may be stored now. If not, this method has refused it,
+    /// queued it for a size measurement, or arranged to request it again later.
     fn has_room(
         &mut self,
         link: LinkId,
@@ -160,7 +163,7 @@ impl Node {
         if matches!(came, Arrival::Measured(_)) || error.code == ErrorCode::QUOTA_DOCUMENTS {
             self.cx.reject_for_now(link, key, error.code, error.value);
         } else if self.admission.wait_for_measurement(&self.cx, link, key) {
-            // Another delta is being measured. This one is requested again afterwards.
+            // The size of another delta of this document is being measured. This delta is requested again afterwards.
         } else if self.admission.can_hold(&self.cx)
             && self.has_upload_room(link, &name, bytes.len() as u64)
         {
@@ -172,7 +175,8 @@ impl Node {
         false
     }
 
-    /// Handles the delta that was held for measurement, and asks for those that had to wait.
+    /// Processes the delta that waited while the I/O layer measured its size, and requests again the deltas that
+    /// were dropped during the measurement.
     pub(super) fn release_held(&mut self, document: &DocumentName, growth: Growth) {
         let Some(HeldDelta {
             link,
@@ -198,7 +202,8 @@ impl Node {
         incoming::resume_waiting(&mut self.cx, &mut self.reassembly);
     }
 
-    /// The sibling's channel for a document, if [`Node::receive_early`] accepts this delta.
+    /// The channel under which the other tab has opened the document; `None` unless [`Node::receive_early`] may
+    /// accept this delta.
     pub(super) fn early_channel(
         &self,
         link: LinkId,
@@ -216,8 +221,8 @@ impl Node {
         peer.their_channel.filter(|_| applies)
     }
 
-    /// Whether a client's timestamp is too far ahead; if so, schedules a new request. Deltas from relays
-    /// are exempt, because they were already acknowledged.
+    /// Whether a client's delta has a timestamp too far in the future; if so, arranges to request the delta again
+    /// later. Deltas from relays are exempt, because they were already acknowledged.
     fn is_clock_ahead(&mut self, link: LinkId, delta: &Delta) -> bool {
         if self.cx.config.role() == Role::Client {
             return false;
@@ -247,7 +252,7 @@ impl Node {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        // A resumed upload must not carry erased content.
+        // If this delta erases content, discard the cached upload, because resuming it would send the erased content.
         document
             .resumable_upload
             .take_if(|_| Delta::is_erasing(&bytes));
@@ -273,7 +278,7 @@ impl Node {
         }
     }
 
-    /// Passes a delta to the shell's own store, and forwards it now or once it is durable.
+    /// Passes a delta to the I/O layer's own store, and forwards it now or once it is durable.
     fn store_delta(
         &mut self,
         key: DocumentKey,
@@ -291,7 +296,8 @@ impl Node {
             to: to.clone(),
             origin,
         });
-        // With authentication, readers could not upload the change again if this relay lost it.
+        // Only a relay without authentication forwards a delta before it is durable. With authentication, the
+        // recipients could not upload another user's change again if this relay lost it.
         if self.cx.config.role() == Role::Relay && origin.is_some() && !self.cx.config.is_guarded()
         {
             forward::broadcast(&mut self.cx, key, &bytes, from, to, origin);
@@ -359,7 +365,7 @@ impl Node {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        // The shell has every change that its commit depends on.
+        // The commit was made on the local document, so every change that it depends on is already present.
         document.version.merge(&from);
         self.accept_delta(key, (&from, &to), bytes, None);
     }
@@ -408,7 +414,7 @@ impl Node {
         }
         if !raised.is_empty() {
             self.feed.list(&mut self.cx, key);
-            // A relay that connected after the delta arrived has not seen it.
+            // Open the document on all linked relays: one that connected after the delta arrived has not received it.
             opens::open_to_mesh(&mut self.cx, key);
         }
         let Some(document) = self.cx.documents.get_mut(key) else {
@@ -430,7 +436,8 @@ impl Node {
         let Some(document) = self.cx.documents.get(key) else {
             return;
         };
-        // A flush only helps peers whose last load was empty, or whose changes waited for durability.
+        // After a flush, only two kinds of peer need a catch-up: those whose last storage read was empty, and
+        // those that may be sent only durable changes.
         let waits = self.cx.config.role() == Role::Client
             || self.cx.config.is_guarded()
             || self.cx.is_shared();
@@ -450,8 +457,8 @@ impl Node {
         }
     }
 
-    /// Handles a failed write. A relay rolls back to the durable version and suspends the document. A client
-    /// keeps it in memory, and its shell retries.
+    /// Handles a failed write. A relay rolls back to the durable version and suspends the document. A client keeps
+    /// it in memory, and its I/O layer retries.
     pub(super) fn store_failed(&mut self, name: &DocumentName, code: ErrorCode) {
         self.cx.outbox.problem(Some(name), None, code, 0);
         let Some(key) = self.cx.documents.key(name) else {
@@ -492,7 +499,7 @@ impl Node {
         self.store_failed(name, ErrorCode::StoreCorrupt);
     }
 
-    /// Rolls back a delta that the shell could not merge.
+    /// Rolls back a delta that the I/O layer could not merge.
     pub(super) fn refused(
         &mut self,
         name: &DocumentName,
@@ -518,7 +525,8 @@ impl Node {
                 catch_up::request_tombstones(&mut self.cx, link, key, anchors);
             }
             code => {
-                // Later deltas will leave a gap. Reporting it would fetch the refused delta again.
+                // Suppress the next `Gap` request: the sender's later deltas depend on the refused one, and
+                // requesting it would only fetch it again.
                 if let Some(peer) = document.peers.get_mut(&link) {
                     peer.gap = Some(self.cx.now);
                 }
@@ -527,7 +535,8 @@ impl Node {
         }
     }
 
-    /// Whether the sender may upload these changes. Binds its replica ID on the first write.
+    /// Whether the sender may upload these changes. On the first write, records the sender as the owner of its
+    /// replica ID.
     fn check_ownership(&mut self, link: LinkId, key: DocumentKey, to: &VersionVector) -> bool {
         if !RELAY {
             return true;
@@ -621,7 +630,8 @@ impl Node {
         if RELAY && part.offset == 0 {
             incoming::take_over(&self.cx, &mut self.reassembly, link, &subject);
         }
-        // A part at any offset resumes an interrupted transfer, which has not counted towards a share.
+        // Check the user's upload memory limit when a transfer starts, and also when an interrupted one resumes,
+        // because an interrupted transfer is not charged to any user.
         let starts = RELAY && (part.offset == 0 || self.reassembly.is_interrupted(&subject));
         if starts && !self.has_upload_room(link, &subject.document, part.total) {
             return self.reassembly.wait(link, key);
@@ -658,7 +668,7 @@ impl Node {
         incoming::arm_assembly(&mut self.cx, &self.reassembly);
     }
 
-    /// Restores a compressed header and handles the delta.
+    /// Handles a `Next` message: restores the delta's omitted header, then processes the delta.
     pub(super) fn on_next(&mut self, link: LinkId, channel: Channel, headerless: &[u8]) {
         let Some(key) = self.cx.key_of(link, channel) else {
             return;

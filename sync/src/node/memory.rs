@@ -21,19 +21,21 @@ use crate::relay::state_budget::{Pressure, StateBudget, ENTRY_BYTES, OPEN_BYTES,
 use crate::replication::{acks, catch_up, forward, uplink};
 use crate::state::download_budget::DownloadBudget;
 
-/// The pause before a refused link may connect again, and between two errors about the limit on a link.
+/// How long a client that was refused for lack of memory must wait to reconnect. Also the minimum interval between
+/// two `LIMIT_MEMORY` errors on a link.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Presence keeps an empty document open on linked relays after the client has left. That state lasts about
-/// this many times as long as the state of a closed document on a shared store, and is charged accordingly.
+/// The factor by which memory for presence on an empty document is overcharged. Linked relays keep such a document
+/// open after the client has left, about this many times as long as a relay on a shared store keeps a closed
+/// document.
 const PRESENCE_LINGER_FACTOR: u64 = 4;
 
 impl Node {
     /// Limits the memory that clients can make this relay allocate. Call it before any link connects, and
     /// after [`Node::set_capacity`].
     ///
-    /// The shell must then answer [`Event::Measure`](crate::Event::Measure) with
-    /// [`Node::set_decoded_size`] and [`Node::measured_growth`].
+    /// The I/O layer must then answer [`Event::Measure`](crate::Event::Measure) with [`Node::set_decoded_size`]
+    /// and [`Node::measured_growth`].
     pub fn set_memory_limits(&mut self, limits: MemoryLimits) {
         let assembly = usize::try_from(limits.transfer_bytes).unwrap_or(usize::MAX);
         self.cx.config.limits.assembly_bytes = self.cx.config.limits.assembly_bytes.min(assembly);
@@ -43,7 +45,7 @@ impl Node {
         self.admission.set_index_limit(limits.index_bytes);
     }
 
-    /// What a stored document with so many replica IDs counts towards [`MemoryLimits::index_bytes`].
+    /// The bytes that a stored document with `replicas` replica IDs counts towards [`MemoryLimits::index_bytes`].
     pub fn index_entry_bytes(replicas: usize) -> u64 {
         entry_bytes(replicas)
     }
@@ -60,7 +62,8 @@ impl Node {
         document.map_or(0, |it| it.size.decoded.counter)
     }
 
-    /// Reports the decoded size of a document's log at the time of [`Node::decoded_counter`].
+    /// Reports the measured decoded size of a document's log. `counter` is the value of [`Node::decoded_counter`]
+    /// from just before the measurement.
     pub fn set_decoded_size(&mut self, document: &DocumentName, bytes: u64, counter: u64) {
         let key = self.cx.documents.key(document);
         if let Some(document) = key.and_then(|key| self.cx.documents.get_mut(key)) {
@@ -68,12 +71,12 @@ impl Node {
         }
     }
 
-    /// The full size of the delta that waits for [`Node::measured_growth`].
+    /// The full size of the delta that the node holds back until the I/O layer calls [`Node::measured_growth`].
     pub fn held_growth(&self, document: &DocumentName) -> Option<Growth> {
         self.admission.held_growth(document)
     }
 
-    /// Tells a peer that the relay has no memory for the tombstones that it has asked for. The shell must
+    /// Tells a peer that the relay has no memory for the tombstones that it has asked for. The I/O layer must
     /// still answer the [`Output::Load`], without deltas.
     pub fn load_too_large(
         &mut self,
@@ -88,7 +91,7 @@ impl Node {
         self.finish_call()
     }
 
-    /// Like [`Node::measured`], with the growth of the decoded size.
+    /// Answers `Event::Measure` like [`Node::measured`], but also reports the growth of the decoded size.
     pub fn measured_growth(
         &mut self,
         now: Time,
@@ -174,7 +177,8 @@ impl Node {
                 self.cx.reject_for_now(link, key, code, max as u64);
             }
             Ok(None) => {
-                // Later deltas will leave a gap. Reporting it would fetch the refused delta again.
+                // Suppress the next `Gap` request: the sender's later deltas depend on the refused one, and
+                // requesting it would only fetch it again.
                 let now = self.cx.now;
                 self.cx.peer_mut(link, key)?.gap = Some(now);
                 uplink::on_refusal(&mut self.cx, link, key, ErrorCode::LimitDelta);
@@ -261,12 +265,14 @@ impl Node {
                 let stored = known.map_or(0, |it| entries(&it.version));
                 let lingers = u64::from(known.is_none() && self.cx.is_shared()) * OPEN_BYTES;
                 if !self.has_open(link, document) && !self.has_state_room(link, lingers) {
-                    // A client reads the error's value as the number of documents that it may keep open.
+                    // Send the current number of open documents as the error's value, because a client treats that
+                    // value as its document limit.
                     let open = self.cx.links.get(&link).map_or(0, |it| it.channels.len());
                     let (code, max) = (ErrorCode::LimitDocuments, open.max(1) as u64);
                     return self.cx.refuse(link, document, *channel, code, max);
                 }
-                // An Open adds three vectors: the peer's version, its target and the pending acknowledgements.
+                // An `Open` message adds three vectors: the peer's version, its target and the pending
+                // acknowledgements.
                 OPEN_BYTES + stored + 3 * entries(version)
             }
             Message::Presence {
@@ -302,7 +308,7 @@ impl Node {
         self.add_state(link, added);
     }
 
-    /// Like [`Self::dispatch_within_budget`], for a workspace message.
+    /// Handles a workspace message, unless its user lacks the memory budget for the state that it would create.
     pub(super) fn receive_listing(
         &mut self,
         link: LinkId,
@@ -324,7 +330,8 @@ impl Node {
         Ok(())
     }
 
-    /// Counts state that cannot be refused, and closes the link if its user is far beyond the limit.
+    /// Charges memory that is already allocated to the link's user, and closes the link if that user is far beyond
+    /// the memory limit.
     pub(super) fn add_state(&mut self, link: LinkId, bytes: u64) {
         let budget = self.state_budget.as_mut().filter(|_| RELAY && bytes > 0);
         let Some((budget, user)) = budget.and_then(|it| Some((it, self.cx.user(link)?))) else {
@@ -336,8 +343,8 @@ impl Node {
         }
     }
 
-    /// Whether a link's user may add state, of which `lingering` bytes remain after the document is closed.
-    /// If not, sends the client `LIMIT_MEMORY`.
+    /// Whether a link's user may allocate more connection state. `lingering` is the number of bytes that stay
+    /// allocated for a while after the document is closed. If not, sends the client `LIMIT_MEMORY`.
     fn has_state_room(&mut self, link: LinkId, lingering: u64) -> bool {
         let Some((budget, user)) = self.state_budget.as_mut().zip(self.cx.user(link)) else {
             return true;
@@ -370,8 +377,8 @@ impl Node {
         self.fail(link, ErrorCode::RateLimited, RETRY_PAUSE.as_millis() as u64);
     }
 
-    /// Whether a client may start an upload, or have a delta held for measurement. This is always allowed if
-    /// the user has no other upload or held delta.
+    /// Whether the user's memory limit allows a client to start an upload, or to have a delta buffered while its
+    /// size is measured. This is always allowed if the user has no other upload or buffered delta.
     pub(super) fn has_upload_room(
         &self,
         link: LinkId,
@@ -392,7 +399,8 @@ impl Node {
         held == 0 || held + bytes <= limits.share(&user, all).min(all / 2)
     }
 
-    /// Charges the growth of workspace backlogs, and resumes the loads that waited for memory.
+    /// Charges users for the growth of their unsent workspace listings, and resumes the storage reads that waited
+    /// for memory.
     pub(super) fn settle_budgets(&mut self) {
         for (link, bytes) in self.listings.take_growth() {
             self.add_state(link, bytes);

@@ -16,7 +16,7 @@ use crate::replication::opens;
 use crate::state::frame_cache::FrameCache;
 
 impl Node {
-    /// Handles an operator's purge or lift.
+    /// Handles an operator's command to purge a document or, with `lift`, to allow its name again.
     pub(super) fn request_purge(&mut self, name: &DocumentName, lift: bool) {
         if !RELAY || self.cx.config.role() == Role::Client {
             return;

@@ -1,4 +1,4 @@
-//! The API of a relay on a shared store.
+//! The `Node` methods for a relay that shares one store, such as a database, with other relays.
 
 mod outcome;
 
@@ -27,8 +27,8 @@ use crate::state::link_access::ParkedOpen;
 impl Node {
     /// Makes this relay one of several that [share a store](crate::shared). Call it before any input.
     ///
-    /// The node then emits no `Store`, `Bind`, `Mark` or `Purge` output, and refuses links to other
-    /// relays. The shell must instead:
+    /// The node then emits no `Store`, `Bind`, `Mark` or `Purge` output, and refuses links to other relays. The
+    /// I/O layer must instead:
     ///
     /// - execute the requests of [`take_writes`](Self::take_writes), [`take_reads`](Self::take_reads) and
     ///   [`take_listing`](Self::take_listing), and report each result;
@@ -48,19 +48,21 @@ impl Node {
         self.set_capacity(capacity);
     }
 
-    /// Takes a batch of exchanges that append. Answer each with [`exchanged`](Self::exchanged). Deltas that
-    /// arrive between two calls share one record per document.
+    /// Takes a batch of the shared-store requests that append to a document's log. Answer each with
+    /// [`exchanged`](Self::exchanged). The deltas that arrive between two calls are combined into one log record
+    /// per document.
     pub fn take_writes(&mut self) -> Vec<Exchange> {
         exchanges::take_writes(&mut self.cx, &mut self.admission)
     }
 
-    /// Takes a batch of exchanges that only read. Answer each with [`exchanged`](Self::exchanged).
+    /// Takes a batch of the shared-store requests that only read. Answer each with [`exchanged`](Self::exchanged).
     pub fn take_reads(&mut self) -> Vec<Exchange> {
         exchanges::take_reads(&mut self.cx, &mut self.admission)
     }
 
-    /// Reports the result of a document's exchange. `None` means that it failed or that its outcome is
-    /// unknown; the node then offers it again, so the shell should pause first.
+    /// Reports the result of a document's request to the shared store. `None` means that the request failed or
+    /// that its outcome is unknown. The node then queues it again, so the I/O layer should pause before it takes
+    /// more requests.
     pub fn exchanged(
         &mut self,
         now: Time,
@@ -76,13 +78,14 @@ impl Node {
         self.finish_call()
     }
 
-    /// The memory that deltas take while they wait for the shared store. The shell bounds it by not
-    /// reading from its links.
+    /// The memory that deltas take while they wait for the shared store. The I/O layer bounds it by not reading
+    /// from its links.
     pub fn queued_bytes(&self) -> usize {
         self.cx.shared.as_ref().map_or(0, |it| it.queued_bytes)
     }
 
-    /// Takes the scopes that workspaces need listed. Answer with [`listed`](Self::listed).
+    /// Takes the document names and prefixes that the shared store must list for workspace subscriptions. Answer
+    /// with [`listed`](Self::listed).
     pub fn take_listing(&mut self) -> Option<Vec<Scope>> {
         self.cx.shared.as_mut()?.catalog.take_request()
     }
@@ -118,9 +121,9 @@ impl Node {
         }
     }
 
-    /// The shortest quota prefix whose limit `growth` more bytes would exceed. The document's next exchange
-    /// reads the usage of its quotas again, so the shell can compact that prefix and then
-    /// [`refresh`](Self::refresh).
+    /// The shortest quota prefix whose limit would be exceeded if the document grew by `growth` bytes. Also marks
+    /// the usage of the document's quotas as outdated, so the I/O layer can compact that prefix and then call
+    /// [`refresh`](Self::refresh) to read the new usage.
     pub fn recheck_quotas(&mut self, document: &DocumentName, growth: u64) -> Option<Box<str>> {
         let size = self.cx.size(document);
         let usage = self.admission.usage_mut()?;
@@ -178,7 +181,8 @@ impl Node {
         if let Some(store) = &mut self.cx.shared {
             store.catalog.relist(now, true);
             store.polls = self.cx.documents.open().collect();
-            // A running exchange may have read the log before the change whose broadcast was lost.
+            // Force another read after each running store request, which may have read the log before the change
+            // whose broadcast was lost.
             for &key in &store.polls {
                 let tracking = self
                     .cx
@@ -192,8 +196,9 @@ impl Node {
         }
     }
 
-    /// Parks an Open until an exchange has read the document, so that the client receives every change that
-    /// any relay had acknowledged. Returns the Open if it can proceed.
+    /// Delays a client's `Open` message until the document has been read from the shared store, so that the client
+    /// receives every change that any relay had acknowledged. Returns the `Open` message if it can proceed at
+    /// once.
     pub(super) fn read_before_open(
         &mut self,
         link: LinkId,
@@ -211,9 +216,9 @@ impl Node {
         None
     }
 
-    /// Delays loaded deltas until the node's cursor covers them. Otherwise the client would be ahead of its
-    /// relay: it would upload other users' changes and be refused, and the relay would not notice if the
-    /// store lost those changes.
+    /// Delays sending loaded deltas until this relay has itself read that far in the shared store's log. Otherwise
+    /// the client would be ahead of its relay: it would upload other users' changes and be refused, and the relay
+    /// would not notice if the store lost those changes.
     pub(super) fn read_before_sending(
         &mut self,
         link: LinkId,
@@ -230,7 +235,8 @@ impl Node {
         }
     }
 
-    /// The leading deltas that the document's cursor covers. A corrupt one is reported when it is sent.
+    /// The prefix of `deltas` that this relay has already read from the shared store's log. A corrupt delta is
+    /// reported later, when it is sent.
     fn already_read<'a>(&self, name: &DocumentName, deltas: &'a [Arc<[u8]>]) -> &'a [Arc<[u8]>] {
         let Some(document) = self.cx.documents.by_name(name) else {
             return &[];
@@ -270,7 +276,7 @@ impl Node {
                     }
                 });
             }
-            // The store has lost records since the change was made.
+            // The change depends on log records that the store has since lost.
             _ => ErrorCode::Timeout,
         };
         self.cx.events.push(Event::Rejected {
@@ -280,7 +286,8 @@ impl Node {
         });
     }
 
-    /// Drops the state that is no longer in use, and reads the rest again. O(tracked documents).
+    /// Drops the documents and listings that are no longer in use, and reads the others from the shared store
+    /// again. O(tracked documents).
     pub(super) fn poll_store(&mut self) {
         self.cx
             .timers

@@ -1,7 +1,7 @@
 //! Opening and closing documents, and applying access decisions to them.
 //!
-//! Each side sends one Open per link, and the second serves as the reply. A client remembers a sibling's
-//! Open for a document that it has not opened, because the sibling will not repeat it.
+//! Each side sends one `Open` message per link, and the second serves as the reply. A client remembers another
+//! tab's `Open` message for a document that it has not opened itself, because that tab will not repeat it.
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
@@ -23,8 +23,8 @@ use crate::state::header_compression::HeaderTable;
 use crate::state::link_access::ParkedOpen;
 use crate::state::peer::SentAcks;
 
-/// While its link is congested, a client may send this many Opens, or twice its number of open documents if
-/// that is more.
+/// While its link is congested, a client may send this many `Open` messages, or twice its number of open documents
+/// if that is more.
 const UNREAD_OPENS_MIN: usize = 512;
 
 impl Node {
@@ -100,7 +100,8 @@ impl Node {
         }
     }
 
-    /// Unsubscribes a client from a document and parks an equivalent Open.
+    /// Unsubscribes a client from a document, and keeps an equivalent `Open` message pending so that the
+    /// subscription can resume later.
     pub(super) fn suspend(&mut self, link: LinkId, name: &DocumentName) {
         let peer = self
             .cx
@@ -140,7 +141,7 @@ impl Node {
         }
     }
 
-    /// Applies a client's current access to a document that is open or parked.
+    /// Applies a client's current access to a document that it has open, or whose `Open` message is still pending.
     pub(super) fn access_changed(
         &mut self,
         link: LinkId,
@@ -188,8 +189,8 @@ impl Node {
         }
     }
 
-    /// Closes an abandoned document on all links. It waits for pending replies, which would otherwise be
-    /// mistaken for new Opens.
+    /// Closes an empty document that only relays still have open, on all links. It first waits for the replies to
+    /// this relay's `Open` messages, which would otherwise be mistaken for new `Open` messages.
     pub(super) fn close_if_abandoned(&mut self, key: DocumentKey) {
         let Some(document) = self
             .cx
@@ -229,7 +230,8 @@ impl Node {
             .and_then(|key| self.cx.documents.get(key))
             .is_some_and(|it| it.open);
         if session.kind == LinkKind::Up && !opened {
-            // A late reply for a document that was closed. The relay will not send a Shut.
+            // Ignore the relay's late reply to the `Open` message of a document that this client has since closed.
+            // The relay will not send a `Shut` message for it.
             return;
         }
         let taken = session.channels.get(&channel);
@@ -246,7 +248,7 @@ impl Node {
             .as_mut()
             .filter(|_| RELAY)
             .map_or(0, |access| {
-                // This Open replaces a parked one, and is decided afresh.
+                // This `Open` message replaces a pending one for the same document, so access is checked again.
                 if access.unpark(name).is_some() {
                     access.forget(name);
                 }
@@ -279,7 +281,7 @@ impl Node {
         self.finish_open(link, name, open);
     }
 
-    /// Checks an authorized Open against the document's state.
+    /// Checks an authorized `Open` message against the document's state.
     pub(super) fn finish_open(&mut self, link: LinkId, name: &DocumentName, open: ParkedOpen) {
         let ParkedOpen {
             channel,
@@ -297,7 +299,7 @@ impl Node {
         self.accept_open(link, channel, name, version, own);
     }
 
-    /// Subscribes a peer whose Open has passed the checks.
+    /// Subscribes a peer whose `Open` message has passed the checks.
     fn accept_open(
         &mut self,
         link: LinkId,
@@ -310,7 +312,7 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // Each Open gets a reply that may be large, so bound them while the client is not reading.
+        // Each `Open` message gets a reply that may be large, so bound them while the client is not reading.
         if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
             session.opened_unread += 1;
             if session.opened_unread > UNREAD_OPENS_MIN.max(2 * session.channels.len()) {
@@ -327,11 +329,11 @@ impl Node {
             previous.map(|previous| session.channels.remove(&previous));
             peer.headers_received = HeaderTable::default();
         }
-        // The peer may have reset its header table.
+        // Restart header compression for outgoing deltas, because the peer may have reset its table of headers.
         peer.headers_sent = HeaderTable::default();
         session.channels.insert(channel, key);
         if session.is_mesh() && !document.version.includes(&version) {
-            // The peer sends its changes after our reply, without a Gap.
+            // Suppress the next `Gap` request: the other relay sends the missing changes unasked once it has our reply.
             peer.gap = Some(self.cx.now);
         }
         let is_lost = RELAY
@@ -371,8 +373,9 @@ impl Node {
         }
     }
 
-    /// Whether an Open is stale. Channels ascend, so a higher one implies the Shut of the previous
-    /// channel, and a lower one is covered by the newer Open.
+    /// Whether an `Open` message was overtaken by a newer one for the same document. Channel numbers only
+    /// increase, so a higher channel implicitly closes the previous one, and an `Open` message with a lower
+    /// channel is outdated.
     fn is_outdated(&mut self, link: LinkId, channel: Channel, name: &DocumentName) -> bool {
         if !RELAY {
             // A client build has no transport that reorders messages.
@@ -407,8 +410,8 @@ impl Node {
         let Some(theirs) = peer.theirs.as_ref().map(PeerVersion::version) else {
             return;
         };
-        // Compare the declared replica IDs, because versions reveal a reused ID only once one side is ahead.
-        // Browser builds skip this check, because a resumed tab briefly declares its old ID.
+        // Check whether both peers write under the same replica ID. Their versions would reveal this only once one
+        // side is ahead. Browser builds skip this check, because a resumed tab briefly declares its old ID.
         let shared = RELAY && peer.own.is_some() && peer.own == document.own;
         acks::owe_for_open(&mut self.cx, link, key, &theirs);
         if shared {
@@ -425,7 +428,8 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // An unknown channel means that two Shuts crossed, or that the Open is parked.
+        // An unknown channel means that both sides closed the document at the same time, or that its `Open`
+        // message is still pending.
         if let Some(key) = session.channels.remove(&channel) {
             self.leave(link, key);
         } else if let Some(access) = self.cx.link_access(link) {
@@ -476,8 +480,8 @@ impl Node {
                 .get_mut(&link)
                 .filter(|_| peer.loading.is_some())
             {
-                // The load counts until it is answered, or repeated Opens could start any number of
-                // them.
+                // The running storage read counts towards the link's limit until it is answered. Otherwise a
+                // client could start any number of reads by closing and reopening the document.
                 Some(session) if RELAY && self.cx.config.role() == Role::Relay => {
                     session.abandoned += 1;
                 }

@@ -47,8 +47,8 @@ pub enum Control {
         /// The stored size in bytes; 0 without access.
         bytes: u64,
     },
-    /// A document has reached 75 % of a limit. With [`ErrorCode::NOT_REPLICATED`], the relay's store keeps
-    /// `used` durable copies, and the replicated level needs `limit`.
+    /// A document has reached 75 % of a limit. If `code` is [`ErrorCode::NOT_REPLICATED`], the message instead
+    /// means that the relay's store keeps `used` durable copies, and the replicated level needs `limit`.
     Warning {
         /// The receiver's channel for the document.
         about: Channel,
@@ -63,9 +63,9 @@ pub enum Control {
     Notice {
         /// A random number that identifies duplicates.
         id: u64,
-        /// For how many more milliseconds it is replayed to relays that connect.
+        /// For how many more milliseconds the notice is replayed to relays that connect.
         ttl_ms: u64,
-        /// At most [`NOTICE_BYTES_MAX`] bytes.
+        /// The notice's content, at most [`NOTICE_BYTES_MAX`] bytes.
         payload: Arc<[u8]>,
     },
 }

@@ -14,8 +14,8 @@ use crate::protocol::shared::Broadcast;
 
 /// A notification from [`Node::events`](crate::Node::events).
 ///
-/// A relay's shell must answer [`Event::Read`] to serve workspace downloads. Other events need an answer only after
-/// [`Node::defer_opens`](crate::Node::defer_opens), [`Node::set_capacity`](crate::Node::set_capacity),
+/// A relay's I/O layer must answer [`Event::Read`] to serve workspace downloads. Other events need an answer only
+/// after [`Node::defer_opens`](crate::Node::defer_opens), [`Node::set_capacity`](crate::Node::set_capacity),
 /// [`Node::share_store`](crate::Node::share_store) or [`Node::open_workspace`](crate::Node::open_workspace).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -62,7 +62,7 @@ pub enum Event {
         /// How long to wait; at most a minute.
         wait: Duration,
     },
-    /// A client's Open waits for [`Node::set_access`](crate::Node::set_access). Relays only.
+    /// A client's `Open` message waits for [`Node::set_access`](crate::Node::set_access). Relays only.
     AccessRequest {
         /// The link to the client.
         link: LinkId,
@@ -74,13 +74,13 @@ pub enum Event {
         /// The published bytes.
         payload: Arc<[u8]>,
     },
-    /// A linked relay knew revocations that this one lacked. Store and enforce them. Relays only.
+    /// A linked relay sent revocations that this relay lacked. Store and enforce them. Relays only.
     Revocations {
-        /// The entries that are new here, or have a higher value.
+        /// The revocations that this relay lacked, or had with a lower `value`.
         entries: Vec<RevocationEntry>,
     },
-    /// A delta may exceed a size limit, depending on how much it deletes or repeats. Answer with
-    /// [`Node::measured`](crate::Node::measured). Relays only.
+    /// A delta may exceed a size limit, depending on how much it deletes or repeats. Measure how much it would
+    /// grow the document, and answer with [`Node::measured`](crate::Node::measured). Relays only.
     Measure {
         /// The document.
         document: DocumentName,
@@ -120,7 +120,7 @@ pub enum Event {
         /// The documents; possibly none.
         documents: Vec<DocumentName>,
     },
-    /// Send this to the other relays on the shared store.
+    /// A message that the I/O layer must pass to the other relays that share this relay's store.
     Broadcast(Broadcast),
     /// Deltas that this relay accepted are durable in the shared store.
     Committed {
@@ -143,7 +143,7 @@ pub enum Event {
     },
     /// Answers [`Node::refresh`](crate::Node::refresh).
     Refreshed {
-        /// The shell's ticket.
+        /// The ticket that was passed to `Node::refresh`.
         ticket: u64,
     },
     /// The shared store has lost committed records, as after a failover to a lagging standby. The node asks
@@ -154,12 +154,12 @@ pub enum Event {
     },
 }
 
-/// A document of [`Event::Fetched`].
+/// A downloaded document, as delivered by [`Event::Fetched`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedDocument {
     /// The document's name.
     pub name: DocumentName,
-    /// The version that the deltas build. It is durable on the relay.
+    /// The version that results from merging `deltas`. It is durable on the relay.
     pub version: VersionVector,
     /// Encoded deltas from the empty version, in merge order.
     pub deltas: Vec<Arc<[u8]>>,

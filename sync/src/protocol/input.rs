@@ -1,4 +1,4 @@
-//! The inputs that a shell passes to a node.
+//! The inputs that the I/O layer passes to a node.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ pub enum LinkKind {
 pub enum Input {
     /// Starts syncing a document.
     ///
-    /// A relay's shell opens all stored documents at start-up; the node opens others on demand. Opening
-    /// a document again raises its version and replaces `own`, which is how a client continues after
+    /// A relay's I/O layer opens all stored documents at start-up; the node opens others on demand. Opening a
+    /// document again raises its version and replaces `own`, which is how a client continues after
     /// [`Output::Forked`](crate::Output::Forked).
     Open {
         /// The document.
@@ -57,7 +57,7 @@ pub enum Input {
     Purge {
         /// The document.
         document: DocumentName,
-        /// Whether to allow the name again.
+        /// `true` undoes an earlier purge, so that the document name can be used again.
         lift: bool,
     },
     /// Answers [`Output::Purge`](crate::Output::Purge). All earlier outputs must have been answered
@@ -68,7 +68,7 @@ pub enum Input {
     },
     /// A link has connected.
     Connected {
-        /// A new ID.
+        /// An ID for the link that has not been used before.
         link: LinkId,
         /// The kind of peer.
         kind: LinkKind,
@@ -105,10 +105,10 @@ pub enum Input {
         document: DocumentName,
         /// The replica ID.
         replica: ReplicaId,
-        /// Its owner.
+        /// The user who owns the replica ID.
         principal: Arc<str>,
     },
-    /// A link has closed. It is harmless after [`Output::Disconnect`](crate::Output::Disconnect).
+    /// A link has closed. This input is optional but harmless after [`Output::Disconnect`](crate::Output::Disconnect).
     Disconnected {
         /// The link.
         link: LinkId,
@@ -125,7 +125,7 @@ pub enum Input {
         /// The link that delivered it.
         link: LinkId,
     },
-    /// A local commit that the shell's document already contains. The node asks the shell to store it, and
+    /// A local commit that the I/O layer's document already contains. The node asks the I/O layer to store it, and
     /// sends it once it is durable.
     Local {
         /// The document.
@@ -137,7 +137,8 @@ pub enum Input {
     Flushed {
         /// The document.
         document: DocumentName,
-        /// The durable entries. They are merged with earlier ones, so a partial vector is allowed.
+        /// The version vector entries that are now durable. They are merged with earlier ones, so a partial vector
+        /// is allowed.
         version: VersionVector,
     },
     /// A relay's store found the document corrupt and has reset it to empty.
@@ -147,8 +148,8 @@ pub enum Input {
     },
     /// A write to storage failed, and nothing is acknowledged.
     ///
-    /// A relay rolls back to its durable version, notifies the subscribers, and requests the changes
-    /// again later. A client's shell retries the write itself and then sends [`Input::Flushed`].
+    /// A relay rolls back to its durable version, notifies the subscribers, and requests the changes again later.
+    /// A client's I/O layer retries the write itself and then sends [`Input::Flushed`].
     StoreFailed {
         /// The document.
         document: DocumentName,
@@ -166,13 +167,13 @@ pub enum Input {
         /// [`Limits::delta_bytes`](crate::Limits) bounds each.
         deltas: Vec<Arc<[u8]>>,
     },
-    /// The shell could not merge the delta of an [`Output::Store`](crate::Output::Store).
+    /// The I/O layer could not merge the delta of an [`Output::Store`](crate::Output::Store).
     Refused {
         /// The document.
         document: DocumentName,
-        /// The `origin` of the `Store`.
+        /// The link that delivered the delta: the `origin` field of the `Output::Store`.
         link: Option<LinkId>,
-        /// The reason.
+        /// Why the delta could not be merged.
         code: ErrorCode,
         /// The document's version without the refused delta.
         version: VersionVector,
@@ -200,14 +201,14 @@ pub enum Input {
     Crowded {
         /// The link.
         link: LinkId,
-        /// The `channel` of the document's [`Output::Send`](crate::Output::Send).
+        /// The stream's document, identified by the `channel` field of [`Output::Send`](crate::Output::Send).
         channel: Channel,
     },
     /// A congested stream's send queue is empty again.
     Cleared {
         /// The link.
         link: LinkId,
-        /// The `channel` of the document's [`Output::Send`](crate::Output::Send).
+        /// The stream's document, identified by the `channel` field of [`Output::Send`](crate::Output::Send).
         channel: Channel,
     },
     /// The time of [`Node::next_deadline`](crate::Node::next_deadline) has been reached.

@@ -51,33 +51,34 @@ impl std::fmt::Debug for Hello {
 /// One document in a relay's change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedEntry {
-    /// The feed number of its latest update.
+    /// The position of the document's latest update in the relay's change feed.
     pub number: u64,
     /// The document.
     pub document: DocumentName,
-    /// The digest of its durable version vector.
+    /// The digest of the document's durable version vector.
     pub digest: u64,
 }
 
-/// A page of a relay's change feed.
+/// One batch of entries from a relay's change feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedPage {
-    /// The requested start, exclusive.
+    /// The position in the change feed after which this batch starts, as requested.
     pub after: u64,
-    /// The end of the page, inclusive.
+    /// The last position in the change feed that this batch covers.
     pub upto: u64,
-    /// Whether further pages follow.
+    /// Whether the change feed has more entries after this batch.
     pub more: bool,
     /// The entries, in feed order.
     pub documents: Vec<FeedEntry>,
 }
 
-/// A range of symbols from the sketch of a relay's documents.
+/// A range of symbols (cells of an invertible Bloom lookup table) that encode a relay's set of documents, for set
+/// reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Symbols {
-    /// The hash key.
+    /// The key with which the documents were hashed into the symbols.
     pub secret: [u64; 2],
-    /// The sender's highest feed number when it computed the symbols.
+    /// The latest position in the sender's change feed when it computed the symbols.
     pub number: u64,
     /// The index of the first symbol.
     pub from: u64,
@@ -107,7 +108,7 @@ pub struct Part {
     pub total: u64,
     /// The start of the range.
     pub offset: u64,
-    /// At least one byte, ending within `total`.
+    /// The bytes of the range. There is at least one, and the range ends within `total`.
     pub bytes: Arc<[u8]>,
 }
 
@@ -139,8 +140,8 @@ pub enum Message {
         /// The encoded delta.
         delta: Arc<[u8]>,
     },
-    /// A compact delta whose header is implied by an earlier one from the same replica and minute. Needs
-    /// version 2.
+    /// A delta in the compact encoding, sent without its header. The receiver restores the header from an earlier
+    /// delta with the same replica ID and the same minute in its timestamp. Needs protocol version 2.
     Next {
         /// The sender's channel for the document.
         channel: Channel,
@@ -190,29 +191,30 @@ pub enum Message {
         /// The missing elements; empty means all.
         dots: Vec<Dot>,
     },
-    /// Requests a page of another relay's change feed.
+    /// Requests the next batch of entries from another relay's change feed.
     Since {
-        /// The last feed number that the sender has processed.
+        /// The last position in the receiver's change feed that the sender has processed.
         after: u64,
     },
-    /// Answers `Since`.
+    /// A batch of change feed entries, in reply to a `Since` request.
     Changes(FeedPage),
     /// Requests symbols from another relay for set reconciliation.
     Survey {
         /// The number of symbols already received.
         from: u64,
-        /// The `number` of the received symbols.
+        /// The `Symbols::number` of the symbols received so far: the change feed position at which they were computed.
         number: u64,
     },
-    /// Answers `Survey`.
+    /// Symbols for set reconciliation, in reply to a `Survey` request.
     Symbols(Symbols),
     /// Ends set reconciliation between relays.
     Unmatched {
-        /// The `number` of the received symbols.
+        /// The `Symbols::number` of the decoded symbols: the position in the receiver's change feed at which they
+        /// were computed.
         number: u64,
-        /// The sender's highest feed number at the time of the comparison.
+        /// The latest position in the sender's change feed at the time of the comparison.
         head: u64,
-        /// The items that only the receiver has, in ascending order.
+        /// The hashes of the document versions that only the receiver has, in ascending order.
         items: Vec<u64>,
     },
     /// Replicates purge records between relays.
@@ -223,12 +225,12 @@ pub enum Message {
         channel: Channel,
         /// The owner of the presence.
         peer: PeerId,
-        /// Increases with each update, so that the newest wins on any path.
+        /// A counter that increases with each presence update, so that the newest update wins whichever route it takes.
         count: u64,
         /// The application data; `None` when the peer leaves.
         state: Option<Arc<[u8]>>,
     },
-    /// Renews a token, or presents the accepting relay's token on a mesh link.
+    /// Renews a token, or presents the accepting relay's token on a link between relays.
     Login {
         /// The token.
         token: Token,

@@ -1,4 +1,4 @@
-//! The actions that a node asks its shell to perform.
+//! The actions that a node asks its I/O layer to perform.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub enum Level {
     Replicated,
 }
 
-/// An action for the shell. It must execute all of them, in order, before its next call to the node.
+/// An action for the I/O layer. It must execute all of them, in order, before its next call to the node.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Output {
     /// Send a message as one binary frame.
@@ -48,14 +48,15 @@ pub enum Output {
         token: Token,
     },
     /// Store a replica ID's owner, durably no later than the next `Store`. Restore it at start-up with
-    /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only. A relay also stores its
-    /// evidence of lost changes this way, under unused IDs; `principal` then starts with a NUL character.
+    /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only. A relay also uses this output, with
+    /// unused replica IDs, to store evidence that its store has lost changes; `principal` then starts with a NUL
+    /// character.
     Bind {
         /// The document.
         document: DocumentName,
         /// The replica ID.
         replica: ReplicaId,
-        /// Its owner.
+        /// The user who owns the replica ID.
         principal: Arc<str>,
     },
     /// Store or replace a purge record, durably before the next `Purge`. Restore it at start-up with
@@ -80,7 +81,7 @@ pub enum Output {
         delta: Arc<[u8]>,
         /// The version that the delta depends on.
         from: VersionVector,
-        /// The version entries that it raises.
+        /// The version vector entries that the delta raises.
         to: VersionVector,
         /// The link that delivered it; `None` for a local commit.
         origin: Option<LinkId>,
@@ -104,7 +105,7 @@ pub enum Output {
         link: LinkId,
         /// The WebSocket close code.
         code: u16,
-        /// The error, whose name is the close reason.
+        /// The error that closes the link. Its name is the WebSocket close reason.
         reason: ErrorCode,
     },
     /// Changes have reached a durability level. A relay reports only `Replicated`, when another relay
@@ -114,7 +115,7 @@ pub enum Output {
         document: DocumentName,
         /// The durability level.
         level: Level,
-        /// The entries, to be merged with earlier reports.
+        /// The version vector entries that have reached the level. Merge them with those of earlier `Saved` outputs.
         version: VersionVector,
     },
     /// Another participant's presence has changed. Clients only.

@@ -14,11 +14,12 @@ use crate::base::ids::{DocumentName, PeerId};
 /// A position in a document's log. The default is the start of a document that was never purged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Cursor {
-    /// The count of the document's [`PurgeRecord`](crate::PurgeRecord); odd while it is purged.
+    /// The `count` field of the document's [`PurgeRecord`](crate::PurgeRecord); odd while the document is purged.
     pub purges: u64,
-    /// The number of the last record read, from 1.
+    /// The sequence number of the last log record that was read. The first record is 1.
     pub seq: u64,
-    /// That record's stamp. A store that has lost records reuses their numbers, but not their stamps.
+    /// The unique `Append::stamp` of the last record that was read. A store that has lost records reuses their
+    /// sequence numbers, but not their stamps.
     pub stamp: u64,
 }
 
@@ -34,7 +35,7 @@ impl Cursor {
 pub struct Exchange {
     /// The document.
     pub document: DocumentName,
-    /// How far the relay has read; `None` at first.
+    /// How far the relay has read the document's log; `None` in its first request.
     pub cursor: Option<Cursor>,
     /// The record to append, if any.
     pub append: Option<Append>,
@@ -52,19 +53,19 @@ pub struct Exchange {
 pub struct Append {
     /// A value that is unique to this record.
     pub stamp: u64,
-    /// Encoded deltas, in merge order. There may be none if the record binds an ID.
+    /// Encoded deltas, in merge order. There may be none if the record only stores a replica ID's owner.
     pub deltas: Vec<Arc<[u8]>>,
     /// The version entries that the deltas raise.
     pub raises: VersionVector,
-    /// The replica IDs to bind, as in [`Output::Bind`](crate::Output::Bind).
+    /// The new replica IDs and their owners, as in [`Output::Bind`](crate::Output::Bind).
     pub owners: Vec<(ReplicaId, Arc<str>)>,
     /// Whether a delta erases content, which a checkpoint must then remove from earlier records.
     pub erases: bool,
-    /// Whether the record must directly follow the cursor.
+    /// Whether the store must refuse this record if the log has any record after the request's cursor.
     pub exact: bool,
     /// The digest of the resulting version, if the record directly follows the cursor.
     pub digest: u64,
-    /// Whether that version is [deleted](crate::deletion).
+    /// Whether the document is [deleted](crate::deletion) at the version that results from this record.
     pub deleted: bool,
 }
 
@@ -78,11 +79,13 @@ pub struct Outcome {
     /// Whether the request's cursor was missing or not in the log. `version` and `owners` then describe
     /// the whole document.
     pub reset: bool,
-    /// The version entries of the records after the request's cursor, without an appended one.
+    /// The version entries raised by the log records after the request's cursor, excluding the record that this
+    /// request appended.
     pub version: VersionVector,
-    /// The deltas of those records. The store may omit all of them; subscribers then catch up by loading.
+    /// The deltas of the log records after the request's cursor. The store may omit all of them; subscribers then
+    /// catch up through `Output::Load`.
     pub deltas: Vec<Arc<[u8]>>,
-    /// The owners that those records bind.
+    /// The replica IDs and owners stored in the log records after the request's cursor.
     pub owners: Vec<(ReplicaId, Arc<str>)>,
     /// The document's stored size, including an appended record.
     pub bytes: u64,
@@ -110,7 +113,8 @@ pub enum Broadcast {
     Changed {
         /// The document.
         document: DocumentName,
-        /// Its newest record, or `u64::MAX` after a purge or a lift.
+        /// The sequence number of the log's newest record, or `u64::MAX` after the document was purged or its
+        /// purge was undone.
         head: u64,
     },
     /// A client's presence has changed.
@@ -119,7 +123,7 @@ pub enum Broadcast {
         document: DocumentName,
         /// The client.
         peer: PeerId,
-        /// The update's count; the highest wins.
+        /// A counter that orders the client's presence updates; the highest wins.
         count: u64,
         /// The application data; `None` when the client leaves.
         state: Option<Arc<[u8]>>,

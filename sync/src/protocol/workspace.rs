@@ -18,7 +18,7 @@ pub(crate) const VERSION_OF_WORKSPACES: u64 = 4;
 pub(crate) const WORKSPACES_MAX: usize = 64;
 /// The most documents in one message.
 pub(crate) const PAGE_DOCUMENTS_MAX: usize = 512;
-/// The most symbols in a `Subscribe`.
+/// The most set reconciliation symbols in a `Subscribe` message.
 pub(crate) const SUBSCRIBE_SYMBOLS_MAX: usize = 1 << 15;
 /// The most unanswered `Fetch` messages for one workspace.
 pub(crate) const FETCHES_MAX: usize = 16;
@@ -37,7 +37,7 @@ const DOCUMENTS: u8 = 0x1d;
 /// document has to be opened instead.
 pub type DocumentLog = (DocumentName, Vec<Arc<[u8]>>);
 
-/// What a listing says about a name.
+/// The state of one document in a relay's workspace listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Summary {
     /// The relay has no such document.
@@ -46,11 +46,11 @@ pub enum Summary {
     Purged,
     /// The relay stores the document.
     Stored {
-        /// The digest of its durable version vector.
+        /// The digest of the document's durable version vector.
         digest: u64,
-        /// Its stored size.
+        /// The document's stored size in bytes.
         bytes: u64,
-        /// Whether that version is [deleted](crate::deletion).
+        /// Whether the document is [deleted](crate::deletion) at its durable version.
         deleted: bool,
         /// Whether the subscriber lacks write access.
         read_only: bool,
@@ -58,7 +58,8 @@ pub enum Summary {
 }
 
 impl Summary {
-    /// The item that stands for a stored document in a sketch. Sizes differ between relays and are left out.
+    /// The hash that represents a stored document in set reconciliation. It leaves out the size, which differs
+    /// between relays.
     pub(crate) fn item(self, key: u64, name: &DocumentName) -> Option<u64> {
         match self {
             Self::Stored {
@@ -104,11 +105,12 @@ impl Summary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ListingStatus {
-    /// More pages follow.
+    /// More `Listing` messages follow.
     Partial,
     /// The client's listing is current.
     Complete,
-    /// The sketch was too short. The client subscribes again with a longer one, or with none.
+    /// The client's set reconciliation sketch had too few symbols to decode. The client subscribes again with a
+    /// longer sketch, or with none.
     NeedSymbols,
     /// The client's rights have changed. It subscribes again.
     Restart,
@@ -140,43 +142,43 @@ impl ListingStatus {
 pub enum WorkspaceMessage {
     /// Starts or replaces the client's subscription to a prefix.
     Subscribe {
-        /// A new number, which later messages refer to.
+        /// A new ID for the subscription, which later messages refer to.
         request: u64,
-        /// At most 256 bytes; may be empty.
+        /// The document name prefix: at most 256 bytes, and possibly empty.
         prefix: Arc<str>,
-        /// The hash key of the sketch.
+        /// The hash key with which `symbols` were computed.
         key: u64,
-        /// A sketch of the listing that the client has. Empty to request the whole listing.
+        /// A set reconciliation sketch of the listing that the client already has. Empty to request the whole listing.
         symbols: Vec<Symbol>,
     },
     /// Ends a subscription.
     Unsubscribe {
-        /// The subscription.
+        /// The subscription's ID, from its `Subscribe` message.
         request: u64,
     },
     /// Updates the client's listing.
     Listing {
-        /// The subscription.
+        /// The subscription's ID, from its `Subscribe` message.
         request: u64,
-        /// What the client does next.
+        /// Whether the listing is complete, continues or was refused.
         status: ListingStatus,
-        /// The items of the client's sketch that the relay does not have, in ascending order.
+        /// The hashes of the entries in the client's listing that the relay does not have, in ascending order.
         stale: Vec<u64>,
         /// New and changed entries.
         entries: Vec<(DocumentName, Summary)>,
     },
     /// Requests whole documents without opening them.
     Fetch {
-        /// The subscription.
+        /// The subscription's ID, from its `Subscribe` message.
         request: u64,
-        /// Names under its prefix.
+        /// The documents to fetch. Their names must start with the subscription's prefix.
         names: Vec<DocumentName>,
     },
     /// Answers the oldest unanswered `Fetch`.
     Documents {
-        /// The subscription.
+        /// The subscription's ID, from its `Subscribe` message.
         request: u64,
-        /// The client opens any requested document that is not among these.
+        /// The fetched documents. The client opens any requested document that is missing here.
         documents: Vec<DocumentLog>,
     },
 }

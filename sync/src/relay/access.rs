@@ -1,8 +1,8 @@
-//! Per-document access on a relay: deferred Opens, and rights that change while a client is connected.
+//! Per-document access on a relay: deferred `Open` messages, and rights that change while a client is connected.
 //!
-//! A client's access is the greater of what its token grants and what the shell decides. An Open
-//! without a decision is *parked*: the client is not subscribed, so it can neither read nor write.
-//! A refused Open stays parked too, so that a later grant reaches the client without a reconnect.
+//! A client's access is the greater of what its token grants and what the I/O layer decides. An `Open` message
+//! without a decision is *parked*: the client is not subscribed, so it can neither read nor write. A refused
+//! `Open` message stays parked too, so that a later grant reaches the client without a reconnect.
 
 use crate::base::config::RELAY;
 use crate::base::error::{Denial, ErrorCode};
@@ -32,7 +32,7 @@ pub(crate) fn open_documents(cx: &Context, link: LinkId) -> Vec<DocumentName> {
     open.map(|it| &it.name).chain(parked).cloned().collect()
 }
 
-/// Whether the shell has yet to decide on this client's access.
+/// Whether the I/O layer has yet to decide on this client's access.
 pub(crate) fn needs_decision(cx: &Context, link: LinkId, name: &DocumentName) -> bool {
     let session = cx.links.get(&link).filter(|_| RELAY && cx.defers_opens);
     session.is_some_and(|session| {
@@ -57,7 +57,8 @@ pub(crate) fn park(cx: &mut Context, link: LinkId, name: &DocumentName, open: Pa
     }
 }
 
-/// Drops the decision on a document whose Open was refused.
+/// Drops the cached access decision for a document, unless the client has it open or has a pending `Open` message
+/// for it.
 pub(crate) fn forget_unless_open(cx: &mut Context, link: LinkId, name: &DocumentName) {
     if !has_open(cx, link, name) {
         if let Some(access) = cx.link_access(link) {

@@ -1,10 +1,9 @@
 //! Enforcement of a relay's [`Capacity`].
 //!
-//! A document's size is the number of bytes stored for it. A delta that fits at its full length is
-//! accepted at once. Otherwise its real effect is unknown, because it may delete content or repeat
-//! what is stored, and the log may hold deleted content. The node then holds the delta while the
-//! shell compacts the log and test-merges it. Deltas from other relays count but are never refused:
-//! they have been acknowledged already.
+//! A document's size is the number of bytes stored for it. A delta that fits at its full length is accepted at
+//! once. Otherwise its real effect is unknown, because it may delete content or repeat what is stored, and the log
+//! may hold deleted content. The node then holds the delta while the I/O layer compacts the log and test-merges
+//! it. Deltas from other relays count but are never refused: they have been acknowledged already.
 //!
 //! The limit on the decoded size works in the same way. It uses an upper estimate, which only a measurement can lower.
 
@@ -29,13 +28,13 @@ use crate::state::document::Size;
 /// and at least by this many bytes.
 const OVERDRAFT_BYTES_MIN: u64 = 64 << 10;
 
-/// A delta that waits for `Node::measured`.
+/// A delta that is held back until the I/O layer reports its effect on the document's size through `Node::measured`.
 #[derive(Debug)]
 pub(crate) struct HeldDelta {
     pub(crate) link: LinkId,
     pub(crate) key: DocumentKey,
     pub(crate) delta: Arc<[u8]>,
-    /// Links whose deltas were dropped meanwhile and must be requested again.
+    /// The links whose deltas were dropped during the size measurement and must be requested again.
     pub(crate) waiting: Vec<LinkId>,
     growth: Growth,
     user: User,
@@ -53,13 +52,13 @@ pub(crate) struct Admission {
 /// How a delta arrived.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Arrival {
-    /// In one message.
+    /// The delta arrived in one message.
     Whole,
-    /// Reassembled from parts, which other messages may have overtaken.
+    /// The delta was reassembled from parts, which other messages may have overtaken.
     InParts,
-    /// From a sibling tab, outside the link's message order.
+    /// The delta came from another tab through `Node::receive_early`, outside the link's message order.
     Early,
-    /// It arrived earlier, and was held until the shell had measured how much it adds.
+    /// The delta arrived earlier, and was held back until the I/O layer had measured how much it grows the document.
     Measured(Growth),
 }
 
@@ -83,7 +82,7 @@ impl Admission {
             .map(|it| (it.code, it.limit))
     }
 
-    /// Takes the delta that was held for measurement.
+    /// Takes the delta that was held back while the I/O layer measured its size.
     pub(crate) fn release(&mut self, document: &DocumentName) -> Option<HeldDelta> {
         let held = self.held.remove(document)?;
         self.held_bytes -= held.delta.len();
@@ -134,7 +133,8 @@ impl Admission {
         is_over.then_some((ErrorCode::LIMIT_DOCUMENT_SIZE, max))
     }
 
-    /// Like [`Self::admit`], and also checks the index. Charges the user for an admitted write.
+    /// Like [`Self::admit`], but also checks the memory limit of the document index. Charges the user for an
+    /// admitted write.
     pub(crate) fn admit_write(
         &mut self,
         cx: &mut Context,
@@ -351,7 +351,8 @@ impl Admission {
         }
     }
 
-    /// If a delta of this document is being measured, arranges to ask `link` again afterwards.
+    /// If the size of another delta of this document is being measured, arranges to request the delta from `link`
+    /// again afterwards.
     pub(crate) fn wait_for_measurement(
         &mut self,
         cx: &Context,
@@ -368,7 +369,8 @@ impl Admission {
         true
     }
 
-    /// Whether to hold a delta only so that a warning about the decoded size rests on a recent measurement.
+    /// Whether to measure the document before accepting a delta that fits, so that a warning about the decoded
+    /// size limit is not based on an outdated estimate.
     pub(crate) fn wants_measurement(
         &self,
         cx: &Context,
@@ -387,7 +389,7 @@ impl Admission {
         self.held_bytes <= cx.config.limits.assembly_bytes
     }
 
-    /// Keeps a delta until the shell has measured it.
+    /// Holds back a delta until the I/O layer has measured how much it grows the document.
     pub(crate) fn hold(
         &mut self,
         cx: &mut Context,

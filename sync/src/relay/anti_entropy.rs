@@ -1,9 +1,9 @@
 //! Anti-entropy between relays.
 //!
-//! Each relay polls the other's change feed on connecting and every minute. An equal digest proves that
-//! a document is durable on the peer; any other document is opened or requested again. Without a cursor,
-//! and once an hour, relays run set reconciliation (`reconcile`), or read the whole feed if that is
-//! cheaper.
+//! Each relay polls the other's change feed on connecting and every minute. An equal digest proves that a document
+//! is durable on the peer; any other document is opened or requested again. When a relay has no saved position in
+//! the other's feed, and also once an hour, relays run set reconciliation (`reconcile`), or read the whole feed if
+//! that is cheaper.
 
 use driftwood_crdt::VersionVector;
 
@@ -18,7 +18,7 @@ use crate::relay::reconcile;
 use crate::replication::{acks, opens};
 use crate::state::context::Context;
 
-/// Feed requests wait while this many loads are queued.
+/// Another relay's change feed request is not answered while this many storage reads are queued for it.
 const QUEUE_MAX: usize = 256;
 
 fn same(digest: u64, versions: [&VersionVector; 2]) -> Option<VersionVector> {
@@ -57,7 +57,7 @@ pub(crate) fn join_mesh(
     }
 }
 
-/// Replaces a closed link with a standby link to the same relay, if there is one.
+/// After a link to the relay `remote` has closed, promotes a redundant second link to that relay, if there is one.
 pub(crate) fn promote_standby(cx: &mut Context, feed: &Feed, remote: Option<NodeId>) {
     if !RELAY || remote.is_none() {
         return;
@@ -73,7 +73,8 @@ pub(crate) fn promote_standby(cx: &mut Context, feed: &Feed, remote: Option<Node
     }
 }
 
-/// Resumes from the cursor, or else starts a full comparison.
+/// Resumes reading the other relay's change feed from the saved position. Without one, starts a comparison of all
+/// documents.
 fn start_exchange(cx: &mut Context, feed: &Feed, link: LinkId) {
     let due = cx.now + cx.config.limits.audit_time;
     let Some(session) = cx.links.get_mut(&link) else {
@@ -83,7 +84,7 @@ fn start_exchange(cx: &mut Context, feed: &Feed, link: LinkId) {
     match cursor {
         Some(after) => request_feed(cx, feed, link, after),
         None if session.initiates(cx.config.node) => start_reconciliation(cx, feed, link),
-        // The peer initiates.
+        // The other relay starts the comparison, so only schedule the next poll.
         None => session.exchange().due = Some(due),
     }
 }
@@ -122,8 +123,9 @@ pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) 
     session.exchange().to_answer = Some(after);
     let (remote, initiates) = (session.remote, session.initiates(own));
     send_feed(cx, feed, link);
-    // Request the peer's whole feed if the peer has requested ours, or if we lack a cursor. The peer's
-    // primary link may be our standby.
+    // Request the peer's whole change feed if the peer has requested all of ours, or if we have no saved position
+    // in its feed. Use our active link to that relay: with two links, its request may have arrived on the one that
+    // we keep as a backup.
     let known = remote.is_some_and(|remote| feed.cursor(remote).is_some());
     let mut links = cx.links.iter();
     let first = links.find(|(_, it)| it.remote == remote && it.is_mesh() && it.pushes());
@@ -175,7 +177,7 @@ pub(crate) fn on_changes(
     let mut differed = session.exchange().differed;
     let standby = session.standby;
     if standby {
-        // The primary link handles the entries.
+        // This is a backup link. The feed entries are processed on the active link to the same relay.
         session.exchange().asked = None;
         session.exchange().due = Some(due);
     }
@@ -186,7 +188,8 @@ pub(crate) fn on_changes(
     }
     for listed in changes.documents {
         if purges.is_purged(&listed.document) {
-            // Hold the cursor until both relays agree on the purge.
+            // This relay has purged the document. Do not advance the saved feed position past it until both relays
+            // agree on the purge.
             differed.get_or_insert(listed.number - 1);
             continue;
         }
@@ -226,8 +229,9 @@ pub(crate) fn on_changes(
     Ok(())
 }
 
-/// Handles a feed number that went backwards. With two links to that node ID, a running process was
-/// cloned, which is an error. Otherwise it was rolled back, and the comparison restarts.
+/// Handles a relay whose change feed position has gone backwards. If there are two links to that node ID, a
+/// running process was cloned, which is an error. Otherwise the process was rolled back, and the comparison of
+/// documents restarts.
 fn on_feed_regression(
     cx: &mut Context,
     feed: &mut Feed,
@@ -253,7 +257,7 @@ pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, lin
     };
     let remote = session.remote;
     let cursor = match (session.standby, remote) {
-        // A standby link only checks that the feed number has not gone backwards.
+        // A backup link to a relay polls only to check that the relay's change feed position has not gone backwards.
         (true, Some(remote)) => Some(feed.seen(remote)),
         _ => remote.and_then(|remote| feed.cursor(remote)),
     };
@@ -272,7 +276,8 @@ pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, lin
     reconcile::confirm(cx, feed, link);
 }
 
-/// Repairs a document that differs: opens it, or reports a gap if it is already open.
+/// Syncs a document whose version differs on the other relay: opens it, or requests the missing changes if it is
+/// already open.
 pub(crate) fn differs(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let peer = cx.documents.get(key);
     let peer = peer.and_then(|document| document.peers.get(&link));

@@ -1,7 +1,7 @@
 //! A relay's change feed. Each durable update gives its document the next number, and only the latest
 //! number is kept.
 //!
-//! Numbers restart with the process, so cursors are keyed by node ID.
+//! Numbers restart with the process, so the saved positions in other relays' feeds are keyed by node ID.
 
 use driftwood_crdt::ordered::BTreeMap;
 
@@ -13,29 +13,30 @@ use crate::protocol::message::{FeedEntry, FeedPage};
 use crate::state::context::Context;
 use crate::state::document::{Document, FeedPosition};
 
-/// The most peer cursors that are kept.
+/// The most relays for which a read position in their change feed is kept.
 const CURSORS_MAX: usize = 64;
 
-/// Bounds on the length of a sketch.
+/// Bounds on the number of symbols in a set reconciliation sketch.
 pub(crate) const SYMBOLS_MIN: usize = 64;
 const SYMBOLS_MAX: usize = 1 << 16;
 
-/// The sketch has one symbol per this many documents. For larger differences, a list is cheaper.
+/// The set reconciliation sketch has one symbol per this many documents. For a difference that needs more symbols,
+/// sending the whole feed is cheaper.
 const DOCUMENTS_PER_SYMBOL: usize = 20;
 
 /// The local feed, and the cursors into other relays' feeds.
 #[derive(Debug, Default)]
 pub(crate) struct Feed {
-    /// The documents that were listed or unlisted during the current call.
+    /// The documents that were added to, updated in or removed from the feed during the current call into the node.
     changed: Vec<DocumentName>,
     order: BTreeMap<u64, DocumentKey>,
-    /// The highest number assigned.
+    /// The latest position in the feed.
     head: u64,
-    /// The sketch of all listed documents, built on first use.
+    /// The set reconciliation sketch of all documents in the feed, built on first use.
     sketch: Option<Sketch>,
     /// How far each peer's feed has been processed.
     cursors: BTreeMap<NodeId, u64>,
-    /// The highest number that each peer has reported.
+    /// The latest position that each other relay has reported for its own change feed.
     seen: BTreeMap<NodeId, u64>,
 }
 
@@ -59,7 +60,7 @@ impl Feed {
     pub(crate) fn set_cursor(&mut self, relay: NodeId, number: u64) {
         self.cursors.insert(relay, number);
         if self.cursors.len() > CURSORS_MAX {
-            // A relay without a cursor gets a full comparison.
+            // Dropping the other cursors is safe: a relay without one falls back to comparing all documents.
             self.cursors.retain(|&other, _| other == relay);
         }
     }
@@ -107,7 +108,7 @@ impl Feed {
         self.head
     }
 
-    /// Gives a document a new number if its durable version has changed.
+    /// Moves a document to the end of the change feed if its durable version has changed.
     pub(crate) fn list(&mut self, cx: &mut Context, key: DocumentKey) {
         if !RELAY || cx.config.role() == Role::Client || cx.is_shared() {
             return;
@@ -132,7 +133,7 @@ impl Feed {
         }
     }
 
-    /// Gives a document a new number, so that peers compare it again.
+    /// Moves a document to the end of the change feed, so that other relays compare it again.
     pub(crate) fn renumber(&mut self, cx: &mut Context, key: DocumentKey) {
         let document = cx.documents.get_mut(key);
         let Some(Document {
@@ -158,7 +159,7 @@ impl Feed {
         }
     }
 
-    /// One page of the entries above `after`.
+    /// One batch of the feed entries after the position `after`.
     pub(crate) fn changes(&self, cx: &Context, after: u64) -> FeedPage {
         let max = cx.config.limits.listed.max(1);
         let range = self.range(after, self.head);
@@ -194,7 +195,8 @@ impl Feed {
         self.sketch.as_ref().expect("just made")
     }
 
-    /// Builds a sketch under a key, and returns its items too. O(documents · log symbols).
+    /// Builds a set reconciliation sketch of all documents with the given hash key, and also returns each
+    /// document's hash. O(documents · log symbols).
     pub(crate) fn sketch_under(
         &self,
         cx: &Context,

@@ -1,4 +1,4 @@
-//! Schedules a relay's exchanges with a shared store.
+//! Schedules a relay's read and append requests (`Exchange`) to a store that it shares with other relays.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ pub(crate) fn track(cx: &mut Context, name: &DocumentName) -> DocumentKey {
     key
 }
 
-/// Changes a document's tracking state, and queues the exchange that it then needs.
+/// Applies `change` to a document's shared-store state, and queues the read or append that the document then needs.
 pub(crate) fn update(cx: &mut Context, key: DocumentKey, change: impl FnOnce(&mut Tracking)) {
     let tracking = cx.documents.get_mut(key).and_then(Document::tracking_mut);
     let (Some(store), Some(tracking)) = (&mut cx.shared, tracking) else {
@@ -140,7 +140,7 @@ pub(crate) fn take_reads(cx: &mut Context, admission: &mut Admission) -> Vec<Exc
     batch
 }
 
-/// The record for the notes, and for the deltas at the front of the queue.
+/// Builds the next log record from the pending recovery notes and the deltas at the front of the queue.
 fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<Append> {
     let Tracking { queue, notes, .. } = document.tracking().filter(|it| it.wants_write())?;
     let is_conditional = queue.front().is_some_and(|it| it.only_at.is_some());
@@ -156,8 +156,8 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         raises.merge(&queued.to);
     }
     owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));
-    // Testimony (see `recovery`) must directly follow the cursor, because an unread record may hold the
-    // changes that it reports as missing.
+    // A record with a client's claim that changes are missing (see `recovery`) must directly follow the cursor,
+    // because an unread record may hold those changes.
     let has_testimony = notes.iter().any(|it| it.note.is_testimony());
     let mut version = document.durable.clone();
     version.merge(&raises);
@@ -175,7 +175,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
     })
 }
 
-/// Starts an exchange, unless one is running.
+/// Starts a store request for a document, unless one is already running.
 fn start(
     cx: &mut Context,
     admission: &mut Admission,
@@ -186,14 +186,14 @@ fn start(
     let name = document.name.clone();
     let tracking = document.tracking_mut().filter(|it| it.running.is_none())?;
     let usage_age = if tracking.waiters.is_empty() {
-        // Below the interval, so that every poll finds the usage too old.
+        // Shorter than the poll interval, so that every poll reads the quota usage again.
         POLL_INTERVAL / 2
     } else {
         USAGE_AGE_AT_OPEN
     };
     tracking.running = Some(Running {
         deltas: append.as_ref().map_or(0, |it| it.deltas.len()),
-        // Only an append starts while there are notes.
+        // If there are pending recovery notes, this request is always an append that includes them.
         notes: tracking.notes.clone(),
         waiters: std::mem::take(&mut tracking.waiters),
         hinted: std::mem::take(&mut tracking.hinted),
@@ -207,9 +207,10 @@ fn start(
     })
 }
 
-/// Queues a failed exchange again. Its record may have been committed, but a repeated delta is harmless.
+/// Queues a failed store request again. Its record may have been committed anyway, but appending a delta twice is
+/// harmless.
 pub(crate) fn retry(cx: &mut Context, admission: &mut Admission, key: DocumentKey) {
-    // The exchange may have asked for the usage of the document's quotas.
+    // The failed request may have asked for the usage of the document's quotas, so the retry must ask again.
     if let (Some(usage), Some(document)) = (admission.usage_mut(), cx.documents.get(key)) {
         usage.expire(&document.name);
     }

@@ -20,7 +20,7 @@ pub(crate) fn is_abandoned(cx: &Context, key: DocumentKey) -> bool {
         })
 }
 
-/// Schedules the closing of an abandoned document.
+/// Schedules the closing of a document if it is empty and only relays have it open.
 pub(crate) fn arm_if_abandoned(cx: &mut Context, key: DocumentKey) {
     if is_abandoned(cx, key) {
         let then = cx.now + cx.config.limits.presence_expiry;

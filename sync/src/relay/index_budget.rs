@@ -19,7 +19,8 @@ const DOCUMENT_BYTES: u64 = 2 << 10;
 const REPLICA_BYTES: u64 = 160;
 pub(crate) const ATTACHMENT_BYTES: u64 = 1 << 10;
 
-/// A user who has added less than the limit divided by this may use the last quarter.
+/// A user who has added fewer bytes than the index limit divided by this may use the reserved last quarter of the
+/// limit.
 const LIGHT_USER_DIVISOR: u64 = 64;
 
 /// The least time between two recounts of all documents. A recount releases the bytes of purged documents.

@@ -1,8 +1,8 @@
 //! The relay's side of workspaces: listings, coalesced pushes and bulk downloads.
 //!
-//! A subscription is a set of names whose entries the client has yet to receive. Entries are read, and
-//! rights are checked, when a page is sent. Nothing outlives the connection: a client that reconnects,
-//! or whose rights change, sends a sketch of its listing and receives the difference.
+//! A subscription is a set of names whose entries the client has yet to receive. Entries are read, and rights are
+//! checked, when a `Listing` message is sent. Nothing outlives the connection: a client that reconnects, or whose
+//! rights change, sends a sketch of its listing and receives the difference.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -27,11 +27,12 @@ use crate::protocol::workspace::{
 use crate::relay::purge::Purges;
 use crate::state::context::Context;
 
-/// The least time between two pushes on one link.
+/// The minimum interval between two listing updates on one link.
 const PUSH_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause between two pages, in which the shell can report congestion and serve other links.
+/// The pause between two `Listing` messages, in which the I/O layer can report congestion and serve other links.
 const PAGE_INTERVAL: Duration = Duration::from_millis(1);
-/// Bounds the names in one page, so that a slow link delivers it before the heartbeat times out.
+/// The most bytes of document names in one `Listing` message, so that a slow link delivers it before the heartbeat
+/// times out.
 const PAGE_NAME_BYTES: usize = 32 << 10;
 /// Comparing this many documents or symbols counts as one message in the connection's rate limit.
 const ITEMS_PER_MESSAGE: usize = 16;
@@ -42,10 +43,11 @@ const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
 const BACKLOG_NAME_BYTES: usize = 48;
 const FETCH_NAME_BYTES: usize = 304;
-/// A backlog's growth is reported in steps of this many names.
+/// The growth of a subscription's queue of unsent names is charged to the user's memory budget in steps of this
+/// many names.
 const GROWTH_STEP_NAMES: usize = 64;
 
-/// The shell's decision on a prefix.
+/// The I/O layer's decision on a client's access to all documents under a prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PrefixAccess {
     #[default]
@@ -59,19 +61,21 @@ pub(crate) enum PrefixAccess {
 struct Subscription {
     request: u64,
     access: PrefixAccess,
-    /// `None` until the client's listing has been compared under its current rights.
+    /// What the client has yet to receive. `None` until its listing has been compared with the relay's under its
+    /// current rights.
     backlog: Option<Backlog>,
-    /// On a shared store, the scopes that the catalog must follow.
+    /// On a shared store, the names and prefixes that the relay's cached listing (`Catalog`) must cover for this
+    /// subscription.
     scopes: Vec<Scope>,
-    /// Whether the catalog has yet to list one of them.
+    /// Whether the shared store has yet to list one of the subscription's `scopes`.
     is_waiting: bool,
 }
 
 /// What a subscriber has yet to receive.
 #[derive(Debug, Default)]
 struct Backlog {
-    /// The items of the client's sketch that the relay lacks. `Some` until the first page, which is sent even
-    /// if it is empty.
+    /// The hashes of the client's listing entries that the relay lacks. `Some` until the first `Listing` message,
+    /// which is sent even if it is empty.
     stale: Option<Vec<u64>>,
     names: BTreeSet<DocumentName>,
     fetches: VecDeque<Vec<DocumentName>>,
@@ -80,7 +84,7 @@ struct Backlog {
 #[derive(Debug, Default)]
 struct Subscriber {
     subscriptions: BTreeMap<Arc<str>, Subscription>,
-    /// The subscription whose documents the shell is reading. A link has one read at a time.
+    /// The subscription whose documents the I/O layer is reading. A link has one read at a time.
     reading: Option<u64>,
     next_push: Time,
 }
@@ -90,9 +94,9 @@ struct Subscriber {
 pub(crate) struct Listings {
     subscribers: BTreeMap<LinkId, Subscriber>,
     by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
-    /// The links that may have a subscription which waits for the catalog.
+    /// The links that may have a subscription that waits for a listing from the shared store.
     waiting: BTreeSet<LinkId>,
-    /// The bytes by which changed documents have grown each link's backlogs.
+    /// The bytes by which each link's queues of unsent listing entries have grown because documents changed.
     growth: Vec<(LinkId, u64)>,
 }
 
@@ -194,7 +198,7 @@ impl Listings {
         subscriptions.flat_map(|it| &it.scopes)
     }
 
-    /// Restarts the subscriptions whose scopes the catalog has now listed.
+    /// Restarts the subscriptions that waited for a listing from the shared store and now have it.
     pub(crate) fn resume_waiting(&mut self, cx: &mut Context) {
         self.waiting.retain(|&link| {
             let subscriber = self.subscribers.get_mut(&link).into_iter();
@@ -253,7 +257,7 @@ impl Listings {
         }
     }
 
-    /// Queues a push to every subscriber that may read the document.
+    /// Queues the document's new listing entry for every subscriber that may read the document.
     pub(crate) fn document_changed(&mut self, cx: &mut Context, name: &DocumentName) {
         if self.by_prefix.is_empty() {
             return;
@@ -281,7 +285,8 @@ impl Listings {
         }
     }
 
-    /// Starts the next read and sends the next page, unless the link is congested.
+    /// Starts reading the documents of the next `Fetch` and sends the next `Listing` message, unless the link is
+    /// congested.
     pub(crate) fn resume(&mut self, cx: &mut Context, purges: &Purges, link: LinkId) {
         let is_free = RELAY && cx.links.get(&link).is_some_and(|it| !it.is_busy());
         let Some(subscriber) = self.subscribers.get_mut(&link).filter(|_| is_free) else {
@@ -296,7 +301,8 @@ impl Listings {
         }
         if has_more && cx.now >= subscriber.next_push {
             let all = &mut subscriber.subscriptions;
-            // The longest backlog goes first, so that a busy document cannot starve a listing.
+            // Serve the subscription with the most unsent entries first, so that a frequently changing document
+            // cannot starve a long listing.
             let waiting = all.values_mut().filter(|it| it.has_page());
             let rank = |it: &Backlog| (it.stale.is_some(), it.names.len());
             if let Some(next) = waiting.max_by_key(|it| it.backlog.as_ref().map(rank)) {
@@ -316,7 +322,7 @@ impl Listings {
         );
     }
 
-    /// Answers the `Fetch` that the shell has read.
+    /// Answers a client's `Fetch` request with the documents that the I/O layer has read from storage.
     pub(crate) fn send_documents(
         &mut self,
         cx: &mut Context,
@@ -346,7 +352,8 @@ impl Listings {
 }
 
 impl Subscription {
-    /// Compares the client's sketch with the documents that it may read, or asks the shell for its rights first.
+    /// Starts a subscription by reconciling the client's listing with the documents that it may read. If its
+    /// rights are not known yet, asks the I/O layer for them first.
     fn start(
         &mut self,
         cx: &mut Context,
@@ -458,7 +465,7 @@ impl Subscription {
         );
     }
 
-    /// Asks the shell for the documents of the oldest `Fetch`, if any, and returns its request number.
+    /// Asks the I/O layer for the documents of the oldest `Fetch`, if any, and returns its request number.
     fn start_read(&mut self, cx: &mut Context, link: LinkId, prefix: &str) -> Option<u64> {
         let mut documents = self.backlog.as_mut()?.fetches.pop_front()?;
         let mut room = ANSWER_BYTES_MAX;
@@ -498,8 +505,8 @@ impl PrefixAccess {
         }
     }
 
-    /// A client's right to a name under the prefix. Decisions on single open documents do not count,
-    /// because the listing would then change with every Open.
+    /// A client's right to a name under the prefix. Access that was granted to a single open document does not
+    /// count, because the listing would then change with every `Open` message.
     fn right(self, cx: &Context, link: LinkId, name: &DocumentName) -> Option<Right> {
         let rights = cx.links.get(&link)?.rights.as_ref();
         rights
@@ -516,7 +523,8 @@ fn granted_scopes(cx: &Context, link: LinkId, prefix: &str) -> Option<Vec<Scope>
     Some(within.cloned().collect::<Vec<_>>()).filter(|it| !it.is_empty())
 }
 
-/// Makes a shared store's catalog follow the scopes, and returns whether it has listed all of them.
+/// Adds the scopes to the relay's cached listing of the shared store, and returns whether all of them have been
+/// listed already.
 fn watch(cx: &mut Context, scopes: &[Scope]) -> bool {
     let store = cx.shared.as_mut();
     store.is_none_or(|it| {
@@ -528,7 +536,7 @@ fn watch(cx: &mut Context, scopes: &[Scope]) -> bool {
     })
 }
 
-/// The names in the scopes under which a document may exist.
+/// The candidate document names within the scopes. Some of them may have no stored document.
 fn names_in(cx: &Context, scopes: &[Scope]) -> BTreeSet<DocumentName> {
     let mut names = BTreeSet::new();
     for scope in scopes {

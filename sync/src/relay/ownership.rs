@@ -15,7 +15,8 @@ use crate::relay::recovery;
 use crate::state::context::Context;
 use crate::state::recovery::Note;
 
-/// Records a replica ID's owner, or the note that is stored in its place.
+/// Records a replica ID's owner. If `principal` is an encoded recovery `Note` and not a user, applies that note
+/// instead.
 pub(crate) fn bind(cx: &mut Context, name: &DocumentName, replica: ReplicaId, principal: Arc<str>) {
     let key = cx.documents.key(name).filter(|_| RELAY);
     let Some(document) = key.and_then(|key| cx.documents.get_mut(key)) else {
@@ -41,7 +42,8 @@ pub(crate) fn is_forged(cx: &Context, link: LinkId, key: DocumentKey, replica: R
     !rights.relay && owner.is_some_and(|owner| *owner != rights.principal)
 }
 
-/// Handles a delta from a reader. It usually came from a sibling or another relay and is already known.
+/// Handles a delta from a client with read-only access. The client usually received it from another tab or another
+/// relay, so this relay already has it.
 pub(crate) fn on_read_only_delta(
     cx: &mut Context,
     link: LinkId,
@@ -51,7 +53,8 @@ pub(crate) fn on_read_only_delta(
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    // One entry is enough to wait for, and keeps the check on each change cheap.
+    // Wait for just one of the missing version entries. That is enough to trigger a retry, and keeps the check
+    // after each change cheap.
     let news: VersionVector = to.difference(&document.version).take(1).collect();
     if !news.is_empty() {
         withhold(cx, link, key, news);
@@ -67,8 +70,8 @@ pub(crate) fn withhold(cx: &mut Context, link: LinkId, key: DocumentKey, others:
     cx.reject(link, key, ErrorCode::Forbidden, 0);
 }
 
-/// Requests a withheld delta again once one of the awaited authors has caught up, or once there is evidence
-/// that the store has lost all the awaited changes.
+/// Requests a delta again that was refused because it contained other users' changes. This happens once one of
+/// those users has uploaded the changes, or once there is evidence that the store has lost all of them.
 pub(crate) fn request_withheld(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key).filter(|_| RELAY) else {
         return;

@@ -4,7 +4,7 @@
 //! relays at once. Relays also exchange a digest of all records with each feed poll, and send every
 //! record if it differs.
 //!
-//! A relay that learns of a purge and its lift together keeps the document, which may have newer
+//! A relay that learns of a purge and its reversal at the same time keeps the document, which may have newer
 //! changes, and offers it to its peers.
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
@@ -23,8 +23,8 @@ pub(crate) struct Purges {
     marks: BTreeMap<PurgeId, PurgeRecord>,
     /// The sum of the hashes of all the relay's records.
     digest: u64,
-    /// Purges that storage is still executing. The names stay refused, or old storage answers could be
-    /// mistaken for a new document's.
+    /// Purges that storage is still executing. Their names stay refused, because otherwise a late storage answer
+    /// about the old document could be applied to a new one with the same name.
     removing: BTreeSet<PurgeId>,
     /// The relays that have been connected since start-up.
     met: BTreeSet<RelayId>,
@@ -41,7 +41,8 @@ pub(crate) struct MergedPurges {
 }
 
 impl Purges {
-    /// The record for an operator's purge or lift; `None` if the command changes nothing.
+    /// The new record for an operator's command to purge a document or undo its purge; `None` if the command
+    /// changes nothing.
     pub(crate) fn command(
         &self,
         cx: &Context,
@@ -90,7 +91,7 @@ impl Purges {
                 continue;
             }
             if old.is_none_or(|old| old.count < now.count) {
-                // A lift is complete as soon as the old data is gone.
+                // Undoing a purge is complete on this relay as soon as storage has finished removing the old data.
                 let is_busy = now.is_purged() || self.removing.contains(&now.id);
                 now.note(own, !is_busy);
                 for &relay in &self.met {
@@ -156,7 +157,7 @@ impl Purges {
             let ids = vec![mark.id];
             cx.outbox.push(Output::Purge { ids });
         } else if open {
-            // After a lift, the stored document may be a new one.
+            // The purge was undone, so remove nothing: a stored document with this name may be a new one.
             mark.note(own, true);
             cx.outbox.push(Output::Mark { mark: mark.clone() });
         }

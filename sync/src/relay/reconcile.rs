@@ -1,8 +1,8 @@
 //! Set reconciliation between two relays, with traffic proportional to the difference.
 //!
-//! The initiator requests symbols, decodes them, and reports the items that it lacks. Both relays open
-//! and renumber the differing documents, so an interrupted repair resumes through the feed. All other
-//! documents count as replicated.
+//! The initiator requests symbols (see `riblt`), decodes them, and reports the document hashes that it lacks. Both
+//! relays open the differing documents and move them to the end of their change feeds, so an interrupted repair
+//! resumes through the feed. All other documents count as replicated.
 
 use std::time::Duration;
 
@@ -23,7 +23,8 @@ use crate::state::mesh_link::{Confirming, LocalSketch};
 const CONFIRM_MAX: usize = 2_048;
 const CONFIRM_PAUSE: Duration = Duration::from_millis(10);
 
-/// Sends more symbols, starting over if the feed has advanced.
+/// Answers another relay's request for more set reconciliation symbols. Restarts from the first symbol if a
+/// document has changed since the previous request.
 pub(crate) fn on_survey(cx: &mut Context, feed: &mut Feed, link: LinkId, from: u64, number: u64) {
     if cx.mesh_link(link).is_none() {
         return;
@@ -33,7 +34,7 @@ pub(crate) fn on_survey(cx: &mut Context, feed: &mut Feed, link: LinkId, from: u
     let few = feed.len() < cx.config.limits.survey_min;
     let sketch = feed.sketch(cx);
     let all = sketch.symbols();
-    // Grow by half each round, so that few symbols are wasted.
+    // Increase the number of sent symbols by half in each round, so that few unneeded symbols are sent.
     let end = SYMBOLS_MIN
         .max(there.saturating_add(there / 2))
         .min(all.len());
@@ -71,7 +72,7 @@ pub(crate) fn on_symbols(cx: &mut Context, feed: &mut Feed, link: LinkId, symbol
     let ours = ours.unwrap_or_else(|| local_sketch(cx, feed, secret));
     let len = survey.theirs.len();
     if symbols.symbols.is_empty() || !follow || len > ours.sketch.symbols().len() {
-        // The whole feed is cheaper than more symbols.
+        // Requesting the peer's whole change feed is now cheaper than requesting more symbols.
         return anti_entropy::request_feed(cx, feed, link, 0);
     }
     if let Some(differ) = solve(&ours.sketch.symbols()[..len], &survey.theirs) {
@@ -96,7 +97,8 @@ fn local_sketch(cx: &Context, feed: &Feed, secret: HashKey) -> LocalSketch {
     }
 }
 
-/// Splits the decoded difference into local documents and the peer's items.
+/// Splits the decoded set difference into this relay's documents and the hashes that only the peer has, and sends
+/// those hashes to the peer.
 fn compared(
     cx: &mut Context,
     feed: &mut Feed,
@@ -118,7 +120,7 @@ fn compared(
     matched(cx, feed, link, (ours.head, &keys), number);
 }
 
-/// Finds the documents whose items the initiator lacks.
+/// Handles an `Unmatched` message: finds the local documents whose hashes the other relay lacks.
 pub(crate) fn on_unmatched(
     cx: &mut Context,
     feed: &mut Feed,
@@ -145,7 +147,7 @@ pub(crate) fn on_unmatched(
     matched(cx, feed, link, (number, &keys), head);
 }
 
-/// Ends a reconciliation that covered our feed to `upto` and the peer's to `head`.
+/// Ends a set reconciliation that covered our change feed up to position `upto` and the peer's up to `head`.
 fn matched(
     cx: &mut Context,
     feed: &mut Feed,
@@ -154,7 +156,7 @@ fn matched(
     head: u64,
 ) {
     for &key in differ {
-        // A document that changed meanwhile already has a new number.
+        // A document that changed during the reconciliation is already at a later position in the change feed.
         let listed = cx.documents.get(key).and_then(|it| it.listed);
         if listed.is_some_and(|entry| entry.number <= upto) {
             feed.renumber(cx, key);
@@ -182,7 +184,7 @@ fn matched(
     cx.arm_link(link);
 }
 
-/// Marks the next batch of matching documents as replicated.
+/// Marks as replicated the next batch of documents that reconciliation found to be equal on both relays.
 pub(crate) fn confirm(cx: &mut Context, feed: &Feed, link: LinkId) {
     let now = cx.now;
     let Some(session) = cx.links.get_mut(&link).filter(|_| RELAY) else {
@@ -202,7 +204,8 @@ pub(crate) fn confirm(cx: &mut Context, feed: &Feed, link: LinkId) {
         exchange.confirming = Some(Confirming { after, upto, due });
     }
     for (_, key) in listed {
-        // Its feed number is unchanged, so its durable version is too.
+        // The document's position in the change feed has not changed since the comparison, so neither has its
+        // durable version.
         if let Some(document) = cx.documents.get(key) {
             let version = document.durable.clone();
             acks::saved_elsewhere(cx, key, &version);

@@ -31,7 +31,8 @@ use crate::state::shared::QueuedNote;
 /// How long after a detected rollback any writer may upload other users' changes.
 pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 
-/// The most testimony notes that a document stores. A writer can cause them, and no quota counts them.
+/// The most notes per document that record a client's claim of lost changes. The limit is needed because any
+/// writer can cause such notes, and no quota counts them.
 const TESTIMONY_NOTES_MAX: usize = 4_096;
 
 /// The newest rollback of the store or of this document, if its recovery period is still running.
@@ -78,7 +79,8 @@ pub(crate) fn without_evidence(
         .collect()
 }
 
-/// Records which changes a writer has beyond the relay's version, after its delta was withheld.
+/// Records which changes a writer claims to have beyond the relay's version, after its delta was refused for
+/// containing other users' changes.
 pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let rights = cx.links.get(&link).and_then(|it| it.rights.as_ref());
     let (Some(rights), Some(document)) = (rights, cx.documents.get_mut(key)) else {
@@ -93,8 +95,8 @@ pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let recovery = document.recovery.get_or_insert_default();
     let (mut own, mut others) = (VersionVector::new(), VersionVector::new());
     for (replica, seq) in theirs.version().difference(&document.version) {
-        // Do not extend earlier testimony: no other user has received the edits that the client has made
-        // since its refusal.
+        // Do not extend the client's earlier claim about its own changes: no other user has received the edits
+        // that it has made since it was refused.
         let is_repeat = peer.has_testified
             && recovery.notes.written.get(replica) > document.version.get(replica);
         match document.authors.get(&replica) {
@@ -113,8 +115,9 @@ pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// Stores the notes that are due. On a shared store they count only once they are committed, and they are
-/// derived again after each exchange, because other relays' records can make them false or redundant.
+/// Stores the pending evidence of lost changes as `Note`s. On a shared store a note takes effect only once it is
+/// committed. Pending notes are recomputed after each store request, because other relays' records can make them
+/// false or redundant.
 pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     if !RELAY || !cx.config.is_guarded() {
         return;
@@ -125,7 +128,8 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
-    // A writer who could predict a note's ID could bind that ID first.
+    // A note is stored under an unused replica ID. Derive that ID from a secret, because a writer who could
+    // predict it could claim it first.
     let notes = notes.into_iter().map(|note| {
         let id = ReplicaId::new(siphash(secret, 0, note.encode().as_bytes()));
         QueuedNote { id, note }
@@ -140,7 +144,7 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     for QueuedNote { id, note } in notes {
         let stored = &mut document.recovery.get_or_insert_default().notes;
         stored.add(note);
-        // Beyond the limit, testimony lasts until the relay restarts.
+        // Beyond the limit, a client's claim of lost changes is kept only in memory, until the relay restarts.
         if !note.is_testimony() || stored.testimony_count <= TESTIMONY_NOTES_MAX {
             cx.outbox.push(Output::Bind {
                 document: document.name.clone(),
@@ -151,7 +155,7 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Applies the notes that this relay has appended to a shared store.
+/// Applies the recovery notes that this relay has appended to a shared store.
 pub(crate) fn notes_committed(cx: &mut Context, key: DocumentKey, notes: &[QueuedNote]) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -163,7 +167,8 @@ pub(crate) fn notes_committed(cx: &mut Context, key: DocumentKey, notes: &[Queue
     }
 }
 
-/// The notes of a loss that this relay has seen, and of the IDs whose recovery is complete.
+/// The notes to store about a rollback: one for a loss of records that this relay has seen, and one for each
+/// replica ID whose changes are fully recovered.
 fn rollback_notes(cx: &Context, key: DocumentKey) -> Vec<Note> {
     // A note must not create a document that the store has lost entirely.
     let document = cx.documents.get(key).filter(|it| !it.durable.is_empty());
@@ -188,7 +193,8 @@ fn rollback_notes(cx: &Context, key: DocumentKey) -> Vec<Note> {
     loss.into_iter().chain(complete).collect()
 }
 
-/// The notes for the testimony that is still true and not stored yet. Drops all other testimony.
+/// The notes for clients' claims of lost changes that are still true and not stored yet. Drops all other pending
+/// claims.
 fn testimony_notes(cx: &mut Context, key: DocumentKey) -> Vec<Note> {
     let is_shared = cx.is_shared();
     let Some(Document {

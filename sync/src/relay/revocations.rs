@@ -24,9 +24,11 @@ use crate::state::context::Context;
 /// Starts each payload, and names its format.
 const PREFIX: &[u8] = b"revocations 1\n";
 
-/// The sender's digests. The receiver replies with [`ANSWER`] if its own differ.
+/// The tag of a message with the sender's digests of its revocation list. The receiver replies with [`ANSWER`] if
+/// its own digests differ.
 const ASK: u8 = 0;
-/// Like [`ASK`], without a reply. A relay behind an older one sees no link come up, so it sends no `ASK` of its own.
+/// The tag of the reply to [`ASK`], with the replier's digests. It is needed when the two relays are connected
+/// only through an older relay, because the replier then sees no new link and sends no `ASK` itself.
 const ANSWER: u8 = 1;
 const ENTRIES: u8 = 2;
 
@@ -49,12 +51,12 @@ pub(crate) struct Revocations {
 }
 
 impl Revocations {
-    /// The message in a notice, if the notice belongs to this protocol.
+    /// Extracts the revocation message from a notice's payload; `None` if the notice is not about revocations.
     pub(crate) fn message(ttl_ms: u64, payload: &[u8]) -> Option<&[u8]> {
         payload.strip_prefix(PREFIX).filter(|_| ttl_ms == 0)
     }
 
-    /// Starts the comparison with a relay that has completed the handshake.
+    /// Starts comparing revocation lists with a relay that has completed the handshake.
     pub(crate) fn join(&mut self, cx: &mut Context, link: LinkId) {
         if cx.config.is_guarded() || !self.entries.is_empty() {
             let digests = self.digests(cx.now);

@@ -15,12 +15,12 @@ use crate::base::time::Time;
 use crate::relay::listings::Listings;
 use crate::state::context::Context;
 
-/// The estimated bytes of each item, including the shell's part.
+/// The estimated bytes of each item, including the I/O layer's part.
 const LINK_BYTES: u64 = 16 << 10;
 const GRANT_BYTES: u64 = 256;
 pub(crate) const OPEN_BYTES: u64 = 2 << 10;
 pub(crate) const PRESENCE_BYTES: u64 = 256;
-/// An entry of a version vector, a pending acknowledgement or a requested tombstone.
+/// The estimated bytes of a version vector entry, a pending acknowledgement or a requested tombstone.
 pub(crate) const ENTRY_BYTES: u64 = 32;
 
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -33,11 +33,11 @@ const LINGER_TIME: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     Low,
-    /// At the limit: new documents, presence and subscriptions are refused.
+    /// Memory use is at the limit: new documents, presence and subscriptions are refused.
     Full,
-    /// An eighth above it: new links are refused too.
+    /// Memory use is an eighth above the limit: new links are refused too.
     Overfull,
-    /// A quarter above it: a link that adds state is closed.
+    /// Memory use is a quarter above the limit: a link that adds state is closed.
     Critical,
 }
 
@@ -46,7 +46,8 @@ pub(crate) struct StateBudget {
     limits: MemoryLimits,
     users: BTreeMap<User, Account>,
     total: Estimate,
-    /// When each user's lingering documents will all be gone, with a finer resolution than [`Time`].
+    /// For each user, the time by which the memory of all its closed documents will have been freed. A `Duration`
+    /// has a finer resolution than [`Time`].
     lingering: BTreeMap<User, Duration>,
 }
 
@@ -59,7 +60,7 @@ struct Account {
 #[derive(Debug, Default)]
 struct Estimate {
     bytes: u64,
-    /// The bytes added since the last count.
+    /// The estimated bytes added since the real state was last counted.
     added: u64,
     counted: Time,
 }
@@ -147,7 +148,7 @@ impl StateBudget {
         }
     }
 
-    /// The user's pressure, and the limit that causes it.
+    /// How close the user is to a memory limit, and the value of that limit.
     pub(crate) fn pressure(
         &mut self,
         cx: &Context,
@@ -180,8 +181,8 @@ impl StateBudget {
         }
     }
 
-    /// Admits state that stays for a while after the user has closed it. Fails with the user's limit if too
-    /// much such state may still exist.
+    /// Charges a user for memory that stays allocated for a while after a document is closed. Fails with the
+    /// user's limit if too much such memory may still be allocated.
     pub(crate) fn linger(&mut self, now: Time, user: &User, bytes: u64) -> Result<(), u64> {
         let share = self.limits.share(user, self.limits.state_bytes).max(1);
         let now = Duration::from_millis(now.as_millis());
@@ -214,7 +215,8 @@ fn link_bytes(cx: &Context, listings: &Listings, link: LinkId) -> u64 {
         let entries = document.peers.get(&link).map_or(0, |it| it.entries());
         bytes += OPEN_BYTES + ENTRY_BYTES * entries as u64;
         if cx.is_shared() {
-            // The relay tracks this document only while it is open.
+            // A relay on a shared store keeps a document in memory only while it is open, so its subscribers share
+            // the cost of its version vectors.
             bytes += ENTRY_BYTES * 4 * document.version.len() as u64
                 / document.peers.len().max(1) as u64;
         }

@@ -19,7 +19,7 @@ use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
 use crate::state::context::Context;
 
-/// Sends the acknowledgements that follow a relay's Open.
+/// On a relay, sends the initial acknowledgements right after its `Open` message for a document.
 pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) {
     if !RELAY || cx.config.role() != Role::Relay {
         return;
@@ -48,8 +48,8 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
     }
 }
 
-/// Records the acknowledgements that a peer awaits after its Open. At the replicated level only the peer's
-/// own replica counts; otherwise a relay without peer relays would track every entry forever.
+/// Records the acknowledgements that a peer awaits after its `Open` message. At the replicated level only the
+/// peer's own replica counts; otherwise a relay without peer relays would track every entry forever.
 pub(crate) fn owe_for_open(
     cx: &mut Context,
     link: LinkId,
@@ -97,7 +97,7 @@ fn note(
 
 /// Sends the awaited acknowledgements for changes that have reached their durability level.
 pub(crate) fn send_owed(cx: &mut Context, key: DocumentKey) {
-    // Clients owe no acknowledgements.
+    // Only a relay has pending acknowledgements to send.
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
         return;
     };
@@ -151,7 +151,7 @@ pub(crate) fn on_ack(
             raise(cx, key, Level::Relay, version);
             raise(cx, key, Level::Replicated, version);
         }
-        // Acknowledgements from any other peer are not trusted.
+        // Ignore the acknowledgement: this kind of peer is not trusted to report durability.
         _ => {}
     }
 }
@@ -233,7 +233,7 @@ pub(crate) fn send_batch(cx: &mut Context, key: DocumentKey) {
     send_batch_if_due(cx, key, Duration::ZERO);
 }
 
-/// Sends the batch early, because a delta is going out anyway.
+/// Sends the batched acknowledgement before it is due, because a delta is about to be sent anyway.
 pub(crate) fn piggyback_batch(cx: &mut Context, key: DocumentKey) {
     let limits = &cx.config.limits;
     let early = limits.news_time.saturating_sub(limits.news_pause);
@@ -263,7 +263,7 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
         .encode();
         for (&link, peer) in &mut document.peers {
             let mesh = cx.links.get(&link).is_none_or(|link| link.is_mesh());
-            // The author has already been acknowledged.
+            // Skip a peer if the batch covers only its own changes and those were already acknowledged to it.
             let told = peer
                 .own
                 .is_some_and(|own| peer.told.has(own, level, &version));
@@ -274,9 +274,10 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
     }
 }
 
-/// Records an acknowledgement on a client, and forwards it to sibling tabs.
+/// Records an acknowledgement on a client, and forwards it to the other tabs.
 fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVector) {
-    // Ignore it for a closed document, or it would not be reported after the next open.
+    // Ignore the acknowledgement if the document is closed. Recording it now would suppress the `Saved` output
+    // after the document is opened again.
     let Some(document) = cx.documents.get_mut(key).filter(|it| it.open) else {
         return;
     };

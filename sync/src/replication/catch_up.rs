@@ -18,10 +18,10 @@ use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::outgoing::{ResumableUpload, Transfer};
 use crate::state::peer::Loading;
 
-/// The most earlier tombstone requests that are repeated.
+/// The most tombstones from earlier requests that a new tombstone request repeats.
 const ASKED_MAX: usize = 4_096;
 
-/// Queues a load if the peer lacks changes.
+/// Queues a storage read if the peer lacks changes.
 pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let role = cx.config.role();
     let Some(document) = cx.documents.get_mut(key) else {
@@ -40,7 +40,7 @@ pub(crate) fn schedule(cx: &mut Context, link: LinkId, key: DocumentKey) {
     }
 }
 
-/// Starts queued loads, up to the link's limit.
+/// Starts the link's queued storage reads, up to its concurrency limit.
 pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
     let role = cx.config.role();
     let sending = transfer::held_bytes(cx, link);
@@ -65,7 +65,7 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
         let Some(document) = cx.documents.get_mut(key) else {
             continue;
         };
-        // A running load schedules the next one when it ends.
+        // Skip a document whose storage read is still running: that read schedules the next one when it ends.
         let due = document
             .peers
             .get(&link)
@@ -96,7 +96,7 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
 
 /// Sends loaded deltas. Each is checked again, because both versions may have advanced.
 pub(crate) fn loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
-    // An abandoned load can still serve a peer that has reopened the document.
+    // A storage read that started before the peer closed the document is still useful if the peer has reopened it.
     let made_room = RELAY && was_abandoned(cx, link, name);
     send_loaded(cx, link, name, deltas);
     if made_room {
@@ -121,7 +121,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     if loading.is_some() {
         session.loads -= 1;
     }
-    // A load that started before a tombstone request lacks those tombstones.
+    // If the peer requested tombstones after this storage read started, the result lacks them and is discarded.
     let outdated = !peer.anchors.is_empty();
     let flushed = loading == Some(Loading::Outdated);
     let deltas = if outdated { &[] } else { deltas };
@@ -131,7 +131,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         let Some(theirs) = &peer.theirs else {
             break;
         };
-        // The delta was validated before it was stored, and storage has checksums.
+        // Decode only the delta's version range: it was validated before it was stored, and storage has checksums.
         let Ok((from, to)) = Delta::span(bytes) else {
             cx.outbox
                 .problem(Some(name), None, ErrorCode::StoreCorrupt, 0);
@@ -157,11 +157,11 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
                 Transfer::new(bytes, to)
             };
             session.transfers.insert(key);
-            // Later deltas are loaded again after the transfer.
+            // Stop at this large delta. The remaining deltas are read from storage again after its transfer.
             peer.transfer = Some(Box::new(transfer));
             break;
         }
-        // Keep the header, so that reconnecting clients can share one cached frame.
+        // Send the delta without header compression, so that reconnecting clients can share one cached frame.
         if let Some(step) = LastWrite::of(bytes, &to).filter(|_| session.compresses_headers()) {
             peer.headers_sent.note(step);
         }
@@ -169,7 +169,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         cx.outbox.send_frame(link, Some(key), frame);
         peer.sent(&to, session.is_mesh());
     }
-    // Without progress, wait for a flush. An immediate retry would loop.
+    // If the read returned nothing that the peer needs, wait for the next flush. An immediate retry would loop.
     peer.stalled = !progress;
     if too_large && cx.config.role() == Role::Relay {
         undeliverable(cx, link, key, max as u64);
@@ -201,7 +201,8 @@ pub(crate) fn undeliverable(cx: &mut Context, link: LinkId, key: DocumentKey, li
     cx.reject(link, key, code, limit);
 }
 
-/// Releases the slot of a load whose document was closed, and returns whether there was one.
+/// Frees the concurrency slot of a storage read whose document was closed meanwhile, and returns whether there was
+/// such a read.
 fn was_abandoned(cx: &mut Context, link: LinkId, name: &DocumentName) -> bool {
     let peer = cx
         .documents
@@ -236,7 +237,8 @@ pub(crate) fn on_gap(cx: &mut Context, link: LinkId, channel: Channel, version: 
     }
 }
 
-/// Records the tombstones that a peer needs. The Gap that follows starts the load.
+/// Records the tombstones that a peer has requested. They are read from storage when the peer's following `Gap`
+/// request arrives.
 pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel, dots: Vec<Dot>) {
     let Some(key) = cx.key_of(link, channel) else {
         return;
@@ -250,8 +252,9 @@ pub(crate) fn on_need_skeleton(cx: &mut Context, link: LinkId, channel: Channel,
     }
 }
 
-/// Requests garbage-collected tombstones, at the rate of [`Context::report_gap`]. Earlier requests are
-/// repeated: a reply is refused as a whole, so otherwise each reply could lack what the previous one had.
+/// Requests garbage-collected tombstones from a peer, rate-limited like [`Context::report_gap`]. The request
+/// includes those of earlier requests: a reply that lacks any needed tombstone is refused as a whole, so its other
+/// tombstones are lost too.
 pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKey, dots: Vec<Dot>) {
     let document = cx.documents.get_mut(key);
     let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) else {
@@ -270,7 +273,7 @@ pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKe
     }
 }
 
-/// Sends a Gap to every peer that is known to have more.
+/// Sends a `Gap` request to every peer that is known to have more.
 pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;

@@ -15,7 +15,7 @@ use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::output::Output;
 use crate::state::context::Context;
 
-/// On a relay, records the fingerprint of a new delta.
+/// On a relay, records the fingerprint (version range and hash) of a new delta.
 pub(crate) fn record_fingerprint(
     cx: &mut Context,
     key: DocumentKey,

@@ -32,11 +32,12 @@ pub(crate) fn broadcast(
         return;
     };
     let fits = delta.len() <= cx.config.limits.chunk_bytes;
-    // Ownership covers only new changes. A delta of several authors may repeat a stored change with forged
-    // content, so it must not overtake that change: peers read it from storage, in the stored order.
+    // Replica ownership is checked only for new changes, so a delta with several authors could repeat a stored
+    // change with forged content. Such a delta must not reach a peer before the original does, so peers receive it
+    // from storage, in the stored order.
     let needs_order = cx.config.is_guarded() && to.difference(from).nth(1).is_some();
     let step = LastWrite::of(delta, to);
-    // Each form is encoded once for all recipients.
+    // Encode the frame at most once with its header and once without, and share it among all recipients.
     let (mut with_header, mut headerless): (Option<Frame>, Option<Frame>) = (None, None);
     let mut late = Vec::new();
     for (&link, peer) in &mut document.peers {

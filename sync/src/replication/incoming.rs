@@ -6,7 +6,8 @@ use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::protocol::input::LinkKind;
 use crate::state::context::Context;
 
-/// Moves a transfer from a client's old link to its new one. The old link may not have timed out yet.
+/// Moves an incomplete upload from a reconnected client's old link to its new one, without waiting for the old
+/// link to time out.
 pub(crate) fn take_over(
     cx: &Context,
     reassembly: &mut Reassembly,
@@ -48,7 +49,7 @@ pub(crate) fn transfers_lost(
     key: DocumentKey,
 ) {
     if reassembly.lose(link, document, key) {
-        // A sender that waited for this link can take over.
+        // Another sender of the same delta, which had to wait for this link, can now continue the transfer.
         resume_waiting(cx, reassembly);
         arm_assembly(cx, reassembly);
     }

@@ -1,7 +1,8 @@
-//! Sends Opens. A client paces them, so that thousands of documents stay within a relay's rate limits.
+//! Sends the `Open` messages that subscribe to documents. A client paces them, so that thousands of documents stay
+//! within a relay's rate limits.
 //!
-//! The client sends a Ping after each batch of Opens and keeps at most two batches in flight. It waits
-//! for the Pong, not for the answers to the Opens, because a relay may defer those.
+//! The client sends a `Ping` after each batch of `Open` messages and keeps at most two batches in flight. It waits
+//! for the `Pong`, not for the answers to the `Open` messages, because a relay may defer those.
 
 use std::sync::Arc;
 
@@ -16,7 +17,7 @@ use crate::state::document::Document;
 
 const BATCH_OPENS: usize = 256;
 
-/// The number of the Ping that ends a batch.
+/// The `number` field of the `Ping` that follows each batch of `Open` messages.
 pub(crate) const BATCH_PING: u64 = 1;
 
 fn open(key: DocumentKey, document: &Document) -> Message {
@@ -43,7 +44,8 @@ pub(crate) fn retry_refused(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// Sends this node's Open, with a relay's acknowledgements, unless it was already sent.
+/// Sends this node's `Open` message for a document, unless it was already sent. A relay also sends its initial
+/// acknowledgements.
 pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let (Some(session), Some(document)) = (cx.links.get_mut(&link), cx.documents.get_mut(key))
     else {
@@ -59,14 +61,14 @@ pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     acks::send_first_acks(cx, link, key);
 }
 
-/// Repeats our Open on one link.
+/// Repeats our `Open` message on one link.
 pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
     if let Some(document) = cx.documents.get(key) {
         cx.outbox.send(link, &open(key, document));
     }
 }
 
-/// Repeats the Open on all links, with the current version and replica ID.
+/// Repeats the `Open` message on all links, with the current version and replica ID.
 pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
@@ -78,7 +80,7 @@ pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Retries one Open that was refused with `LIMIT_DOCUMENTS`.
+/// Retries one `Open` message that was refused with `LIMIT_DOCUMENTS`.
 pub(crate) fn retry_over_limit(cx: &mut Context, link: LinkId) {
     let Some(session) = cx.links.get(&link).filter(|it| it.was_full) else {
         return;
@@ -105,7 +107,7 @@ pub(crate) fn open_to_mesh(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Sends a client's Open as soon as the link's window allows.
+/// Sends a client's `Open` message, or queues it if too many `Open` messages are in flight on the link.
 pub(crate) fn queue_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
     match cx.links.get_mut(&link) {
         Some(session) if session.kind == LinkKind::Up => {

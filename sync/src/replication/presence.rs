@@ -1,8 +1,8 @@
 //! Presence: small ephemeral states that are renewed periodically and never stored.
 //!
-//! Each update has a higher count, so the newest wins on any path and nothing loops. A departure that a
-//! relay announces for a lost link repeats the last count. It applies only to the path that delivered
-//! the presence, so a peer that is reachable another way stays.
+//! Each update has a higher count, so the newest wins on any path and nothing loops. When a client's link is lost,
+//! its relay announces the departure with the client's last count. That removes only the route through this relay,
+//! so a client that is reachable another way stays present.
 
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ fn announce_now(cx: &mut Context, key: DocumentKey) {
     presences.renew = state
         .as_ref()
         .map(|_| cx.now + cx.config.limits.presence_time);
-    // Derive the count from the clock, so that it also increases across reopening.
+    // Derive the update counter from the clock, so that it keeps increasing after the document is closed and reopened.
     presences.count = presences.count.max(cx.now.as_millis()) + 1;
     let count = presences.count;
     spread(cx, key, cx.config.node, count, state, None);
@@ -171,15 +171,16 @@ fn is_impersonating(cx: &Context, link: LinkId, key: DocumentKey, peer: PeerId) 
         .any(|other| Some(other) != principal(link))
 }
 
-/// Sends the current presences to a new subscriber. A congested one gets the others' at their next
-/// renewal.
+/// Sends the current presences to a new subscriber. A congested subscriber receives the other participants'
+/// presences only when they are next renewed.
 pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let is_busy = RELAY && cx.links.get(&link).is_some_and(|it| it.is_busy_with(key));
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
     let presences = &mut document.presences;
-    // The peer may have seen a departure with the current count.
+    // Increment the update counter, because the peer may have seen this node's departure with the current value
+    // and would ignore it.
     presences.count += u64::from(presences.own.is_some());
     let own = presences
         .own
@@ -247,7 +248,7 @@ fn drop_presences(cx: &mut Context, key: DocumentKey, gone: impl Fn(&mut RemoteP
     }
 }
 
-/// Reports an update to a client's shell, or forwards it on a relay.
+/// Reports an update to a client's I/O layer, or forwards it on a relay.
 fn pass_on(
     cx: &mut Context,
     key: DocumentKey,

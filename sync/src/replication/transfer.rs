@@ -9,7 +9,7 @@ use crate::replication::{acks, catch_up};
 use crate::state::context::Context;
 use crate::state::outgoing::Transfer;
 
-/// The number of parts sent per call.
+/// The number of parts of large deltas that one call of `resume_transfers` sends.
 const STEP_PARTS: usize = 2;
 /// The length of the first part, the *offer*. It is small because every reconnect repeats it for each document.
 const OFFER_BYTES: usize = 64;
@@ -37,12 +37,13 @@ pub(crate) fn held_bytes(cx: &Context, link: LinkId) -> usize {
     running(cx, link).map(|(_, it)| it.bytes.len()).sum()
 }
 
-/// Sends a few parts, so that the shell can report congestion in between. Each answer calls this again.
+/// Sends only a few parts of the link's large deltas, so that the I/O layer can report congestion in between. Each
+/// acknowledgement from the receiver calls this again.
 pub(crate) fn resume_transfers(cx: &mut Context, link: LinkId) {
     let flow = cx.links.get_mut(&link).and_then(|it| it.flow.as_mut());
     for key in flow.map_or_else(Vec::new, |flow| flow.expire(cx.now)) {
         if let Some(transfer) = transfer_mut(cx, link, key) {
-            // Pause until the receiver answers.
+            // A part was not acknowledged in time, so pause this transfer until the receiver answers.
             transfer.granted = transfer.sent.max(1);
         }
     }
@@ -85,7 +86,8 @@ fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> 
     cx.outbox.send(link, &Message::Part(part));
     transfer.sent = end;
     if end < total {
-        // Offers do not count towards the window, because they may stay unanswered.
+        // The small first part of a transfer does not count towards the congestion window, because the receiver
+        // may never answer it.
         let len = if start == 0 { 0 } else { end - start };
         flow.sent(key, (end, len), cx.now);
         return Some(len);
@@ -112,7 +114,7 @@ pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u6
     let transfer = transfer_mut(cx, link, key);
     // The transfer may have been cancelled.
     if let Some(transfer) = transfer.filter(|transfer| transfer.hash == hash) {
-        // A receiver with the whole delta sends no Want.
+        // Clamp the offset to the last byte: a receiver that has the whole delta does not request more.
         let offset = offset.min(transfer.bytes.len() - 1);
         transfer.sent = transfer.sent.max(offset);
         transfer.granted = transfer.granted.max(granted);

@@ -21,7 +21,8 @@ const RETRY_AFTER_CHANGE: Duration = Duration::from_secs(1);
 /// The retry delay after a change from a relay. Busy collaborators must not cause an upload every second.
 const RETRY_AFTER_REMOTE_CHANGE: Duration = Duration::from_secs(30);
 
-/// Otherwise the delay doubles between these bounds: room may appear elsewhere under a quota.
+/// Bounds on the exponential backoff for a refused upload whose document has not changed. A retry can still
+/// succeed, because other documents under the same quota may shrink.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
@@ -45,7 +46,7 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
     transfer::end_transfer(cx, link, key);
 }
 
-/// A client's shell may still refuse the delta that completes a download. `Synced` therefore waits for the
+/// A client's I/O layer may still refuse the delta that completes a download. `Synced` therefore waits for the
 /// flush, or for the next tick if storage is slower.
 pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
@@ -232,7 +233,7 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
             }
             subscription.retry_at = Some(subscription.refused_at + RETRY_AFTER_CHANGE);
             subscription.retry_delay = Duration::ZERO;
-            // The refusal does not apply to the changed document.
+            // Clear the relay's refusal, because it applied to the document before this change.
             peer.refused = None;
         }
     }
@@ -241,7 +242,7 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
     }
 }
 
-/// Repeats the Open on each link whose retry is due.
+/// Repeats the `Open` message on each link whose retry is due.
 pub(crate) fn retry_due(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;

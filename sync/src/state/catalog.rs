@@ -1,4 +1,5 @@
-//! A relay's copy of the shared store's listing, for the scopes that workspaces subscribe to.
+//! A relay's cached listing of the documents in the shared store, for the names and prefixes that workspaces
+//! subscribe to.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -23,18 +24,19 @@ pub(crate) struct Catalog {
     entries: BTreeMap<DocumentName, Summary>,
     prefixes: BTreeMap<Box<str>, Watch>,
     names: BTreeMap<Box<str>, Watch>,
-    /// The scopes to list. New ones go first, because clients wait for them.
+    /// The names and prefixes that the store must list next. New ones are first, because clients wait for them.
     due: VecDeque<Scope>,
     /// The watched documents that are known to have changed.
     changed: BTreeSet<DocumentName>,
-    /// Only one request runs at a time, so that an older answer cannot replace a newer one.
+    /// The scopes of the running listing request. Only one request runs at a time, so that an older answer cannot
+    /// replace a newer one.
     running: Option<Vec<Scope>>,
 }
 
 #[derive(Debug, Default)]
 struct Watch {
     is_loaded: bool,
-    /// `None` while the scope is due or being listed.
+    /// When to list the scope again; `None` while it is queued or being listed.
     relist_at: Option<Time>,
 }
 
@@ -100,9 +102,10 @@ impl Catalog {
         self.due.retain(|scope| used.contains(&scope));
     }
 
-    /// Queues the scopes whose listing is old, or all of them.
+    /// Queues the scopes whose listing is too old to be listed again, or every scope if `all` is set.
     pub(crate) fn relist(&mut self, now: Time, all: bool) {
-        // The running request may have read the store already.
+        // With `all`, also queue the scopes of the running request, which may have read the store before the
+        // latest changes.
         let running = self.running.iter().flatten().filter(|_| all);
         self.due.extend(running.cloned());
         let is_due = |watch: &mut Watch| watch.relist_at.take_if(|at| all || now >= *at).is_some();

@@ -1,4 +1,4 @@
-//! The state that a node lends to each of its parts, with the lookups and replies that all of them need.
+//! The state that a node passes to each of its components, with the lookups and replies that all of them need.
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
@@ -36,13 +36,13 @@ pub(crate) struct Context {
     pub(crate) frames: FrameCache,
     pub(crate) outbox: Outbox,
     pub(crate) events: Vec<Event>,
-    /// Whether the shell decides on access beyond what tokens grant.
+    /// Whether the I/O layer decides on access beyond what tokens grant.
     pub(crate) defers_opens: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
     /// When a relay's store was last found to be rolled back.
     pub(crate) rollback: Option<Time>,
-    /// This and `download_budget` are set on a relay that limits its memory.
+    /// The memory limits. This field and `download_budget` are set only on a relay that limits its memory.
     pub(crate) memory: Option<MemoryLimits>,
     pub(crate) download_budget: Option<Box<DownloadBudget>>,
 }
@@ -75,7 +75,7 @@ impl Context {
         self.download_budget.as_deref_mut().filter(|_| RELAY)
     }
 
-    /// The user whose share of memory a link uses; `None` unless it leads to a relay's client.
+    /// The user who is charged for a link's memory; `None` unless this node is a relay and the peer is a client.
     pub(crate) fn user(&self, link: LinkId) -> Option<User> {
         self.links.get(&link)?.user()
     }
@@ -174,7 +174,7 @@ impl Context {
         self.timers.set(Alarm::Document(key), deadline);
     }
 
-    /// Refuses an Open.
+    /// Refuses an `Open` message.
     pub(crate) fn refuse(
         &mut self,
         link: LinkId,
@@ -189,8 +189,8 @@ impl Context {
             .send_error(link, key, (code, Some(channel), value));
     }
 
-    /// The document on a peer's channel. An unknown channel is not an error, because the message may have
-    /// crossed a Shut.
+    /// The document on a peer's channel. An unknown channel is not an error, because the message may have been in
+    /// flight when this node closed the document.
     pub(crate) fn key_of(&self, link: LinkId, channel: Channel) -> Option<DocumentKey> {
         self.links.get(&link)?.channels.get(&channel).copied()
     }
@@ -210,7 +210,7 @@ impl Context {
             .map_or(0, |it| it.size.bytes)
     }
 
-    /// Sends an error that the client may retry by repeating its Open. Older clients ignore unknown
+    /// Sends an error that the client may retry by repeating its `Open` message. Older clients ignore unknown
     /// codes, so they get `LIMIT_DELTA`, which they treat as a refusal.
     pub(crate) fn reject_for_now(
         &mut self,
@@ -222,7 +222,8 @@ impl Context {
         let now = self.now;
         if let Some(peer) = self.peer_mut(link, key) {
             peer.owes_gap = true;
-            // Deltas in flight depend on the refused one. Reporting that gap would only fetch it again.
+            // Suppress the next `Gap` request: deltas in flight depend on the refused one, and requesting it would
+            // only fetch it again.
             peer.gap = Some(now);
         }
         let code = if self.knows_control(link) {
@@ -239,7 +240,8 @@ impl Context {
         session.is_mesh().then_some(session)
     }
 
-    /// Sends a Gap, unless one was sent recently without progress since.
+    /// Requests the missing changes from a peer with a `Gap` message, unless one was sent recently and nothing has
+    /// arrived since.
     pub(crate) fn report_gap(&mut self, link: LinkId, key: DocumentKey) {
         let Some(document) = self.documents.get_mut(key) else {
             return;

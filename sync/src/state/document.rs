@@ -19,7 +19,7 @@ use crate::state::presence_table::Presences;
 use crate::state::recovery::Recovery;
 use crate::state::shared::Tracking;
 
-/// The most deltas that wait in memory for a flush. Beyond this they are loaded from storage.
+/// The most deltas that wait in memory for a flush. Further deltas are read back from storage when they are sent.
 const UNSENT_MAX: usize = 1_024;
 
 /// All documents, indexed by key and by name.
@@ -94,9 +94,9 @@ impl Documents {
 #[derive(Debug)]
 pub(crate) struct Document {
     pub(crate) name: DocumentName,
-    /// False for a document that only a client's sibling has opened.
+    /// Whether this node has opened the document. False on a client if only another tab has opened it.
     pub(crate) open: bool,
-    /// Includes every delta passed to the shell.
+    /// The document's version, including deltas that were passed to storage but are not durable yet.
     pub(crate) version: VersionVector,
     /// The base vector that the versions of up-to-date peers share; see `PeerVersion`.
     pub(crate) shared: Weak<VersionVector>,
@@ -106,7 +106,7 @@ pub(crate) struct Document {
     pub(crate) elsewhere: VersionVector,
     /// On a client, the version acknowledged as replicated.
     pub(crate) replicated: VersionVector,
-    /// For fork detection on a relay.
+    /// Hashes of each replica's last delta, with which a relay detects two writers that share a replica ID.
     pub(crate) fingerprints: Fingerprints,
     /// The document's entry in a relay's change feed.
     pub(crate) listed: Option<FeedPosition>,
@@ -125,20 +125,21 @@ pub(crate) struct Document {
     pub(crate) presences: Presences,
     /// The replicas for the next batched acknowledgement.
     pub(crate) ack_batch: BTreeSet<ReplicaId>,
-    /// When the batch is due.
+    /// When the next batched acknowledgement is due.
     pub(crate) ack_batch_due: Option<Time>,
-    /// When a client reports `Synced` if its shell has neither flushed nor refused the last delta.
+    /// The deadline at which a client emits `Synced` even though the I/O layer has neither flushed nor refused the
+    /// last delta.
     pub(crate) synced_due: Option<Time>,
     /// Whether the warning about the replica limit has been given.
     pub(crate) near_replica_limit: bool,
     pub(crate) size: Size,
     /// Whether a relay's copy was found corrupt. An empty version then does not mean an empty document.
     pub(crate) lost: bool,
-    /// Set for every document of a relay on a shared store.
+    /// The document's log position and pending store requests. Set only on a relay that uses a shared store.
     pub(crate) tracking: Option<Box<Tracking>>,
 }
 
-/// A delta that waits for its flush.
+/// A delta that is forwarded to peers once it is durable.
 #[derive(Debug)]
 pub(crate) struct Unsent {
     pub(crate) delta: Arc<[u8]>,
@@ -185,7 +186,7 @@ impl Document {
         self.tracking.as_deref_mut().filter(|_| RELAY)
     }
 
-    /// The version to state in an Open. It omits changes that a shared store may still refuse.
+    /// The version to state in an `Open` message. It omits changes that a shared store may still refuse.
     pub(crate) fn declared(&self) -> &VersionVector {
         self.tracking().map_or(&self.version, |_| &self.durable)
     }
@@ -205,7 +206,7 @@ impl Document {
         self.version.len() + version.iter().filter(is_new).count()
     }
 
-    /// How far `replica` is saved at a level.
+    /// The highest sequence number of `replica` that is saved at a durability level.
     pub(crate) fn saved(&self, role: Role, level: Level, replica: ReplicaId) -> u64 {
         match (role, level) {
             (_, Level::Local) | (Role::Relay, Level::Relay) => self.durable.get(replica),
@@ -223,7 +224,7 @@ impl Document {
         own.is_some_and(|own| self.version.get(own) > self.elsewhere.get(own))
     }
 
-    /// The version that is saved at a level.
+    /// The version that is saved at a durability level.
     pub(crate) fn saved_version(&self, role: Role, level: Level) -> VersionVector {
         match (role, level) {
             (_, Level::Local) | (Role::Relay, Level::Relay) => self.durable.clone(),
@@ -245,7 +246,8 @@ impl Document {
         self.unsent.push_back(unsent);
     }
 
-    /// Compacts an up-to-date peer's version against the shared base.
+    /// Saves memory by storing an up-to-date peer's version vector as a difference from the document's shared base
+    /// vector.
     pub(crate) fn share(&mut self, link: LinkId) {
         let peer = self.peers.get_mut(&link);
         if let Some(theirs) = peer.and_then(|peer| peer.theirs.as_mut()) {
@@ -268,7 +270,8 @@ impl Document {
 #[derive(Debug, Default)]
 pub(crate) struct Size {
     pub(crate) bytes: u64,
-    /// Bytes of deletions accepted beyond a limit since a write last fitted.
+    /// The bytes of deletion-only deltas that were accepted beyond a size limit since the last write that fitted
+    /// within it.
     pub(crate) overdraft: u64,
     /// Whether nothing was stored since `Node::take_compactable` returned the document.
     pub(crate) compacted: bool,
@@ -283,14 +286,14 @@ pub(crate) const UNMEASURED_EXPANSION: u64 = 512;
 pub(crate) struct DecodedSize {
     /// The sum of the decoded sizes of all deltas accepted by this process.
     pub(crate) counter: u64,
-    /// The last measurement, and the counter at its start.
+    /// The last measured decoded size, and the value of `counter` when that measurement started.
     pub(crate) measured: Option<(u64, u64)>,
-    /// As [`Size::overdraft`].
+    /// Like [`Size::overdraft`], the bytes of deletions accepted beyond the limit, but for the decoded size.
     pub(crate) overdraft: u64,
 }
 
 impl Size {
-    /// An upper estimate of the decoded size. The shell measures the log before a write is refused.
+    /// An upper estimate of the decoded size. The I/O layer measures the log before a write is refused.
     pub(crate) fn decoded_bytes(&self) -> u64 {
         match self.decoded.measured {
             Some((bytes, at)) => bytes.saturating_add(self.decoded.counter.saturating_sub(at)),
@@ -298,7 +301,7 @@ impl Size {
         }
     }
 
-    /// The decoded size, unless it is a guess from the stored size.
+    /// The estimated decoded size; `None` if the document has never been measured.
     pub(crate) fn known_decoded_bytes(&self) -> Option<u64> {
         self.decoded.measured.map(|_| self.decoded_bytes())
     }

@@ -16,10 +16,11 @@ const SMALL_BYTES: u64 = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct DownloadBudget {
     limits: MemoryLimits,
-    /// An entry outlives its link until the shell has answered the link's loads.
+    /// An entry outlives its link until the I/O layer has answered the link's loads.
     links: BTreeMap<LinkId, Reservation>,
     users: BTreeMap<User, u64>,
-    /// Each user counts with at most its share, so one oversized document cannot block other users.
+    /// The bytes reserved by all users. Each user counts with at most its own limit, so one oversized document
+    /// cannot block other users.
     total: u64,
     waiting: BTreeMap<User, VecDeque<LinkId>>,
     has_freed: bool,
@@ -28,9 +29,9 @@ pub(crate) struct DownloadBudget {
 #[derive(Debug)]
 struct Reservation {
     user: User,
-    /// The number of running loads. Counting starts with the link's first large load.
+    /// The number of running storage reads, counted from the link's first read of a large document.
     loads: usize,
-    /// The bytes reserved for those loads. They are released when the last load ends.
+    /// The bytes reserved for the link's running storage reads. They are released when the last read ends.
     loading: u64,
     sending: u64,
 }
@@ -47,7 +48,8 @@ impl DownloadBudget {
         }
     }
 
-    /// Reserves memory for a load, or queues the link. `running` is the number of its other loads.
+    /// Reserves memory for reading a document from storage, or queues the link if there is none. `running` is the
+    /// number of the link's other reads.
     pub(crate) fn start_load(
         &mut self,
         link: LinkId,

@@ -6,12 +6,13 @@ use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use crate::base::config::RELAY;
 use crate::base::hash::fnv1a;
 
-/// Whether a delta is compact and removes at most one run. The order of several runs is not canonical.
+/// Whether a delta uses the compact encoding and removes at most one run of elements. With several runs, their
+/// order can vary, so equal changes could have different bytes.
 fn is_compact(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| first & 0x80 != 0)
 }
 
-/// The span and hash of a compact delta.
+/// The sequence number range and hash of a delta in the compact encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Fingerprint {
     seq: u64,
@@ -52,7 +53,7 @@ impl Fingerprints {
         }
     }
 
-    /// The replica whose recorded delta this one contradicts.
+    /// The replica whose last recorded delta has the same version range as this delta but different bytes, if any.
     pub(crate) fn contradicted(&self, delta: &Delta, bytes: &[u8]) -> Option<ReplicaId> {
         let (replica, step) = Self::read(delta, bytes)?;
         let known = self.0.get(&replica)?;

@@ -16,7 +16,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// The overhead of one entry, in bytes.
 const COST: usize = 160;
 
-/// A document and the address of its delta.
+/// A document and the memory address of one of its deltas.
 type CacheKey = (DocumentKey, usize);
 
 /// Recent frames, keyed by the delta's address. Each entry holds its `Arc`, so the address cannot be
@@ -24,7 +24,7 @@ type CacheKey = (DocumentKey, usize);
 #[derive(Debug, Default)]
 pub(crate) struct FrameCache {
     made: BTreeMap<CacheKey, (Arc<[u8]>, Frame)>,
-    /// Oldest first.
+    /// The cache keys in eviction order, oldest first.
     order: VecDeque<CacheKey>,
     bytes: usize,
 }

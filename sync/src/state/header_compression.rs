@@ -18,11 +18,11 @@ const WRITERS_MAX: usize = 16;
 #[derive(Debug, Default)]
 pub(crate) struct HeaderTable(Vec<LastWrite>);
 
-/// The header and span of a compact delta.
+/// The header and sequence number range of a writer's last delta in the compact encoding.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LastWrite {
     header: OpHeader,
-    /// The replica's sequence number before the delta; `last` is the one after it.
+    /// The replica's sequence number before the delta. `last` is its sequence number after the delta.
     seen: u64,
     last: u64,
 }
@@ -49,7 +49,7 @@ impl HeaderTable {
         if self.0.len() == WRITERS_MAX {
             self.0.remove(0);
         }
-        // Most documents have one active writer.
+        // Grow the table by only one entry, because most documents have one active writer.
         self.0.reserve_exact(1);
         self.0.push(step);
         continues

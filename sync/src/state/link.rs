@@ -38,7 +38,7 @@ pub(crate) struct Link {
     pub(crate) agent: String,
     /// Whether the handshake and login are complete.
     pub(crate) admitted: bool,
-    /// `None` if authentication is off.
+    /// The peer's identity and permissions; `None` if authentication is off.
     pub(crate) rights: Option<Rights>,
     /// The peer's address.
     pub(crate) address: Option<RateScope>,
@@ -50,25 +50,26 @@ pub(crate) struct Link {
     pub(crate) crowded: BTreeMap<DocumentKey, Time>,
     /// The end of a pause that the peer requested.
     pub(crate) paused: Option<Time>,
-    /// Whether another link to the same relay is primary. A standby only answers.
+    /// Whether this is a redundant second link to the same relay. Such a link answers requests but does not
+    /// forward new changes.
     pub(crate) standby: bool,
-    /// The peer's channels.
+    /// Maps the peer's channel numbers to this node's documents.
     pub(crate) channels: BTreeMap<Channel, DocumentKey>,
     /// The documents that have state for this link.
     pub(crate) documents: BTreeSet<DocumentKey>,
-    /// The documents that wait for a load.
+    /// The documents that wait to be read from storage for this peer.
     pub(crate) queue: BTreeSet<DocumentKey>,
     /// The documents with an outgoing transfer.
     pub(crate) transfers: BTreeSet<DocumentKey>,
-    /// Created with the first transfer.
+    /// The congestion window for large deltas, created with the first such transfer.
     pub(crate) flow: Option<Box<CongestionWindow>>,
-    /// The number of running loads.
+    /// The number of running storage reads for this peer.
     pub(crate) loads: usize,
-    /// How many of those are for closed documents.
+    /// The number of running storage reads whose documents the peer has since closed.
     pub(crate) abandoned: usize,
-    /// The Opens received during the current congestion.
+    /// The number of `Open` messages received since the link became congested.
     pub(crate) opened_unread: usize,
-    /// Only on mesh links.
+    /// The anti-entropy state. Set only on links between relays.
     pub(crate) exchange: Option<Box<AntiEntropyState>>,
     pub(crate) bucket: TokenBucket,
     /// When a delta that was refused with `CLOCK_AHEAD` becomes acceptable.
@@ -81,7 +82,7 @@ pub(crate) struct Link {
     pub(crate) was_short_of_memory: bool,
     /// Whether the relay has answered a workspace subscription.
     pub(crate) has_listed: bool,
-    /// Whether our token changed between our hello and theirs.
+    /// Whether this node's token was replaced after it sent its `Hello` and before the peer's `Hello` arrived.
     pub(crate) token_is_stale: bool,
     /// The end of the last pause that the peer was asked to make.
     pub(crate) throttled_until: Time,
@@ -130,7 +131,7 @@ impl Link {
         }
     }
 
-    /// The user whose share of memory this link uses; `None` unless it leads to a relay's client.
+    /// The user who is charged for this link's memory; `None` unless this node is a relay and the peer is a client.
     pub(crate) fn user(&self) -> Option<User> {
         let is_client = RELAY && self.kind == LinkKind::Down;
         is_client.then(|| self.rights.as_ref().map(|it| it.principal.clone()))
@@ -206,8 +207,8 @@ impl Link {
         RELAY && self.kind == LinkKind::Mesh
     }
 
-    /// Whether this relay starts comparisons. Node IDs decide, because the two sides may disagree on the
-    /// primary link.
+    /// Whether this relay, and not its peer, starts set reconciliation. The lower node ID starts, because two
+    /// relays with two links between them may disagree on which link is the active one.
     pub(crate) fn initiates(&self, own: NodeId) -> bool {
         self.remote.is_some_and(|remote| own < remote)
     }
@@ -217,7 +218,8 @@ impl Link {
         self.is_ready() && !self.standby
     }
 
-    /// The connecting side pings first, so one ping serves both.
+    /// When to send the next ping. The connecting side pings sooner than the accepting side, so one ping keeps
+    /// both sides' timers from expiring.
     pub(crate) fn ping_due(&self, limits: &Limits) -> Time {
         let silence = match self.kind {
             LinkKind::Down => limits.ping_time * 2,
@@ -249,8 +251,8 @@ impl Link {
         self.flow.get_or_insert_default()
     }
 
-    /// The longest delta that is sent in one message. A fast link allows more, which saves the offer's
-    /// round trip.
+    /// The longest delta that is sent in one message. A fast link allows more, which saves the round trip that
+    /// starts a multi-part transfer.
     pub(crate) fn whole_bytes(&self, limits: &Limits) -> usize {
         let window = self.flow.as_ref().map_or(0, |flow| flow.window());
         let most = limits.message_bytes / 4;
@@ -264,7 +266,7 @@ impl Link {
         self.exchange.get_or_insert_default()
     }
 
-    /// Whether another link to the same relay should take over when this one ends.
+    /// Whether this is the active link to another relay, which a backup link to that relay replaces when it closes.
     pub(crate) fn is_mesh_primary(&self) -> bool {
         self.is_mesh() && !self.standby
     }

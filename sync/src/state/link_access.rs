@@ -1,4 +1,5 @@
-//! The access decisions and parked Opens of a client's link.
+//! The per-document access decisions of a client's link, and its *parked* Opens: those that wait for a decision or
+//! were refused.
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{ReplicaId, VersionVector};
@@ -6,14 +7,15 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use crate::base::ids::{Channel, DocumentName};
 use crate::base::rights::Right;
 
-/// The shell's decisions and the parked Opens of one link.
+/// The access decisions of one link, and its `Open` messages that wait for a decision or were refused.
 #[derive(Debug, Default)]
 pub(crate) struct LinkAccess {
-    /// Kept for as long as the document is open or parked.
+    /// The access that the I/O layer has granted to each document. An entry is kept while the document is open or
+    /// its `Open` message is pending.
     pub(crate) decided: BTreeMap<DocumentName, Option<Right>>,
     pub(crate) parked: BTreeMap<DocumentName, ParkedOpen>,
     parked_names: BTreeMap<Channel, DocumentName>,
-    /// The version vector entries of all parked Opens.
+    /// The total number of version vector entries in all pending `Open` messages.
     parked_entries: usize,
 }
 
@@ -22,7 +24,8 @@ impl LinkAccess {
         self.unpark(name);
         self.shut(open.channel);
         if self.parked_entries + open.version.len() > PARKED_ENTRIES_MAX {
-            // Understating a version is safe: the client receives changes that it already has.
+            // Drop the version vector of the `Open` message to save memory. This is safe: the client only receives
+            // changes again that it already has.
             open.version = VersionVector::new();
         }
         self.parked_entries += open.version.len();
@@ -37,7 +40,7 @@ impl LinkAccess {
         Some(open)
     }
 
-    /// Drops the Open that is parked under a channel, if there is one.
+    /// Drops the pending `Open` message with this channel, if there is one.
     pub(crate) fn shut(&mut self, channel: Channel) {
         if let Some(name) = self.parked_names.get(&channel).cloned() {
             self.unpark(&name);
@@ -62,7 +65,7 @@ impl LinkAccess {
     }
 }
 
-/// Bounds the memory of one link's parked version vectors to 16 MiB.
+/// Limits the version vectors in one link's pending `Open` messages to 16 MiB of memory.
 const PARKED_ENTRIES_MAX: usize = 1 << 20;
 
 #[derive(Debug)]

@@ -7,20 +7,20 @@ use crate::base::time::Time;
 /// The progress of anti-entropy with one relay.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropyState {
-    /// The start of our pending feed request.
+    /// The position in the peer's change feed after which our unanswered request starts.
     pub(crate) asked: Option<u64>,
-    /// The peer's highest known feed number when the request was sent.
+    /// The latest known position of the peer's change feed when our request was sent.
     pub(crate) seen: u64,
-    /// The number before the first differing entry of this poll. The next poll starts there.
+    /// The change feed position just before the first document that differed in this poll. The next poll starts there.
     pub(crate) differed: Option<u64>,
-    /// The start of the peer's pending feed request.
+    /// The position in our change feed after which the peer's unanswered request starts.
     pub(crate) to_answer: Option<u64>,
     /// The time of the next poll.
     pub(crate) due: Option<Time>,
     /// The running set reconciliation.
     pub(crate) survey: Option<Box<Reconciliation>>,
     pub(crate) survey_due: Option<Time>,
-    /// The matching documents that are not yet marked as replicated.
+    /// The documents that reconciliation found to be equal on both relays, and that are not yet marked as replicated.
     pub(crate) confirming: Option<Confirming>,
 }
 
@@ -38,24 +38,24 @@ impl AntiEntropyState {
 /// A set reconciliation that this relay initiated.
 #[derive(Debug, Default)]
 pub(crate) struct Reconciliation {
-    /// The peer's symbols, all computed at feed position `number`.
+    /// The set reconciliation symbols received from the peer, all computed at position `number` of its change feed.
     pub(crate) theirs: Vec<Symbol>,
     pub(crate) number: u64,
-    /// The local sketch, built when the first symbols arrived.
+    /// The set reconciliation sketch of this relay's documents, built when the peer's first symbols arrived.
     pub(crate) ours: Option<LocalSketch>,
 }
 
 #[derive(Debug)]
 pub(crate) struct LocalSketch {
     pub(crate) sketch: Sketch,
-    /// The document of each item, sorted by item.
+    /// Each document's hash in the sketch, with the document's key, sorted by hash.
     pub(crate) items: Vec<(u64, DocumentKey)>,
-    /// The local feed position at that time.
+    /// The latest position of this relay's change feed when the sketch was built.
     pub(crate) head: u64,
 }
 
-/// A range of the feed that is durable on the peer. It is processed in batches to keep the node
-/// responsive.
+/// A range of this relay's change feed whose documents are durable on the peer. It is processed in batches to keep
+/// the node responsive.
 #[derive(Debug)]
 pub(crate) struct Confirming {
     pub(crate) after: u64,

@@ -41,7 +41,7 @@ impl Outbox {
         self.send_frame(link, channel, error.encode());
     }
 
-    /// Reports a locally detected error to the shell.
+    /// Reports a locally detected error to the I/O layer.
     pub(crate) fn problem(
         &mut self,
         document: Option<&DocumentName>,

@@ -20,7 +20,8 @@ pub(crate) struct Transfer {
 }
 
 impl Transfer {
-    /// Starts with only an offer, because the receiver may hold a prefix already.
+    /// Starts a transfer that may send only a small first part until the receiver answers, because the receiver
+    /// may already hold a prefix of the delta.
     pub(crate) fn new(bytes: Arc<[u8]>, to: VersionVector) -> Self {
         let hash = fnv1a(&bytes);
         Self {
@@ -54,8 +55,9 @@ pub(crate) struct ResumableUpload {
 }
 
 impl ResumableUpload {
-    /// Resumes the `kept` upload if it is still useful, and otherwise starts this one. This one is kept
-    /// only if it reaches `here`, because a missing change may be an erasure.
+    /// Resumes the earlier upload in `kept` if the peer still needs it, and otherwise starts uploading `self`.
+    /// `self` is kept for resumption only if it brings the peer up to the local version `here`, because a change
+    /// that it lacks may have erased some of its content.
     pub(crate) fn or_earlier(
         self,
         kept: &mut Option<Box<Self>>,

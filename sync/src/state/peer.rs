@@ -15,7 +15,7 @@ use crate::protocol::output::Level;
 use crate::state::header_compression::HeaderTable;
 use crate::state::outgoing::Transfer;
 
-/// A document on one link.
+/// The sync state of one document on one link.
 #[derive(Debug, Default)]
 #[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Peer {
@@ -24,17 +24,17 @@ pub(crate) struct Peer {
     /// The peer's declared replica ID.
     pub(crate) own: Option<ReplicaId>,
     pub(crate) open_sent: bool,
-    /// The peer's version, including the deltas sent to it; `None` before its Open and after a refusal.
+    /// The peer's version, including the deltas sent to it; `None` before its `Open` message and after a refusal.
     pub(crate) theirs: Option<PeerVersion>,
-    /// The peer's last refusal. It applies while `theirs` is `None`.
+    /// The error with which the peer last refused the document. It applies while `theirs` is `None`.
     pub(crate) refused: Option<ErrorCode>,
-    /// The version in the peer's Open, until this node has reached it.
+    /// The version that the peer declared in its `Open` message. It is cleared once this node has caught up to it.
     pub(crate) target: Option<VersionVector>,
-    /// The state of a running load.
+    /// The state of the running storage read for this peer, if any.
     pub(crate) loading: Option<Loading>,
     /// A large delta that is being sent.
     pub(crate) transfer: Option<Box<Transfer>>,
-    /// Whether the last load was empty. The next flush retries it.
+    /// Whether the last storage read for this peer returned nothing. The next flush retries it.
     pub(crate) stalled: bool,
     /// The tombstones that the peer has requested.
     pub(crate) anchors: Vec<Dot>,
@@ -42,11 +42,12 @@ pub(crate) struct Peer {
     pub(crate) asked: Vec<Dot>,
     /// A replica ID that the peer shares with another writer.
     pub(crate) conflict: Option<ReplicaId>,
-    /// The other authors' changes that the peer's withheld delta waits for.
+    /// The other users' changes that must arrive before this peer's refused delta is requested again.
     pub(crate) withheld: Option<Box<VersionVector>>,
-    /// Whether the relay has recorded this client's testimony about its own changes; see `relay::recovery`.
+    /// Whether the relay has recorded this client's claim that the store lacks some of its own changes; see
+    /// `relay::recovery`.
     pub(crate) has_testified: bool,
-    /// When the last unanswered Gap was sent.
+    /// When the last unanswered `Gap` request was sent.
     pub(crate) gap: Option<Time>,
     /// The header compression tables of both directions.
     pub(crate) headers_sent: HeaderTable,
@@ -56,9 +57,10 @@ pub(crate) struct Peer {
     pub(crate) owed_replicated: PendingAcks,
     /// How far the peer's own replica has been acknowledged at each level.
     pub(crate) told: SentAcks,
-    /// Whether `target` was reached and the peer still sends updates.
+    /// Whether this node has caught up to the version in the peer's `Open` message, and the peer still sends updates.
     pub(crate) synced: bool,
-    /// Whether a repeated Open is a retry, to be answered with a Gap.
+    /// Whether the peer's next `Open` message retries a refused upload. If so, this node answers with a `Gap`
+    /// request so that the peer sends its changes again.
     pub(crate) owes_gap: bool,
     /// Whether the next delta is too large for the peer. Loading stops until the peer asks again.
     pub(crate) undeliverable: bool,
@@ -66,7 +68,8 @@ pub(crate) struct Peer {
     pub(crate) warned: u8,
     /// Whether the relay has told the client that its store keeps a single copy.
     pub(crate) single_copy: bool,
-    /// Only on a client's links to relays.
+    /// The client's access, download progress and upload retries for this document. Set only on a client's links
+    /// to relays.
     pub(crate) subscription: Option<Box<UplinkState>>,
 }
 
@@ -99,7 +102,7 @@ impl Peer {
         theirs.is_some_and(|theirs| theirs.get(replica) < seq)
     }
 
-    /// Whether the last Gap is at least `gap_time` old.
+    /// Whether the last `Gap` request is at least `gap_time` old.
     pub(crate) fn may_report(&self, now: Time, gap_time: Duration) -> bool {
         self.gap.is_none_or(|at| now >= at + gap_time)
     }
@@ -111,7 +114,8 @@ impl Peer {
         }
     }
 
-    /// Records a sent delta. Only a relay needs an immediate acknowledgement for it.
+    /// Records that a delta was sent to the peer. If the peer is a relay (`mesh`), it is also owed an
+    /// acknowledgement as soon as the delta is durable.
     pub(crate) fn sent(&mut self, to: &VersionVector, mesh: bool) {
         self.learn(to);
         if mesh {
@@ -120,12 +124,12 @@ impl Peer {
     }
 }
 
-/// The state of a running load.
+/// Whether a running storage read still covers the document's durable version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Loading {
-    /// It covers the durable version.
+    /// The storage read covers the current durable version.
     Fresh,
-    /// A flush happened after it started.
+    /// More changes became durable after the storage read started.
     Outdated,
 }
 
@@ -206,7 +210,7 @@ pub(super) struct PendingAck {
 pub(crate) struct UplinkState {
     pub(crate) right: Option<Right>,
     pub(crate) download: Download,
-    /// Set from `UNDELIVERABLE` until the next Status.
+    /// Whether the relay has sent an `UNDELIVERABLE` error for the document, and no `Status` message since.
     pub(crate) undeliverable: bool,
     pub(crate) refused_at: Time,
     pub(crate) retry_delay: Duration,

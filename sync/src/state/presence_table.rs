@@ -12,7 +12,7 @@ use crate::base::time::Time;
 #[derive(Debug, Default)]
 pub(crate) struct Presences {
     pub(crate) own: Option<Arc<[u8]>>,
-    /// The count of our last announcement.
+    /// The update counter of this node's last presence announcement.
     pub(crate) count: u64,
     /// When the last announcement was sent.
     pub(crate) announced: Option<Time>,
@@ -37,8 +37,9 @@ impl Presences {
         Some(here.fold(first, |at, _| at + limits.presence_pause))
     }
 
-    /// Handles an update that only adds or removes a path, and returns whether it was one. Mesh links
-    /// are never second paths, or a ring would keep a presence alive.
+    /// Handles a presence update that only adds or removes a link through which the peer is reachable, and returns
+    /// whether `news` was such an update. A link between relays is never recorded as a second route, because a
+    /// ring of relays would then keep the presence alive.
     pub(crate) fn take_path(&mut self, peer: PeerId, news: &RemotePresence, is_mesh: bool) -> bool {
         let is_same =
             |known: &&mut RemotePresence| known.count == news.count && known.state.is_some();
@@ -91,12 +92,13 @@ pub(crate) struct RemotePresence {
     pub(crate) via: LinkId,
     /// A second link that delivered the same update.
     pub(crate) also: Option<LinkId>,
-    /// Whether `via` leads directly to this sibling, which then stays present regardless of relays.
+    /// Whether `via` is a direct link to the tab that owns this presence. The tab then stays present whatever the
+    /// relays report.
     pub(crate) is_tab: bool,
 }
 
 impl RemotePresence {
-    /// Removes a path, and returns whether another remains.
+    /// Removes `link` as a route to this peer, and returns whether another route remains.
     pub(crate) fn outlives(&mut self, link: LinkId) -> bool {
         self.also.take_if(|also| *also == link);
         if self.via == link {

@@ -14,7 +14,7 @@ use crate::base::time::Time;
 /// Starts the text of every note. A principal with this prefix never gets a replica ID.
 pub(crate) const NOTE_PREFIX: &str = "\0note ";
 
-/// One durable fact about a document.
+/// One stored piece of evidence about changes that the store has lost from a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
     /// At this time, a relay found that records which it had read were gone.
@@ -38,7 +38,8 @@ impl Note {
         format!("{NOTE_PREFIX}{kind} {replica} {number}").into()
     }
 
-    /// `None` for a principal, and for a kind of note that this version does not know.
+    /// Parses a note's text. Returns `None` for an ordinary principal name, and for a kind of note that this
+    /// version does not know.
     pub(crate) fn decode(text: &str) -> Option<Self> {
         let mut words = text.strip_prefix(NOTE_PREFIX)?.split(' ');
         let kind = words.next()?;
@@ -66,7 +67,7 @@ pub(crate) struct Notes {
     pub(crate) complete: BTreeMap<ReplicaId, Time>,
     pub(crate) written: VersionVector,
     pub(crate) awaited: BTreeSet<ReplicaId>,
-    /// How many of the notes are testimony.
+    /// How many of the notes are based on a client's claim of lost changes.
     pub(crate) testimony_count: usize,
 }
 
@@ -97,19 +98,19 @@ impl Notes {
 /// The changes that a refused client claims to have beyond the store's version.
 #[derive(Debug)]
 pub(crate) struct Testimony {
-    /// The entries of its user's replica IDs.
+    /// The claimed version entries for the replica IDs of the client's own user.
     pub(crate) own: VersionVector,
-    /// The entries of other users' replica IDs.
+    /// The claimed version entries for other users' replica IDs.
     pub(crate) others: VersionVector,
 }
 
-/// One document's evidence.
+/// The evidence that the store has lost changes to one document.
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     pub(crate) notes: Notes,
     /// Whether this relay has seen records disappear, and has not stored a note of it yet.
     pub(crate) has_lost_records: bool,
-    /// The testimony that is not stored yet, by principal.
+    /// The clients' claims of lost changes that are not stored yet, by principal.
     pub(crate) testimony: BTreeMap<Arc<str>, Testimony>,
 }
 

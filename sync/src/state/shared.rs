@@ -1,4 +1,4 @@
-//! The state of a relay on a shared store: what each document waits for, and the order of exchanges.
+//! The state of a relay on a shared store: what each document waits for, and the queues of store requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,16 +18,17 @@ pub(crate) const BUS: LinkId = LinkId(u64::MAX);
 /// The memory that a queued delta takes besides its bytes.
 const QUEUED_OVERHEAD_BYTES: usize = 256;
 
-/// The documents that wait for an exchange. An entry may be outdated, so it is checked when it is taken.
+/// The queues of documents that wait for a request to the shared store. An entry may be outdated, so it is checked
+/// when it is taken.
 #[derive(Debug, Default)]
 pub(crate) struct SharedStore {
     pub(crate) writes: VecDeque<DocumentKey>,
     pub(crate) reads: VecDeque<DocumentKey>,
-    /// Periodic reads, which fill up the batches of `reads`.
+    /// The documents that are due for a periodic read. They fill the space that `reads` leaves in each batch.
     pub(crate) polls: Vec<DocumentKey>,
     /// The total [`Queued::cost`] of all documents.
     pub(crate) queued_bytes: usize,
-    /// The number of record stamps generated so far.
+    /// The number of unique log record IDs (`Append::stamp`) generated so far.
     pub(crate) stamps: u64,
     pub(crate) catalog: Catalog,
 }
@@ -35,19 +36,19 @@ pub(crate) struct SharedStore {
 /// One document's cursor, queued writes and pending requests.
 #[derive(Debug, Default)]
 pub(crate) struct Tracking {
-    /// `None` until the store has answered for the first time.
+    /// How far this relay has read the document's log; `None` until the store has answered for the first time.
     pub(crate) cursor: Option<Cursor>,
     /// Accepted deltas that are not known to be committed, in merge order.
     pub(crate) queue: VecDeque<Queued>,
-    /// The owner to bind with the next delta.
+    /// A new replica ID and its owner, to be stored with the next delta.
     pub(crate) claim: Option<(ReplicaId, Arc<str>)>,
-    /// The notes to append with the next record.
+    /// The evidence of lost changes (`Note`s) to append with the next log record.
     pub(crate) notes: Vec<QueuedNote>,
-    /// A document has at most one exchange at a time.
+    /// The running store request. A document has at most one at a time.
     pub(crate) running: Option<Running>,
-    /// The requests that the next exchange will satisfy.
+    /// The `Open` messages, refreshes and catch-up deltas that wait for the next read of the store.
     pub(crate) waiters: Waiters,
-    /// The newest record that another relay has announced since the last exchange began.
+    /// The highest log sequence number that another relay has announced since this document's last store request began.
     pub(crate) hinted: u64,
     /// Whether the document is in [`SharedStore::writes`], and in [`SharedStore::reads`].
     pub(crate) in_writes: bool,
@@ -55,7 +56,8 @@ pub(crate) struct Tracking {
 }
 
 impl Tracking {
-    /// Whether a request or another relay's change calls for an exchange.
+    /// Whether the document must be read from the store, because something waits for a read or another relay has
+    /// announced a change.
     pub(crate) fn wants_read(&self) -> bool {
         !self.waiters.is_empty() || self.cursor.is_some_and(|it| self.hinted > it.seq)
     }
@@ -69,25 +71,25 @@ impl Tracking {
     }
 }
 
-/// An exchange that the store has not answered yet.
+/// A request that the shared store has not answered yet.
 #[derive(Debug)]
 pub(crate) struct Running {
-    /// How many deltas at the front of the queue it appends.
+    /// How many deltas from the front of the document's queue this request appends.
     pub(crate) deltas: usize,
-    /// The notes that it appends.
+    /// The evidence of lost changes (`Note`s) that this request appends.
     pub(crate) notes: Vec<QueuedNote>,
     pub(crate) waiters: Waiters,
     pub(crate) hinted: u64,
 }
 
-/// Requests that need the store's state as of their arrival or later.
+/// Operations that wait for a read of the shared store that starts after they arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
-    /// The links with a parked Open.
+    /// The links whose `Open` message waits for the read of the store.
     pub(crate) opens: BTreeSet<LinkId>,
-    /// The shell's tickets from `Node::refresh`.
+    /// The tickets of the `Node::refresh` calls that wait for the read of the store.
     pub(crate) tickets: Vec<u64>,
-    /// Loaded deltas that go beyond the cursor, with their recipients.
+    /// Deltas loaded for clients that this relay has not yet read from the log itself, with their recipients.
     pub(crate) loads: Vec<(LinkId, Vec<Arc<[u8]>>)>,
 }
 
@@ -97,7 +99,7 @@ impl Waiters {
     }
 }
 
-/// A note that waits for its commit, and the unused replica ID under which it is stored.
+/// A recovery `Note` that waits to be committed, and the unused replica ID under which it is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QueuedNote {
     pub(crate) id: ReplicaId,
@@ -110,10 +112,11 @@ pub(crate) struct Queued {
     pub(crate) delta: Arc<[u8]>,
     pub(crate) from: VersionVector,
     pub(crate) to: VersionVector,
-    /// `None` for the relay's own write.
+    /// The link that delivered the delta; `None` if the relay wrote it itself.
     pub(crate) origin: Option<LinkId>,
     pub(crate) claim: Option<(ReplicaId, Arc<str>)>,
-    /// The relay's own write is valid only while the document has not advanced beyond this version.
+    /// If set, this delta, which the relay wrote itself, is committed only if the document has not advanced beyond
+    /// this version.
     pub(crate) only_at: Option<Box<VersionVector>>,
     pub(crate) accepted: Time,
 }

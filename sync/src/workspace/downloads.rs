@@ -1,6 +1,6 @@
 //! The download queue of one workspace.
 //!
-//! Small documents without a local copy are fetched in batches. All others are *refreshed*: the shell opens
+//! Small documents without a local copy are fetched in batches. All others are *refreshed*: the I/O layer opens
 //! them, because merging into an existing copy may need tombstones that the copy has collected.
 
 use std::sync::Arc;
@@ -20,12 +20,12 @@ use crate::state::context::Context;
 use crate::workspace::entry::WorkspaceEntry;
 use crate::workspace::index::Index;
 
-/// The most documents that the shell refreshes at a time.
+/// The most documents that the I/O layer opens and syncs at a time for `Event::Refresh`.
 const REFRESHES_MAX: usize = 8;
-/// Fetching pauses while this many documents, or bytes, are requested or wait for the shell's storage.
+/// Fetching pauses while this many documents, or bytes, are requested or wait for the I/O layer's storage.
 const UNSTORED_DOCUMENTS_MAX: usize = 2_048;
 const UNSTORED_BYTES_MAX: u64 = 8 << 20;
-/// The fetch window grows while answers take less than this, and is halved otherwise.
+/// The number of concurrent `Fetch` requests grows while answers take less than this, and is halved otherwise.
 const ANSWER_TIME_TARGET: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
@@ -36,7 +36,8 @@ type Names = BTreeSet<DocumentName>;
 pub(crate) struct Downloads {
     to_fetch: Names,
     to_refresh: Names,
-    /// Documents to look at again when they are closed or their job ends.
+    /// Documents that are open or already being downloaded. They are checked again when they are closed or the
+    /// download ends.
     blocked: Names,
     /// The unanswered `Fetch` messages, oldest first.
     requests: Vec<(Time, Vec<DocumentName>)>,
@@ -46,9 +47,10 @@ pub(crate) struct Downloads {
     fetching: BTreeMap<DocumentName, u64>,
     fetching_bytes: u64,
     refreshing: Names,
-    /// Documents that still differed after their job. The shell may have synced them with another relay.
+    /// Documents that still differed from the relay's listing after their download. The I/O layer may have synced
+    /// them with another relay.
     to_retry: Names,
-    /// The documents in `to_retry` whose job failed.
+    /// The documents in `to_retry` whose download failed.
     failed: Names,
     retry_delay: Duration,
     pub(super) retry_at: Option<Time>,
@@ -78,7 +80,8 @@ impl Downloads {
         }
     }
 
-    /// Queues a document again if it waited to be closed.
+    /// Queues a document's download again if it was postponed because the document was open or already being
+    /// downloaded.
     pub(super) fn unblock(&mut self, name: &DocumentName) {
         if self.blocked.remove(name) {
             self.to_refresh.insert(name.clone());
@@ -102,7 +105,7 @@ impl Downloads {
         self.fetching.contains_key(name) || self.refreshing.contains(name)
     }
 
-    /// Adds a document to `blocked` if it is open or has a job, and returns whether it did.
+    /// Adds a document to `blocked` if it is open or already being downloaded, and returns whether it did.
     fn block_if_busy(&mut self, cx: &Context, name: &DocumentName) -> bool {
         let is_busy = self.is_running(name) || cx.documents.by_name(name).is_some_and(|it| it.open);
         if is_busy {
@@ -111,7 +114,7 @@ impl Downloads {
         is_busy
     }
 
-    /// Starts as many jobs as the limits allow.
+    /// Starts as many downloads as the limits allow.
     pub(super) fn start(&mut self, cx: &mut Context, index: &Index, link: LinkId, request: u64) {
         while self.requests.len() <= self.window
             && self.fetching.len() < UNSTORED_DOCUMENTS_MAX
@@ -157,7 +160,8 @@ impl Downloads {
         names
     }
 
-    /// Hands the answer to the oldest `Fetch` to the shell. Missing and malformed documents are refreshed instead.
+    /// Handles the answer to the oldest `Fetch` by passing its documents to the I/O layer. Missing and malformed
+    /// documents are queued to be opened and synced instead.
     pub(super) fn receive(&mut self, cx: &mut Context, logs: Vec<DocumentLog>) {
         if self.requests.is_empty() {
             return;
@@ -203,7 +207,7 @@ impl Downloads {
         cancelled
     }
 
-    /// Returns whether the document had a job.
+    /// Ends a document's download, and returns whether one was running.
     pub(super) fn end_job(&mut self, name: &DocumentName) -> bool {
         self.unblock(name);
         let bytes = self.fetching.remove(name);
@@ -219,7 +223,8 @@ impl Downloads {
         self.retry_at.get_or_insert(now + RETRY_DELAY_MIN);
     }
 
-    /// The documents whose retry is due. The delay doubles until a round has none.
+    /// Takes the documents whose download retry is due. The retry delay doubles each time, and is reset once there
+    /// is nothing to retry.
     pub(super) fn take_retries(&mut self, now: Time) -> Names {
         if self.retry_at.take_if(|at| now >= *at).is_none() {
             return Names::new();
@@ -234,8 +239,8 @@ impl Downloads {
     }
 }
 
-/// The version that a log builds; `None` if it is empty or has a gap. Only the headers are decoded,
-/// because the relay validated each delta before it stored it.
+/// The version that results from merging `deltas`; `None` if there are none or they have a gap. Only the headers
+/// are decoded, because the relay validated each delta before it stored it.
 fn version_of(deltas: &[Arc<[u8]>]) -> Option<VersionVector> {
     let mut version = VersionVector::new();
     for delta in deltas {

@@ -20,7 +20,7 @@ pub enum DocumentState {
     Purged,
     /// The user has no access to the document, and this device still has a copy.
     Forbidden,
-    /// The document is neither listed nor stored. The shell deletes its persisted entry.
+    /// The document is neither listed nor stored. The I/O layer deletes its persisted entry.
     Absent,
 }
 
@@ -42,15 +42,15 @@ impl DocumentState {
 pub enum ChangeKind {
     /// The document appeared.
     Created,
-    /// Its content changed, or became available on this device.
+    /// The document's content changed, or became available on this device.
     Changed,
-    /// It was deleted.
+    /// The document was deleted.
     Deleted,
-    /// It was deleted and is live again: restored, re-created, or edited concurrently.
+    /// The document was deleted and is live again: restored, re-created, or edited concurrently.
     Restored,
-    /// It was purged.
+    /// The document was purged (permanently deleted).
     Purged,
-    /// The user lost access to it, or the relay no longer lists it.
+    /// The user lost access to the document, or the relay no longer lists it.
     Removed,
 }
 
@@ -89,7 +89,7 @@ pub struct WorkspaceEntry {
     name: DocumentName,
     local: Option<LocalCopy>,
     pub(super) remote: Summary,
-    /// Whether the relay refused access. It only counts while the document is not listed.
+    /// Whether the relay refused access to the document. This is ignored while the document is in the relay's listing.
     pub(super) forbidden: bool,
 }
 
@@ -202,8 +202,8 @@ impl WorkspaceEntry {
         })
     }
 
-    /// Whether the copy differs from the relay's. Opening an unlisted copy either uploads it or reveals
-    /// why it is not listed.
+    /// Whether the local copy differs from the relay's and must be synced. This includes a copy that the relay
+    /// does not list, because opening it either uploads it or reveals why it is not listed.
     pub fn is_stale(&self, keep: Keep) -> bool {
         match (self.local, self.remote) {
             (None, Summary::Stored { .. }) => keep == Keep::All,

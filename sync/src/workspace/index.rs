@@ -1,4 +1,4 @@
-//! The entries of one workspace, with running totals and the changes that the shell has not taken.
+//! The entries of one workspace, with running totals and the changes that the I/O layer has not taken.
 
 use driftwood_crdt::ordered::BTreeMap;
 
@@ -12,11 +12,11 @@ use crate::workspace::entry::{DocumentState, WorkspaceChange, WorkspaceEntry};
 pub struct WorkspaceStatus {
     /// The number of live documents.
     pub documents: usize,
-    /// How many of them this device stores.
+    /// The number of live documents that this device stores.
     pub stored: usize,
-    /// Their total size on the relay.
+    /// The total size of the live documents on the relay.
     pub bytes: u64,
-    /// The part of `bytes` that belongs to stored documents.
+    /// The part of `bytes` that belongs to documents stored on this device.
     pub stored_bytes: u64,
     /// The number of queued and running downloads.
     pub pending: usize,
@@ -34,7 +34,8 @@ impl WorkspaceStatus {
         self.listed && self.pending == 0 && self.failed == 0
     }
 
-    /// Adds an entry to the totals (`sign` 1) or subtracts it (-1). Sizes come from the relay, so they may wrap.
+    /// Adds an entry to the totals (`sign` 1) or subtracts it (-1). Sizes come from the relay, so the totals use
+    /// wrapping arithmetic.
     fn count(&mut self, entry: &WorkspaceEntry, sign: isize) {
         if entry.state() != DocumentState::Live {
             return;
@@ -56,7 +57,7 @@ impl WorkspaceStatus {
 #[derive(Debug, Default)]
 pub(crate) struct Index {
     entries: BTreeMap<DocumentName, WorkspaceEntry>,
-    /// The changed entries, as they were when the shell last took the changes.
+    /// The previous value of each entry that has changed since the I/O layer last took the changes.
     previous: BTreeMap<DocumentName, WorkspaceEntry>,
     totals: WorkspaceStatus,
 }

@@ -20,9 +20,9 @@ use crate::workspace::downloads::Downloads;
 use crate::workspace::entry::{DocumentState, Keep, WorkspaceEntry};
 use crate::workspace::index::{Index, WorkspaceStatus};
 
-/// The length of the first sketch. It decodes about 40 changed documents.
+/// The number of symbols in the first set reconciliation sketch, enough to decode about 40 changed documents.
 const FIRST_SYMBOLS: usize = 128;
-/// How much longer each further sketch is.
+/// The factor by which the set reconciliation sketch grows after the relay has failed to decode it.
 const SKETCH_GROWTH: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,12 +41,13 @@ pub(crate) struct Workspace {
     pub(super) downloads: Downloads,
     /// The number of the last `Subscribe`, or 0.
     pub(super) request: u64,
-    /// Whether the shell has yet to be notified.
+    /// Whether the workspace has changed since the last `Event::Workspace`.
     pub(super) changed: bool,
     keep: Keep,
     phase: Phase,
     symbols: usize,
-    /// Entries to mark as missing when the running listing completes, unless one of its pages contains them.
+    /// Entries to mark as missing when the running listing completes, unless one of the relay's `Listing` messages
+    /// contains them.
     unconfirmed: BTreeSet<DocumentName>,
 }
 
@@ -134,7 +135,7 @@ impl Workspace {
         }
     }
 
-    /// Sends the requests and starts the jobs that are due. `link` is the relay, or `None` if there is none
+    /// Sends the requests and starts the downloads that are due. `link` is the relay, or `None` if there is none
     /// or it is busy.
     pub(super) fn advance(
         &mut self,
@@ -161,14 +162,15 @@ impl Workspace {
         }
     }
 
-    /// A new key for each request keeps a hash collision from persisting.
+    /// The hash key for set reconciliation. It differs for each request, so that a hash collision does not persist.
     fn key(&self, cx: &Context) -> u64 {
         mix(cx.config.node.0 ^ self.request)
     }
 
     fn subscribe(&mut self, cx: &mut Context, link: LinkId) {
         let key = self.key(cx);
-        // Beyond two symbols per entry, the whole listing is about as small as the sketch.
+        // Request the whole listing instead: beyond two symbols per entry, it is about as small as the set
+        // reconciliation sketch.
         if self.symbols > SUBSCRIBE_SYMBOLS_MAX.min(2 * self.index.entries().count()) {
             self.symbols = 0;
             self.unconfirm(key, &|_| true);
@@ -230,7 +232,8 @@ impl Workspace {
             ListingStatus::Restart => self.reset(None),
             ListingStatus::Forbidden => {
                 for entry in self.index.entries() {
-                    // An authorization endpoint may have granted an open document on its own.
+                    // Keep a document that is open and synced: an authorization endpoint may have granted access
+                    // to it individually, although the prefix is forbidden.
                     let is_shared =
                         entry.remote == Summary::Missing && uplink::is_synced(cx, entry.name());
                     if entry.remote != Summary::Purged && !is_shared {
@@ -258,7 +261,8 @@ impl Workspace {
         self.schedule(name);
     }
 
-    /// Records how the relay answered an Open of an unlisted copy.
+    /// Records whether the relay accepted or refused the `Open` message of a local document that is missing from
+    /// its listing.
     pub(super) fn on_open_result(&mut self, name: &DocumentName, refusal: Option<ErrorCode>) {
         self.changed = true;
         self.update(name, &|entry| {
@@ -273,7 +277,8 @@ impl Workspace {
         });
     }
 
-    /// A local edit starts no job, because the shell's outbox uploads it.
+    /// Records the version that this device stores. A local edit starts no sync here, because the I/O layer's
+    /// outbox uploads it.
     pub(super) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
         if self.update(name, &|entry| entry.set_stored(version)) && version.is_empty() {
             self.schedule(name);

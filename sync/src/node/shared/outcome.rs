@@ -1,7 +1,7 @@
 //! Applies a shared store's answer to a document.
 //!
-//! The relay validated its queued deltas against an earlier state. If the answer could change a verdict,
-//! the queue is rolled back and each delta passes through the ordinary checks again.
+//! The relay validated its queued deltas against an earlier state. If the answer could change the result of that
+//! validation, the queue is rolled back and each delta passes through the ordinary checks again.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ use crate::state::frame_cache::FrameCache;
 use crate::state::recovery::Notes;
 use crate::state::shared::{Queued, Waiters};
 
-/// Only compact deltas have fingerprints, and those are short.
+/// The longest delta from another relay that is decoded to record its fingerprint (a hash for fork detection).
+/// Only deltas in the compact encoding have fingerprints, and those are short.
 const FINGERPRINT_BYTES_MAX: usize = 256;
 
 impl Node {
@@ -64,7 +65,8 @@ impl Node {
         let has_lost_records = self.adopt(name, key, outcome);
         self.forward_committed(name, key, outcome, &committed);
         if has_lost_records {
-            // A client that was still downloading would otherwise wait forever for the lost changes.
+            // Announce the lower version in a new `Open` message. A client that was still downloading would
+            // otherwise wait forever for the lost changes.
             opens::reopen(&mut self.cx, key);
         }
         for queued in recheck {
@@ -110,8 +112,9 @@ impl Node {
         key
     }
 
-    /// Whether other relays' records could make a queued delta forged, outdated, redundant or over the replica
-    /// limit. A redundant one must not be appended, because it may hold content that has been erased since.
+    /// Whether the log records that other relays appended could make one of this relay's queued deltas
+    /// unauthorized, outdated, redundant or over the replica limit. A redundant one must not be appended, because
+    /// it may hold content that has been erased since.
     fn invalidates_queue(&self, key: DocumentKey, outcome: &Outcome) -> bool {
         if outcome.reset || !outcome.owners.is_empty() {
             return true;
@@ -136,7 +139,8 @@ impl Node {
             .resize(&mut self.cx, key, |size| size.saturating_sub(bytes));
         if let Some(document) = self.cx.documents.get_mut(key) {
             document.version = document.durable.clone();
-            // The fingerprint of a dropped delta would contradict the one that the store has.
+            // Forget the fingerprints (hashes for fork detection) of the dropped deltas, which could conflict with
+            // the deltas that the store has.
             document.fingerprints.forget(queue.iter().map(|it| &it.to));
             for (replica, _) in queue.iter().filter_map(|it| it.claim.as_ref()) {
                 document.authors.remove(replica);
@@ -183,7 +187,8 @@ impl Node {
         for (replica, principal) in &outcome.owners {
             ownership::bind(&mut self.cx, name, *replica, Arc::clone(principal));
         }
-        // The loser of a race for a replica ID must not get an acknowledgement for the winner's dots.
+        // If two users claimed the same replica ID through different relays, disconnect the one who lost, so that
+        // it gets no acknowledgement for the winner's changes.
         let peers = self
             .cx
             .documents
@@ -199,7 +204,8 @@ impl Node {
         has_lost_records
     }
 
-    /// Forwards and acknowledges other relays' records and the appended one.
+    /// Forwards and acknowledges the newly committed deltas: those of other relays, and those that this relay has
+    /// just appended.
     fn forward_committed(
         &mut self,
         name: &DocumentName,
@@ -223,7 +229,7 @@ impl Node {
             forward::broadcast(cx, key, &it.delta, &it.from, &it.to, it.origin);
             version.merge(&it.to);
         }
-        // This also retries the loads that have failed.
+        // Raising the durable version also retries the storage reads that have failed.
         self.flushed(name, &version);
         if !outcome.version.is_empty() {
             ownership::request_withheld(&mut self.cx, key);
@@ -236,8 +242,9 @@ impl Node {
         }
     }
 
-    /// Validates a rolled-back delta again. Returns it if it is committed, by an exchange whose outcome was
-    /// unknown or by another relay. The delta of a closed link is dropped; it was never acknowledged.
+    /// Validates a rolled-back delta again. Returns the delta if it is already in the store, appended by another
+    /// relay or by an earlier request whose outcome was unknown. The delta of a closed link is dropped; it was
+    /// never acknowledged.
     fn check_again(
         &mut self,
         name: &DocumentName,
@@ -249,7 +256,7 @@ impl Node {
         }
         if let Some(link) = queued.origin {
             let channel = self.cx.peer_mut(link, key)?.their_channel?;
-            // Its size has been admitted already.
+            // This delta has already passed the size limits, so it is not measured again.
             self.delta_arrived(
                 link,
                 channel,
@@ -263,7 +270,7 @@ impl Node {
         None
     }
 
-    /// Tells the shell about the deltas that this relay has committed.
+    /// Tells the I/O layer about the deltas that this relay has committed.
     fn announce(&mut self, name: &DocumentName, committed: &[Queued]) {
         let Some(store) = self.cx.shared.as_mut().filter(|_| !committed.is_empty()) else {
             return;
@@ -285,7 +292,7 @@ impl Node {
             self.resume_open(link, name);
         }
         for (link, deltas) in waiters.loads {
-            // The store has lost or purged any deltas that are still unread.
+            // Send only the deltas that this relay has now read from the log. The store has lost or purged the others.
             let deltas = self.already_read(name, &deltas);
             catch_up::loaded(&mut self.cx, link, name, deltas);
         }
@@ -294,12 +301,12 @@ impl Node {
     }
 
     fn resume_open(&mut self, link: LinkId, name: &DocumentName) {
-        // If access changed during the read, the Open has been refused or waits for a decision.
+        // If access changed during the read, the `Open` message has been refused or waits for a decision.
         let right = self.cx.links.get(&link).and_then(|it| it.right(name));
         if right.is_none() || access::needs_decision(&self.cx, link, name) {
             return;
         }
-        // A newer Open has replaced the one that this exchange was for.
+        // While the store was being read, the client sent a newer `Open` message, which waits for the next read.
         let tracking = self.cx.documents.by_name(name).and_then(Document::tracking);
         if tracking.is_some_and(|it| it.waiters.opens.contains(&link)) {
             return;

@@ -104,7 +104,8 @@ fn read_changes(input: &mut Reader<'_>) -> Result<FeedPage, DecodeError> {
         1 => true,
         _ => return Err(input.error("invalid `more` flag")),
     };
-    // An entry takes at least 11 bytes: the increment of the feed number, the name's length, the name and a digest.
+    // An entry takes at least 11 bytes: the increment of its position in the change feed, the name's length, the
+    // name and a digest.
     let count = input.count(usize::MAX, "documents", 11)?;
     let mut documents = Vec::with_capacity(count);
     let mut last = after;
@@ -187,7 +188,7 @@ fn read_marks(input: &mut Reader<'_>) -> Result<PurgeRecords, DecodeError> {
     })
 }
 
-/// Messages, stores and backups share this encoding.
+/// Protocol messages, stores and backups all use this encoding of a purge record.
 impl PurgeRecord {
     /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
@@ -223,7 +224,7 @@ impl PurgeRecord {
         let mut id = [0; 16];
         id.copy_from_slice(input.raw(16)?);
         let count = input.varint()?;
-        // A count near overflow could never be superseded.
+        // Reject a count near overflow, because no later record could have a higher count and replace it.
         if count == 0 || count > u64::MAX / 2 {
             return Err(input.error("purge record count out of range"));
         }
