@@ -108,7 +108,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn unacknowledged_parts_fill_the_window_until_they_expire() {
+    fn unacknowledged_parts_count_as_in_flight_until_they_time_out() {
         let (mut flow, start) = (CongestionWindow::default(), Time::from_millis(0));
         let (silent, other) = (1, 2);
         flow.sent(silent, (WINDOW_FIRST, WINDOW_FIRST), start);

@@ -111,7 +111,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn behaves_like_a_plain_version_vector(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
+        fn peer_version_behaves_like_a_plain_version_vector(steps in prop::collection::vec((entries(), any::<bool>()), 1..12)) {
             let mut now = VersionVector::new();
             let mut known = Weak::new();
             let mut held = [PeerVersion::default(), PeerVersion::default()];

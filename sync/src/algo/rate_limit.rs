@@ -219,7 +219,7 @@ mod tests {
     const AT: Time = Time::from_millis(5_000);
 
     #[test]
-    fn a_bucket_warns_below_zero_and_is_exhausted_one_burst_lower() {
+    fn token_bucket_warns_after_one_burst_and_is_exhausted_after_two() {
         let pace = Rate {
             per_second: 10,
             burst: 100,
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn only_full_buckets_are_evicted() {
+    fn only_fully_refilled_token_buckets_are_evicted() {
         let limits = Limits::default();
         let mut meters = RateLimiter::default();
         let busy = RateScope::Principal("busy".into());
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn an_exhausted_limit_affects_only_its_scope() {
+    fn exhausted_limit_blocks_only_the_same_user_or_address() {
         let allowance = RateLimit {
             changes: Rate::of(1),
             bytes: Rate::of(1_000),

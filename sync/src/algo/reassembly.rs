@@ -112,7 +112,10 @@ impl Reassembly {
             self.partials.remove(subject);
             return Assembled::Wait;
         }
-        let partial = self.partials.remove(subject).expect("it was just added to");
+        let partial = self
+            .partials
+            .remove(subject)
+            .expect("the transfer was inserted above");
         if fnv1a(&partial.bytes) == subject.hash {
             Assembled::Whole(partial.bytes)
         } else {
@@ -257,7 +260,7 @@ mod tests {
     const NOW: Time = Time::from_millis(1_000);
 
     fn subject(bytes: &[u8]) -> TransferId {
-        let document = DocumentName::new("a").expect("a short name");
+        let document = DocumentName::new("a").expect("the document name is valid");
         TransferId {
             document,
             hash: fnv1a(bytes),
@@ -335,7 +338,7 @@ mod tests {
             Assembled::Continue { held: 90 }
         );
         let mut of_another = |link, count| {
-            let document = DocumentName::new("b").expect("a short name");
+            let document = DocumentName::new("b").expect("the document name is valid");
             let subject = TransferId {
                 document,
                 ..subject(&[2; 100])
@@ -352,7 +355,7 @@ mod tests {
             Assembled::Continue { held: 99 },
             "a mesh link is exempt from the global limit"
         );
-        assembly.forget(&DocumentName::new("b").expect("a short name"));
+        assembly.forget(&DocumentName::new("b").expect("the document name is valid"));
         assert_eq!(
             take(&mut assembly, 3, 2, 80),
             Assembled::Wait,
@@ -391,7 +394,8 @@ mod tests {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let mut begin = |link, number: usize| {
             let subject = TransferId {
-                document: DocumentName::new(&number.to_string()).expect("a short name"),
+                document: DocumentName::new(&number.to_string())
+                    .expect("the document name is valid"),
                 ..subject(&[7; 2])
             };
             assembly.take(&subject, (LinkId(link), false), (0, &[7]), NOW, &limits)

@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn the_hash_is_siphash() {
+    fn siphash_matches_the_reference_test_vector() {
         // The test vector from the appendix of the `SipHash` paper: the message is the bytes 0 to 14, and the key
         // is the bytes 0 to 15.
         let key = [0x0706_0504_0302_0100, 0x0f0e_0d0c_0b0a_0908];
@@ -193,8 +193,8 @@ mod tests {
     }
 
     #[test]
-    fn an_item_depends_on_name_digest_and_key() {
-        let name = |text: &str| DocumentName::new(text).expect("a name");
+    fn item_hash_depends_on_document_name_version_digest_and_key() {
+        let name = |text: &str| DocumentName::new(text).expect("the document name is valid");
         let items = [
             SECRET.item(&name("a"), 1),
             SECRET.item(&name("b"), 1),
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn decoding_overhead_matches_the_paper() {
+    fn symbols_needed_per_difference_stay_within_expected_bounds() {
         for (differ, most) in [(0, 1.0), (1, 1.0), (10, 3.0), (100, 1.8), (1_000, 1.5)] {
             let common = (0..5_000).map(mix);
             let more = (10_000..10_000 + differ).map(mix);
@@ -275,7 +275,7 @@ mod tests {
         }
 
         #[test]
-        fn incremental_updates_equal_a_rebuild(
+        fn incrementally_updated_sketch_equals_a_rebuilt_sketch(
             steps in proptest::collection::vec(0..20u64, 0..100),
         ) {
             let mut kept = Sketch::new(SECRET, 64);

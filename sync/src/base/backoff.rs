@@ -83,7 +83,7 @@ mod tests {
     use wasm_bindgen_test::wasm_bindgen_test as test;
 
     #[test]
-    fn doubles_up_to_the_cap_within_its_jitter() {
+    fn delay_doubles_up_to_the_cap_within_jitter_bounds() {
         for seed in 0..100 {
             let mut backoff = Backoff::new(seed);
             for step in [250, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000] {

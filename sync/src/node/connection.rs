@@ -133,7 +133,7 @@ impl Node {
             .cx
             .links
             .get_mut(&link)
-            .expect("the message came on this link");
+            .expect("the link that delivered the message exists");
         let relays = (self.cx.config.role(), hello.role) == (Role::Relay, Role::Relay);
         if session.kind == LinkKind::Down && relays {
             session.kind = LinkKind::Mesh;

@@ -341,7 +341,7 @@ impl Node {
         let span = match self.cx.config.role() {
             Role::Client => Delta::span(&bytes),
             Role::Relay => Delta::decode_within(&bytes, usize::MAX).map(|decoded| {
-                let (delta, size) = decoded.expect("the size has no limit");
+                let (delta, size) = decoded.expect("no decoded size exceeds usize::MAX");
                 fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
                 if !self.cx.is_shared() {
                     self.admission

@@ -42,7 +42,11 @@ impl Node {
             .documents
             .key(name)
             .unwrap_or_else(|| self.cx.documents.add(name.clone()));
-        let document = self.cx.documents.get_mut(key).expect("just found or made");
+        let document = self
+            .cx
+            .documents
+            .get_mut(key)
+            .expect("the document was found or added above");
         let again = std::mem::replace(&mut document.open, true);
         document.version.merge(version);
         document.durable.merge(version);
@@ -320,7 +324,11 @@ impl Node {
             }
         }
         let key = known.unwrap_or_else(|| self.cx.documents.add(name.clone()));
-        let document = self.cx.documents.get_mut(key).expect("just found or made");
+        let document = self
+            .cx
+            .documents
+            .get_mut(key)
+            .expect("the document was found or added above");
         document.open |= self.cx.config.role() == Role::Relay;
         let peer = document.peers.entry(link).or_default();
         session.documents.insert(key);

@@ -192,7 +192,7 @@ impl Feed {
             let sketch = self.sketch_under(cx, cx.config.secret(), len).0;
             self.sketch = Some(sketch);
         }
-        self.sketch.as_ref().expect("just made")
+        self.sketch.as_ref().expect("the sketch was built above")
     }
 
     /// Builds a set reconciliation sketch of all documents with the given hash key, and also returns each

@@ -104,7 +104,7 @@ pub(crate) fn release(cx: &mut Context, key: DocumentKey) {
         {
             break;
         }
-        let unsent = document.unsent.pop_front().expect("there is a first one");
+        let unsent = document.unsent.pop_front().expect("the queue is not empty");
         broadcast(
             cx,
             key,

@@ -356,10 +356,10 @@ mod tests {
 
     /// Per-reader state must not grow with the number of authors, because every flush scans it.
     #[test]
-    fn reader_state_does_not_grow_with_authors() {
+    fn per_reader_state_does_not_grow_with_the_number_of_authors() {
         let many = (1..=1_000).map(|id| (ReplicaId::new(id), 7));
         let version: VersionVector = many.collect();
-        let document = DocumentName::new("board").expect("a name");
+        let document = DocumentName::new("board").expect("the document name is valid");
         let mut relay = Node::new(Config::new(Role::Relay, NodeId(1)));
         let open = Input::Open {
             document: document.clone(),
@@ -394,7 +394,11 @@ mod tests {
         for input in inputs {
             relay.handle(Time::from_millis(1), input).for_each(drop);
         }
-        let document = relay.cx.documents.by_name(&document).expect("it is open");
+        let document = relay
+            .cx
+            .documents
+            .by_name(&document)
+            .expect("the document is open");
         assert_eq!(document.shared.strong_count(), 3);
         for peer in document.peers.values() {
             assert_eq!(peer.owed_replicated.replicas.len(), 1);

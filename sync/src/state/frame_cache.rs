@@ -78,11 +78,11 @@ mod tests {
     use crate::state::document::Documents;
 
     fn key() -> DocumentKey {
-        Documents::default().add(DocumentName::new("trip").expect("a name"))
+        Documents::default().add(DocumentName::new("trip").expect("the document name is valid"))
     }
 
     #[test]
-    fn a_frame_is_reused_until_it_is_evicted() {
+    fn cached_frame_is_reused_until_it_is_evicted() {
         let (mut frames, key) = (FrameCache::default(), key());
         let delta: Arc<[u8]> = vec![7; 100].into();
         let first = frames.of(key, &delta);

@@ -64,7 +64,7 @@ impl HeaderTable {
 
 /// Encodes a compact delta without its header.
 pub(crate) fn next(channel: DocumentKey, step: &[u8]) -> Frame {
-    let step = OpHeader::strip(step).expect("it has a header");
+    let step = OpHeader::strip(step).expect("a compact delta has a header");
     let step = step.into();
     Message::Next { channel, step }.encode()
 }

@@ -122,7 +122,7 @@ mod tests {
 
     /// Notes are stored, so their text must not change.
     #[test]
-    fn notes_keep_their_text() {
+    fn recovery_notes_have_a_stable_text_encoding() {
         let (replica, time) = (ReplicaId::new(7), Time::from_millis(1_500));
         for (note, text) in [
             (Note::Rollback(time), "\0note rollback 0 1500"),
