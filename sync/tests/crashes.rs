@@ -18,7 +18,7 @@ fn fuzz_corpus_passes_all_checks() {
     replay::all(&TARGETS);
 }
 
-/// The limit is for one file in a debug build.
+/// The instruction limit applies to each corpus file separately, in a debug build.
 #[test]
 #[ignore = "needs valgrind"]
 fn corpus_stays_within_instruction_limit_needs_valgrind() {
@@ -33,7 +33,7 @@ fn corpus_stays_within_instruction_limit_needs_valgrind() {
     });
 }
 
-/// Writes the seed corpus: the golden messages, and a delta in parts.
+/// Writes the fuzzers' seed corpus: the messages from the test vectors, and a delta split into `Part` messages.
 #[test]
 #[ignore = "writes fuzz/corpus"]
 fn write_seeds() {

@@ -40,7 +40,7 @@ pub(crate) fn message(bytes: &[u8]) {
     }
 }
 
-/// Drives a relay with two links through the steps that `bytes` encodes. See [`Step::read`].
+/// Drives a relay with two client connections through the actions that `bytes` encodes. See [`Step::read`].
 pub(crate) fn parts(bytes: &[u8]) {
     bounded(bytes.len(), PARTS_FACTOR, || {
         let mut relay = Relay::new();
@@ -52,15 +52,17 @@ pub(crate) fn parts(bytes: &[u8]) {
     });
 }
 
-/// The factor is large because two input bytes can make the relay hold and forward a delta of 2 KB.
+/// The allocation limit of the `parts` check, per input byte. It is large because two input bytes can make the relay
+/// buffer and forward a delta of 2 KB.
 const PARTS_FACTOR: usize = 16 << 10;
 
-/// One action decoded from the fuzz input. The `u64` selects the link.
+/// One action decoded from the fuzz input. The `u64` in a variant selects one of the two client connections.
 #[derive(Clone, Copy)]
 enum Step<'a> {
     /// A message of arbitrary bytes.
     Raw(u64, &'a [u8]),
-    /// A part of a valid delta: its scaled offset and length, and whether its hash is wrong.
+    /// The client sends a slice of a valid delta. The fields are the connection, the scaled offset, the scaled length,
+    /// and whether to send a wrong hash.
     Part(u64, u8, u8, bool),
     /// The link disconnects and reconnects.
     Again(u64),

@@ -1,4 +1,5 @@
-//! Deferred Opens, access changes and notices between relays.
+//! Tests of access that is decided per document (an `Open` waits for the decision), of access changes, and of notices
+//! that relays broadcast to each other.
 
 use std::time::Duration;
 
@@ -12,7 +13,8 @@ const RELAY: usize = 0;
 const OWNER: usize = 1;
 const GUEST: usize = 2;
 
-/// The owner has written to `plan`. The guest, whose token grants nothing, waits for it.
+/// Returns a simulation in which the owner has edited the document `plan`. A guest, whose token grants no rights, has
+/// opened `plan` and waits for the relay's access decision.
 fn waiting_guest(seed: u64) -> World {
     let mut world = World::new(seed);
     (world.guarded, world.lanes) = (true, seed % 2 == 1);
@@ -37,7 +39,7 @@ fn grant(world: &mut World, document: &str, right: Option<Right>) {
 }
 
 #[test]
-fn a_deferred_open_delays_no_other_document() {
+fn pending_access_decision_does_not_delay_other_documents() {
     let mut world = waiting_guest(0);
     let link = world.link_between(GUEST, RELAY).unwrap();
     assert_eq!(
@@ -63,7 +65,7 @@ fn a_deferred_open_delays_no_other_document() {
 }
 
 #[test]
-fn access_follows_every_change_without_a_reconnect() {
+fn access_changes_take_effect_without_a_reconnect() {
     for seed in 0..20 {
         let mut world = waiting_guest(seed);
         for _ in 0..20 {
@@ -96,7 +98,7 @@ fn access_follows_every_change_without_a_reconnect() {
 }
 
 #[test]
-fn revocation_tells_the_client_why() {
+fn client_receives_the_reason_when_access_is_revoked() {
     let mut world = waiting_guest(0);
     let reason = |world: &World| world.hosts[GUEST].last_error.unwrap().denial();
     grant(&mut world, "plan", Some(Right::Write));
@@ -112,7 +114,7 @@ fn revocation_tells_the_client_why() {
 }
 
 #[test]
-fn an_unavailable_decision_fails_closed_and_loses_no_edit() {
+fn authorization_outage_suspends_sync_without_losing_edits() {
     let mut world = waiting_guest(0);
     grant(&mut world, "plan", Some(Right::Write));
     let link = world.link_between(GUEST, RELAY).unwrap();
@@ -135,7 +137,7 @@ fn an_unavailable_decision_fails_closed_and_loses_no_edit() {
 }
 
 #[test]
-fn a_decision_survives_a_new_token_but_not_closing_the_document() {
+fn granted_access_survives_token_renewal_but_ends_when_the_document_closes() {
     let mut world = waiting_guest(0);
     let (plan, link) = (name("plan"), world.link_between(GUEST, RELAY).unwrap());
     grant(&mut world, "plan", Some(Right::Write));
@@ -148,7 +150,7 @@ fn a_decision_survives_a_new_token_but_not_closing_the_document() {
     world.type_text(GUEST, "plan", "g");
     world.settle();
     world.check_converged("plan");
-    // First an open document is closed, then a parked one.
+    // The first iteration closes an open document. The second closes one whose `Open` still waits for an access decision.
     for _ in 0..2 {
         world.input(
             GUEST,
@@ -167,7 +169,7 @@ fn a_decision_survives_a_new_token_but_not_closing_the_document() {
 }
 
 #[test]
-fn a_notice_reaches_each_relay_once_even_after_a_short_partition() {
+fn broadcast_reaches_each_relay_once_even_after_a_short_partition() {
     let mut world = World::new(1);
     let relays = [(); 5].map(|()| world.relay());
     let link = |world: &mut World, from, to| {

@@ -15,7 +15,7 @@ const STEPS: usize = 400;
 
 struct Shape {
     relays: usize,
-    /// Whether relay n is linked with all others, or only with n + 1.
+    /// If true, every relay connects to every other relay. If false, the relays form a chain.
     full: bool,
     clients: usize,
     tabs: bool,
@@ -28,7 +28,7 @@ fn build(seed: u64, shape: &Shape) -> World {
     world.guarded = shape.guarded;
     world.lanes = seed % 4 >= 2;
     if seed.is_multiple_of(3) {
-        // With these limits, nearly every delta is sent in parts.
+        // With these limits, nearly every delta is split into several `Part` messages.
         world.setup = |config| {
             config.limits.chunk_bytes = 60;
             config.limits.part_bytes = 25;
@@ -238,10 +238,10 @@ fn run(seed: u64, shape: &Shape) {
     );
 }
 
-/// Fewer on WebAssembly, where the test only needs to show that the code runs.
+/// The default number of seeds to simulate. It is lower on WebAssembly, where the test only needs to show that the code runs.
 const WORLDS: u64 = if cfg!(target_arch = "wasm32") { 10 } else { 40 };
 
-/// Runs `DRIFTWOOD_WORLDS` seeds. The default, [`WORLDS`], takes a few seconds.
+/// Runs one simulation per seed. `DRIFTWOOD_WORLDS` sets the number of seeds; the default, [`WORLDS`], takes a few seconds.
 fn run_all(shape: &Shape) {
     let worlds = std::env::var("DRIFTWOOD_WORLDS").map_or(WORLDS, |count| count.parse().unwrap());
     for seed in 0..worlds {
@@ -251,7 +251,7 @@ fn run_all(shape: &Shape) {
 }
 
 #[test]
-fn one_relay() {
+fn clients_of_one_relay_converge() {
     run_all(&Shape {
         relays: 1,
         full: true,
@@ -262,7 +262,7 @@ fn one_relay() {
 }
 
 #[test]
-fn one_relay_with_tabs() {
+fn directly_connected_tabs_on_one_relay_converge() {
     run_all(&Shape {
         relays: 1,
         full: true,
@@ -273,7 +273,7 @@ fn one_relay_with_tabs() {
 }
 
 #[test]
-fn two_relays() {
+fn clients_of_two_relays_converge() {
     run_all(&Shape {
         relays: 2,
         full: true,
@@ -284,7 +284,7 @@ fn two_relays() {
 }
 
 #[test]
-fn a_chain_of_relays() {
+fn clients_of_a_relay_chain_converge() {
     run_all(&Shape {
         relays: 3,
         full: false,
@@ -295,7 +295,7 @@ fn a_chain_of_relays() {
 }
 
 #[test]
-fn a_full_mesh() {
+fn clients_of_a_full_relay_mesh_converge() {
     run_all(&Shape {
         relays: 3,
         full: true,
@@ -306,7 +306,7 @@ fn a_full_mesh() {
 }
 
 #[test]
-fn one_relay_with_authentication() {
+fn authenticated_clients_of_one_relay_converge() {
     run_all(&Shape {
         relays: 1,
         full: true,
@@ -317,7 +317,7 @@ fn one_relay_with_authentication() {
 }
 
 #[test]
-fn a_mesh_with_authentication() {
+fn authenticated_clients_of_a_relay_mesh_converge() {
     run_all(&Shape {
         relays: 3,
         full: true,

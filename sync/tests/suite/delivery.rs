@@ -10,7 +10,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 use crate::lone::{a_delta, hello, sent, Relay, LINK};
 use crate::world::{name, World};
 
-/// Relay 0 holds one delta of about `letters` bytes. The delta limit is 20,000 bytes.
+/// Returns a simulation whose relay (host 0) stores one delta of about `letters` bytes. The delta size limit is 20,000 bytes.
 fn relay_with(letters: usize) -> World {
     let mut world = World::new(1);
     world.setup = |it| (it.limits.delta_bytes, it.limits.assembly_bytes) = (20_000, 40_000);
@@ -36,7 +36,7 @@ fn relay_with(letters: usize) -> World {
 }
 
 #[test]
-fn a_document_above_the_limits_reaches_a_new_peer_and_a_new_device() {
+fn stored_document_above_the_size_limits_still_syncs_to_new_relays_and_clients() {
     let mut world = relay_with(300_000);
     let peer = world.relay();
     world.hosts[peer]
@@ -68,7 +68,7 @@ fn a_document_above_the_limits_reaches_a_new_peer_and_a_new_device() {
 }
 
 #[test]
-fn an_undeliverable_document_is_an_error_and_never_synced() {
+fn document_too_large_to_send_reports_an_error_and_never_counts_as_synced() {
     let mut world = relay_with(500_000);
     let reader = world.client(&[0], "album");
     world.connect_all();
@@ -83,7 +83,7 @@ fn an_undeliverable_document_is_an_error_and_never_synced() {
 }
 
 #[test]
-fn an_older_client_gets_an_error_code_that_it_knows() {
+fn older_client_gets_a_backward_compatible_error_code() {
     let mut relay = Relay::with(|it| it.limits.delta_bytes = 10);
     relay.say(&hello());
     let (document, (_, version)) = (name("album"), Delta::span(&a_delta()).unwrap());
@@ -109,7 +109,7 @@ fn an_older_client_gets_an_error_code_that_it_knows() {
 }
 
 #[test]
-fn synced_requires_a_merge_but_not_a_working_disk() {
+fn client_reports_synced_only_after_merging_even_if_its_disk_is_full() {
     let mut world = relay_with(10);
     let [refusing, full] = [(); 2].map(|()| world.client(&[0], "album"));
     world.hosts[refusing].refuses = true;
@@ -123,7 +123,7 @@ fn synced_requires_a_merge_but_not_a_working_disk() {
 }
 
 #[test]
-fn relay_and_client_warn_once_at_three_quarters_of_the_replica_ids() {
+fn relay_and_client_warn_once_at_75_percent_of_the_replica_limit() {
     let mut world = World::new(1);
     world.setup = |it| it.limits.replicas = 8;
     let relay = world.relay();
@@ -155,7 +155,7 @@ fn relay_and_client_warn_once_at_three_quarters_of_the_replica_ids() {
 }
 
 #[test]
-fn control_messages_match_their_vectors_and_reject_other_lengths() {
+fn control_messages_match_test_vectors_and_reject_wrong_lengths() {
     let messages = [
         Control::Status {
             about: 1,

@@ -1,4 +1,5 @@
-//! The workspace side of the in-memory shell: it runs download jobs, persists entries and answers reads.
+//! Workspace support (syncing all documents under a name prefix) for simulated hosts. It runs a client's download jobs,
+//! persists its document list, and serves a relay's document reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,13 +18,13 @@ pub(crate) const PREFIX: &str = "notes/";
 pub(crate) struct Device {
     keep: Option<Keep>,
     persisted: BTreeMap<DocumentName, Vec<u8>>,
-    /// Documents that stay open until they are synced and uploaded. The value is true for a
-    /// workspace job.
+    /// Documents that stay open only until they are synced and uploaded. The value is true if the workspace requested
+    /// the sync and must be notified when it ends.
     background: BTreeMap<DocumentName, bool>,
     pub(crate) changes: Vec<(String, ChangeKind)>,
     pub(crate) refreshes: usize,
     pub(crate) disk_is_full: bool,
-    /// On a relay, the response of its authorization endpoint.
+    /// On a relay, the access right that its simulated authorization endpoint returns.
     pub(crate) endpoint: Option<Right>,
 }
 
@@ -90,7 +91,7 @@ impl World {
         self.type_text(host, document, text);
     }
 
-    /// Applies `deletion::delete` or `deletion::restore`.
+    /// Deletes or restores a document on `host`. `marker` is `deletion::delete` or `deletion::restore`.
     pub(crate) fn mark(
         &mut self,
         host: usize,
@@ -146,7 +147,8 @@ impl World {
         self.job_done(host, &name, true);
     }
 
-    /// Handles a host's events and closes its finished documents. Returns whether there was any work.
+    /// Handles a host's events, and closes the background documents that have finished syncing. Returns whether there
+    /// was any work.
     pub(crate) fn serve(&mut self, host: usize) -> bool {
         let events = std::mem::take(&mut self.hosts[host].events);
         let had_events = !events.is_empty();
@@ -176,7 +178,8 @@ impl World {
             }
         }
         let shell = &self.hosts[host];
-        // The shell has no outbox here, so an upload that a close interrupts is left to the workspace.
+        // The simulated client does not track unsent changes of closed documents. If closing a document interrupts its
+        // upload, the workspace sync must finish that upload.
         let is_over = |name: &&DocumentName| {
             shell.jobs.is_empty() && (shell.node.is_synced(name) || shell.node.is_refused(name))
         };
@@ -210,7 +213,7 @@ impl World {
         had_events || !finished.is_empty()
     }
 
-    /// Runs the world and its shells for this many seconds.
+    /// Runs the simulation for `seconds`, and handles every host's workspace events twice a second.
     pub(crate) fn serve_for(&mut self, seconds: u64) {
         for _ in 0..seconds * 2 {
             self.run(Duration::from_millis(500));

@@ -1,7 +1,8 @@
-//! Tabs that show each other's changes before they are stored, and crash at random.
+//! Simulates browser tabs that crash at random and exchange *early changes*: changes that their author has not stored yet.
 //!
-//! The nodes are real. The ID pool, the Web Locks and the guards of `wasm/src/runtime/client/early_changes.rs` are a
-//! model. A crashed tab is replaced at once, by one that reads what any tab has stored.
+//! The sync nodes are real. The pool of replica IDs, the Web Locks and the guards of
+//! `wasm/src/runtime/client/early_changes.rs` are modelled. A crashed tab is replaced at once by a new tab, which loads
+//! everything that any tab has stored.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,7 +19,7 @@ const NOTE: &str = "note";
 const TABS: usize = 3;
 const STEPS: usize = 400;
 
-/// The rules that the tabs follow. The tests show that each one is needed.
+/// Which safeguards against dot reuse the simulated tabs apply. The tests show that each safeguard is needed.
 #[derive(Clone, Copy, PartialEq)]
 enum Rules {
     All,
@@ -27,7 +28,7 @@ enum Rules {
     ReleaseBeforeStoring,
 }
 
-/// One lifetime of a tab.
+/// One browser tab, from its start until it crashes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Session {
     host: usize,
@@ -60,9 +61,10 @@ struct Browser {
     sessions: Vec<Session>,
     pool: Vec<ReplicaId>,
     guards: Vec<Guard>,
-    /// Messages keep their order only between two tabs, and outlive their sender.
+    /// The undelivered messages for each sender and receiver. Order is kept only within such a pair, and messages are
+    /// still delivered after their sender crashes.
     in_flight: BTreeMap<(Session, Session), VecDeque<Message>>,
-    /// The number of changes that another tab merged before their regular message arrived.
+    /// The number of changes that a tab merged before their author had stored them and sent them through normal sync.
     merged_early: usize,
 }
 
@@ -193,7 +195,8 @@ impl Browser {
         Ok(())
     }
 
-    /// Grants a guard its lock, or lets it release the lock.
+    /// Advances a random `Guard`, which is one tab's lock on another tab's replica ID. The guard acquires the lock once
+    /// no tab uses that ID, and releases it once the changes received under that ID are stored.
     fn advance_guard(&mut self) {
         if self.guards.is_empty() {
             return;
@@ -227,7 +230,7 @@ impl Browser {
 
     fn crash_and_replace(&mut self, index: usize) -> Result<(), DotReused> {
         let Session { host, lease, .. } = self.sessions[index];
-        // The siblings notice only after a timeout.
+        // Drop the connections silently: the other tabs notice the crash only after a timeout.
         for other in self.sessions.clone() {
             if let Some(link) = self.world.link_between(host, other.host) {
                 self.world.sever(link);
@@ -313,7 +316,7 @@ fn crashing_tabs_never_reuse_a_dot() {
 }
 
 #[test]
-fn dropping_any_rule_reuses_a_dot() {
+fn disabling_any_safeguard_lets_crashing_tabs_reuse_a_dot() {
     for rules in [
         Rules::WithoutLock,
         Rules::WithoutConfirmation,
@@ -324,7 +327,7 @@ fn dropping_any_rule_reuses_a_dot() {
 }
 
 #[test]
-fn an_early_change_is_ignored_after_a_gap_or_from_another_author() {
+fn unstored_change_from_a_tab_is_ignored_if_out_of_order_or_not_sent_by_its_author() {
     let mut browser = Browser::new(0, Rules::All);
     let [writer, reader, third] = browser.sessions[..] else {
         panic!("there are three tabs");

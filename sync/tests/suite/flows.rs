@@ -142,7 +142,7 @@ fn a_new_client_gets_the_content_and_reports_synced() {
 }
 
 #[test]
-fn a_gap_is_requested_once_and_filled() {
+fn missing_changes_are_requested_once_and_delivered() {
     let (mut world, relay, anna, ben) = three();
     // The relay's store loses the document while the node still holds its version.
     world.type_text(anna, "notes", "a");
@@ -226,7 +226,7 @@ fn typed_behind_what_is_forgotten(world: &mut World, forgets: usize, types: usiz
 }
 
 #[test]
-fn a_collected_tombstone_is_requested_by_its_dot() {
+fn garbage_collected_tombstone_is_refetched_when_a_delta_needs_it() {
     let (mut world, relay, anna, ben) = three();
     let link = world.link_between(ben, relay).unwrap();
     typed_behind_what_is_forgotten(&mut world, anna, ben, link);
@@ -242,7 +242,7 @@ fn a_collected_tombstone_is_requested_by_its_dot() {
 }
 
 #[test]
-fn a_client_recovers_the_tombstones_of_two_erased_texts() {
+fn client_refetches_tombstones_to_merge_edits_to_two_erased_texts() {
     let (mut world, relay, anna, ben) = three();
     let edit = |world: &mut World, host: usize, change: &dyn Fn(&mut driftwood_crdt::Edit<'_>)| {
         let effects = world.hosts[host].edit(world.now, &name("notes"), change);
@@ -271,7 +271,7 @@ fn a_client_recovers_the_tombstones_of_two_erased_texts() {
 }
 
 #[test]
-fn a_stale_load_does_no_harm() {
+fn outdated_store_read_result_is_ignored() {
     let (mut world, relay, anna, ben) = three();
     world.type_text(anna, "notes", "a");
     world.settle();
@@ -300,7 +300,7 @@ fn a_stale_load_does_no_harm() {
 }
 
 #[test]
-fn a_congested_link_gets_one_load_when_it_is_drained() {
+fn client_catches_up_with_one_store_read_after_congestion_ends() {
     let (mut world, relay, anna, ben) = three();
     let link = world.link_between(ben, relay).unwrap();
     world.input(relay, Input::Congested { link });
@@ -382,7 +382,7 @@ fn a_stalled_node_does_not_time_out_its_peer() {
 }
 
 #[test]
-fn siblings_sync_without_a_relay_and_learn_what_the_relay_saved() {
+fn offline_tab_syncs_and_gets_relay_acks_through_another_tab() {
     let mut world = World::new(2);
     let relay = world.relay();
     let online = world.client(&[relay], "notes");
@@ -400,7 +400,7 @@ fn siblings_sync_without_a_relay_and_learn_what_the_relay_saved() {
 }
 
 #[test]
-fn a_document_that_a_sibling_opened_before_is_synced_when_we_open_it() {
+fn document_already_open_in_another_tab_syncs_when_opened() {
     let mut world = World::new(3);
     let a = world.client(&[], "first");
     let b = world.client(&[], "second");
@@ -566,7 +566,7 @@ fn a_change_from_the_future_is_refused_until_the_clock_catches_up() {
 }
 
 #[test]
-fn a_new_client_downloads_a_log_of_many_deltas() {
+fn new_client_downloads_a_document_stored_as_many_deltas() {
     let (mut world, relay, anna, _) = three();
     for _ in 0..200 {
         world.type_text(anna, "notes", "a line of text\n");
@@ -580,7 +580,7 @@ fn a_new_client_downloads_a_log_of_many_deltas() {
 }
 
 #[test]
-fn a_document_over_the_limit_syncs_when_another_closes() {
+fn document_over_the_open_document_limit_syncs_when_another_closes() {
     let mut world = World::new(9);
     world.setup = |config| config.limits.documents = 2;
     let relay = world.relay();

@@ -1,4 +1,4 @@
-//! Amplification: clients whose small requests cause much work for the relay.
+//! Tests of amplification attacks, in which a client's small requests would cause much work for the relay.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use crate::world::name;
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
 #[test]
-fn a_congested_client_that_repeats_opens_is_disconnected() {
+fn client_that_floods_open_messages_on_a_congested_link_is_disconnected() {
     let mut relay = Relay::greeted();
     relay.open(1, "notes");
     let (channel, peer, count, state) = (1, NodeId(2), 1, Some(Arc::from(&b"here"[..])));
@@ -46,7 +46,7 @@ fn a_congested_client_that_repeats_opens_is_disconnected() {
 }
 
 #[test]
-fn closing_a_document_does_not_bypass_the_load_limit() {
+fn reopening_a_document_does_not_bypass_the_concurrent_load_limit() {
     let mut relay = Relay::greeted();
     let (document, own) = (name("notes"), None);
     let (_, version) = Delta::span(&a_delta()).unwrap();
@@ -77,7 +77,7 @@ fn closing_a_document_does_not_bypass_the_load_limit() {
         })
     };
     assert_eq!(loads(answer(Vec::new())), 1);
-    // The relay cannot tell which of the pending loads belongs to the last `Open`.
+    // The relay cannot match a finished load to a particular `Open`, so complete all pending loads.
     (1..16).for_each(|_| drop(answer(Vec::new())));
     let last = sent(&answer(vec![a_delta().into()]));
     assert!(matches!(last[..], [Message::Delta { .. }]), "{last:?}");

@@ -1,5 +1,5 @@
-//! An in-memory shell around a `Node`. Its disk can lose unflushed writes, and a client also holds
-//! documents.
+//! A simulated client or relay: a `Node` with an in-memory disk that can lose unflushed writes. A client also keeps its
+//! open documents in memory.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -49,8 +49,9 @@ pub(crate) struct Snapshot {
     owners: Vec<(DocumentName, ReplicaId, Arc<str>)>,
 }
 
-/// A token is the name of its principal. `guest` has no grants, and `relay…` is a relay.
-/// `NAME read PREFIX` and `NAME write PREFIX` narrow the default grant, which is write access to everything.
+/// Parses a test token, whose first word is the principal's name. `guest` gets no rights, and a name that starts with
+/// `relay` authenticates a relay. Other tokens may write every document, unless they have the form `NAME read PREFIX`
+/// or `NAME write PREFIX`.
 fn rights(token: &Token) -> Rights {
     let mut words = std::str::from_utf8(&token.0).unwrap().split(' ');
     let principal = words.next().unwrap();
@@ -69,13 +70,13 @@ fn rights(token: &Token) -> Rights {
     }
 }
 
-/// A network action that the world performs for a host.
+/// A network action that a host asks the simulated network (`World`) to perform.
 pub(crate) enum Effect {
     Send(LinkId, Option<Channel>, Frame),
     Close(LinkId, u16, ErrorCode),
 }
 
-/// Asynchronous work, which runs when the world schedules it.
+/// A host's pending asynchronous work. The simulation decides when it runs.
 pub(crate) enum Job {
     Flush(DocumentName),
     Load {
@@ -84,7 +85,7 @@ pub(crate) enum Job {
         since: VersionVector,
         anchors: Vec<Dot>,
     },
-    /// Measure a log for the delta that the node holds.
+    /// Compute the decoded size of the stored document, so that the node can check an incoming delta against the size limit.
     Measure(DocumentName),
     /// Delete all stored data of these documents.
     Purge(Vec<MarkId>),
@@ -160,7 +161,7 @@ impl Host {
         self.drain(now, outputs)
     }
 
-    /// Carries out outputs and everything that follows from them.
+    /// Executes the node's outputs, and feeds the resulting inputs back to it until none are left. Returns the network effects.
     pub(crate) fn drain(&mut self, now: Time, mut outputs: Vec<Output>) -> Vec<Effect> {
         let (mut effects, mut inputs) = (Vec::new(), VecDeque::new());
         loop {
@@ -267,7 +268,7 @@ impl Host {
         }
     }
 
-    /// A workspace message names only documents that the receiver's current token covers.
+    /// Asserts that an outgoing listing or download names only documents that the receiver's current token may access.
     fn check_disclosure(&self, link: LinkId, frame: &[u8]) {
         let names: Vec<DocumentName> = match WorkspaceMessage::decode(frame).unwrap() {
             Some(WorkspaceMessage::Listing { entries, .. }) => {
@@ -487,7 +488,7 @@ impl Host {
         )
     }
 
-    /// Flushes and closes a document on a client.
+    /// Flushes a document to a client's disk and closes it.
     pub(crate) fn shut(&mut self, now: Time, document: &DocumentName) -> Vec<Effect> {
         let log = self.disk.entry(document.clone()).or_default();
         log.flushed = log.deltas.len();

@@ -166,7 +166,7 @@ fn a_missing_or_invalid_token_closes_the_link() {
 }
 
 #[test]
-fn a_message_before_admission_closes_the_link() {
+fn message_before_authentication_completes_closes_the_link() {
     let mut relay = Guarded::new();
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Client, 2, Some("sesame")));
@@ -188,7 +188,7 @@ fn a_forbidden_document_does_not_block_other_documents() {
 }
 
 #[test]
-fn a_reader_cannot_upload_deltas_or_parts() {
+fn read_only_client_cannot_upload_whole_or_chunked_deltas() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Read));
     relay.join(BOB, rights("bob", Right::Write));
@@ -287,7 +287,7 @@ fn a_new_token_can_widen_or_narrow_the_rights() {
         link: ADA,
         rights: more,
     });
-    // The relay now requests the changes that the client could not upload as a reader.
+    // After the upgrade to write access, the relay requests the changes that the client could not upload before.
     assert!(
         matches!(sent(&outputs)[..], [Message::Gap { .. }]),
         "{outputs:?}"
@@ -328,7 +328,7 @@ fn a_replica_id_belongs_to_its_first_writer() {
     assert_eq!(told(&outputs), [(ErrorCode::Forbidden, Some(4))]);
     assert!(!is_stored(&outputs) && relay.is_up(BOB));
 
-    // Nor may he declare her replica ID as his own.
+    // Bob also may not declare Ada's replica ID as his own when he opens the document.
     let again = LinkId(3);
     relay.join(again, rights("bob", Right::Write));
     let outputs = relay.open(again, "notes/a", Some(5));
@@ -342,10 +342,10 @@ fn a_replica_id_belongs_to_its_first_writer() {
     assert!(is_stored(&relay.delta(admin, forged)));
 }
 
-/// A relay stores its rollback notes as ownership records, so a principal must not be able to
-/// imitate one.
+/// A relay records a rollback of its store as a replica ownership record with a reserved principal name. A user with
+/// such a name must not be able to forge that record.
 #[test]
-fn a_principal_named_like_a_rollback_note_is_not_bound() {
+fn user_name_that_imitates_a_rollback_record_is_not_stored_as_replica_owner() {
     let mut relay = Guarded::new();
     let principal = format!("\0note rollback 0 {}", relay.now.as_millis());
     relay.join(ADA, rights(&principal, Right::Write));
@@ -357,7 +357,7 @@ fn a_principal_named_like_a_rollback_note_is_not_bound() {
 
 /// Bob can hold Ada's unsent changes if they also sync directly, or if he signs in on her device.
 #[test]
-fn a_delta_with_another_users_unsent_changes_waits_for_that_user() {
+fn delta_with_another_users_changes_is_refused_until_that_user_uploads_them() {
     let mut relay = Guarded::new();
     relay.join(ADA, rights("ada", Right::Write));
     relay.join(BOB, rights("bob", Right::Write));
@@ -386,12 +386,12 @@ fn users_with_each_others_unsent_changes_do_not_deadlock() {
 }
 
 #[test]
-fn a_mutual_upload_cannot_exceed_the_authors_own_version() {
+fn user_cannot_upload_more_of_another_users_changes_than_the_author_reported() {
     each_holds_the_others(true);
 }
 
-/// Ada and Bob each hold changes of the other that this relay lacks, as if they had synced through
-/// a relay that no longer exists.
+/// Runs a scenario in which Ada and Bob each have changes by the other that the relay lacks, as if they had synced
+/// through a relay that no longer exists. With `is_forged`, Bob uploads more of Ada's changes than she has reported.
 fn each_holds_the_others(is_forged: bool) {
     const EVE: LinkId = LinkId(3);
     let mut relay = Guarded::new();
@@ -433,7 +433,7 @@ fn each_holds_the_others(is_forged: bool) {
 }
 
 #[test]
-fn a_refused_user_is_asked_again_when_the_wait_becomes_mutual() {
+fn refused_upload_is_requested_again_when_two_users_hold_each_others_changes() {
     let mut relay = Guarded::new();
     let mut docs = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
     let mut states = Vec::new();
@@ -445,7 +445,7 @@ fn a_refused_user_is_asked_again_when_the_wait_becomes_mutual() {
         doc.merge_quietly(&both).unwrap();
         states.push(both);
     }
-    // Ada holds Bob's unsent change. Bob holds Ada's, and also that of a third user.
+    // Ada has a change by Bob that the relay lacks. Bob has such changes by Ada and by a third user.
     let mut outputs = Vec::new();
     for ((id, doc), count) in (1..).zip(&mut docs).zip([2, 3]) {
         for delta in &states[..count] {
@@ -473,8 +473,7 @@ fn a_reader_may_forward_changes_that_the_relay_already_has() {
     let (first, both) = two_changes(6);
     relay.delta(BOB, first.clone());
     assert_eq!(told(&relay.delta(ADA, first)), []);
-    // If Ada forwards Bob's change before he uploads it, she is refused only until his upload
-    // arrives.
+    // If Ada forwards Bob's change before Bob uploads it, the relay refuses her delta only until Bob's upload arrives.
     assert!(!is_stored(&relay.delta(ADA, both.clone())));
     let outputs = relay.delta(BOB, both);
     assert!(matches!(sent_to(ADA, &outputs)[..], [Message::Gap { .. }]));
@@ -590,7 +589,7 @@ fn logins(outputs: &[Output]) -> usize {
 #[test]
 fn a_relay_sends_its_token_only_to_other_relays() {
     let mut relay = Guarded::with(|config| config.token = Some(b"ours".to_vec()));
-    // An incoming peer is not yet authenticated, so the `Hello` carries no token.
+    // The peer of an incoming connection is not yet authenticated, so the relay's `Hello` carries no token.
     let outputs = relay.connect(ADA, LinkKind::Down);
     assert!(
         matches!(&sent(&outputs)[..], [Message::Hello(hello)] if hello.token.is_none()),
@@ -614,7 +613,7 @@ fn a_relay_sends_its_token_only_to_other_relays() {
 }
 
 #[test]
-fn a_dialled_relay_must_authenticate_too() {
+fn peer_relay_on_an_outgoing_connection_must_authenticate() {
     let mut relay = Guarded::with(|config| config.token = Some(b"ours".to_vec()));
     let outputs = relay.connect(ADA, LinkKind::Mesh);
     assert!(
@@ -633,7 +632,7 @@ fn a_dialled_relay_must_authenticate_too() {
         .any(|it| matches!(it, Message::Since { .. })));
     assert_eq!(logins(&outputs), 0, "the token was already sent in `Hello`");
 
-    // A dialled relay that sends another message before `Login` is disconnected.
+    // On an outgoing connection, the peer relay is disconnected if it sends any other message between `Hello` and `Login`.
     relay.connect(BOB, LinkKind::Mesh);
     relay.say(BOB, &hello(Role::Relay, 8, None));
     let ping = Message::Ping { number: 1 };
@@ -682,7 +681,7 @@ fn connections_of_one_principal_or_address_share_a_rate_limit() {
     // Each connection gets one warning, and a second error when it is closed.
     assert_eq!(flood(principal, false, ["ada", "ada"]), (4, false, false));
     assert_eq!(flood(address, true, ["ada", "bob"]), (4, false, false));
-    // With separate limits, 14 changes are enough for a warning but not for a disconnect.
+    // When the two connections do not share a rate limit, 14 changes each cause at most a warning and no disconnect.
     assert_eq!(flood(principal, false, ["ada", "bob"]), (2, true, true));
     assert_eq!(flood(address, false, ["ada", "bob"]), (0, true, true));
 }
@@ -731,7 +730,8 @@ fn the_rate_limit_also_counts_bytes() {
         last = relay.open(ADA, &"x".repeat(256), None);
         messages += 1;
     }
-    // The link closes after twice the burst of 1,000 bytes, which covers 7 messages of 263 bytes.
+    // The relay closes the link once the client exceeds twice the burst of 1,000 bytes. Seven messages of 263 bytes
+    // fit, and the eighth does not.
     assert_eq!(messages, 8);
     assert_eq!(closed(&last), Some((4429, ErrorCode::RateLimited)));
 }
@@ -858,7 +858,7 @@ fn debug_output_of_messages_hides_tokens() {
 }
 
 #[test]
-fn a_dialled_relay_also_sends_its_new_token() {
+fn relay_sends_its_renewed_token_on_incoming_relay_connections() {
     let mut relay = Guarded::with(|config| config.token = Some(b"old".to_vec()));
     relay.connect(ADA, LinkKind::Down);
     relay.say(ADA, &hello(Role::Relay, 9, Some("sesame")));

@@ -1,4 +1,4 @@
-//! A single relay that a test drives directly, without a simulated world.
+//! A single relay that a test drives directly, without the simulated network.
 
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{

@@ -1,4 +1,4 @@
-//! A relay's memory limits: each refuses or queues one user's excess, and nothing is lost or stuck.
+//! Tests of a relay's memory limits. A user's requests above a limit are refused or queued, and no change is lost or stuck.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 
 const KIB: u64 = 1 << 10;
 
-/// A world whose host 0 is a relay with authentication and these limits.
+/// Returns a simulation whose host 0 is a relay that requires authentication. `change` adjusts its memory limits.
 fn world(seed: u64, change: impl FnOnce(&mut MemoryLimits)) -> World {
     let mut world = World::new(seed);
     world.guarded = true;
@@ -73,7 +73,7 @@ fn inject(world: &mut World, host: usize, frame: &[u8]) {
 }
 
 #[test]
-fn open_documents_are_limited_across_links_and_retried() {
+fn opens_over_the_per_user_memory_limit_are_refused_and_retried() {
     let mut world = world(1, |it| it.user_bytes = 128 * KIB);
     let names: Vec<String> = (0..80).map(|number| format!("n{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -100,7 +100,7 @@ fn open_documents_are_limited_across_links_and_retried() {
 }
 
 #[test]
-fn links_are_limited_per_user() {
+fn connections_are_limited_per_user() {
     let mut world = world(2, |it| it.user_bytes = 128 * KIB);
     for _ in 0..80 {
         device(&mut world, "ada", &[]);
@@ -112,7 +112,7 @@ fn links_are_limited_per_user() {
 }
 
 #[test]
-fn presence_and_subscriptions_count_towards_the_limit() {
+fn presence_and_subscriptions_count_towards_the_user_memory_limit() {
     let mut world = world(3, |it| it.user_bytes = 128 * KIB);
     let names: Vec<String> = (0..40).map(|number| format!("n{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -143,7 +143,7 @@ fn presence_and_subscriptions_count_towards_the_limit() {
 }
 
 #[test]
-fn a_link_that_inflates_its_versions_is_closed() {
+fn client_that_sends_huge_version_vectors_is_disconnected() {
     let mut world = world(4, |it| it.user_bytes = 128 * KIB);
     let ada = device(&mut world, "ada", &["a", "b", "c"]);
     world.settle();
@@ -157,7 +157,7 @@ fn a_link_that_inflates_its_versions_is_closed() {
 }
 
 #[test]
-fn decoded_size_is_limited_also_after_a_restart() {
+fn decoded_document_size_limit_still_applies_after_a_restart() {
     let mut world = world(5, |it| it.decoded_bytes = 2_200_000);
     let ada = device(&mut world, "ada", &["frames"]);
     for frame in 0..3 {
@@ -187,7 +187,7 @@ fn decoded_size_is_limited_also_after_a_restart() {
 }
 
 #[test]
-fn a_writer_is_warned_once_at_three_quarters_of_the_decoded_limit() {
+fn writer_is_warned_once_at_75_percent_of_the_decoded_size_limit() {
     let mut world = world(8, |it| it.decoded_bytes = 2_200_000);
     let ada = device(&mut world, "ada", &["frames"]);
     for frame in 1..=10 {
@@ -215,7 +215,7 @@ fn a_writer_is_warned_once_at_three_quarters_of_the_decoded_limit() {
 }
 
 #[test]
-fn a_peer_relays_delta_is_stored_despite_the_decoded_size_limit() {
+fn delta_from_another_relay_is_stored_despite_the_decoded_size_limit() {
     let mut world = world(6, |it| it.decoded_bytes = 100 * KIB);
     let larger = world.relay();
     world.route(larger, 0, (LinkKind::Mesh, LinkKind::Down));
@@ -231,7 +231,7 @@ fn a_peer_relays_delta_is_stored_despite_the_decoded_size_limit() {
 }
 
 #[test]
-fn one_user_cannot_fill_the_index() {
+fn one_user_cannot_exhaust_the_document_index_memory() {
     let mut world = world(7, |it| it.index_bytes = 400 * KIB);
     let ada = device(&mut world, "ada", &[]);
     for number in 0..400 {
@@ -248,14 +248,15 @@ fn one_user_cannot_fill_the_index() {
 }
 
 #[test]
-fn a_client_refuses_a_delta_that_expands_too_far() {
+fn client_refuses_a_delta_that_decompresses_beyond_the_limit() {
     let mut author = Doc::new(ReplicaId::new(99));
     let mut edit = author.edit(0);
     edit.map("m")
         .set("k", Value::Bytes(vec![0; 100_000]))
         .unwrap();
     let small = edit.commit_encoded();
-    // The same delta, with a header that announces 300 MiB, and the padding that such a length needs.
+    // Rewrite the delta's header to claim 300 MiB uncompressed. Pad the delta so that this claim stays within the
+    // decoder's maximum compression ratio.
     let mut delta = vec![small[0], 0x80, 0x80, 0x80, 0x96, 0x01];
     delta.extend(&small[4..]);
     delta.resize(5 << 20, 0);
@@ -299,7 +300,7 @@ fn loading_bytes(world: &World, hosts: &[usize]) -> Vec<u64> {
 }
 
 #[test]
-fn large_transfers_take_turns_and_converge() {
+fn large_transfers_queue_within_the_memory_limit_and_converge() {
     const DOCUMENTS: [&str; 4] = ["a", "b", "c", "d"];
     const USER_BYTES: u64 = 200 * KIB;
     for seed in 0..scaled(12, 300) as u64 {

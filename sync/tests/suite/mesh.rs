@@ -65,7 +65,7 @@ fn changes_reach_the_other_relay_and_count_as_replicated() {
 }
 
 #[test]
-fn a_future_timestamp_accepted_by_one_relay_replicates() {
+fn future_dated_change_accepted_by_one_relay_reaches_the_other() {
     let mut world = World::new(1);
     let day = Duration::from_secs(86_400);
     let a = world.add(Role::Relay, |config| config.limits.clock_ahead = day * 4);
@@ -118,10 +118,10 @@ fn a_relay_with_unflushed_changes_syncs_with_a_new_peer() {
 }
 
 #[test]
-fn a_relay_lists_only_flushed_changes() {
+fn relay_advertises_only_flushed_changes_to_other_relays() {
     let (mut world, [a, b, anna]) = unflushed();
-    // The second relay receives the change through a tab link between the clients, and flushes it
-    // first.
+    // Anna's change reaches the second relay through a direct connection between the two clients. The second relay
+    // flushes the change before the first relay does.
     let ben = world.client(&[b], "notes");
     world.route(anna, ben, (LinkKind::Tab, LinkKind::Tab));
     let route = *world.routes.last().unwrap();
@@ -179,7 +179,7 @@ fn a_change_is_replicated_only_after_the_second_relay_flushes() {
 }
 
 #[test]
-fn a_reader_gets_the_replicated_ack_from_a_slow_second_relay() {
+fn reader_is_notified_of_replication_after_a_slow_second_relay_flushes() {
     let mut world = World::new(12);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -320,7 +320,7 @@ fn an_idle_mesh_only_polls_for_changes() {
 }
 
 #[test]
-fn two_links_between_two_relays_carry_a_change_once() {
+fn change_is_sent_once_between_relays_with_two_connections() {
     let mut world = World::new(7);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -339,7 +339,7 @@ fn two_links_between_two_relays_carry_a_change_once() {
         world.settle();
     }
     assert_eq!(world.delivered[&DELTA], 6);
-    // If either link fails, the other one takes over.
+    // If either of the two links between the relays fails, changes use the remaining link.
     for client in [anna, ben] {
         let first = world.link_between(a, b).unwrap();
         world.cut(first);
@@ -429,9 +429,9 @@ fn a_third_relay_detects_a_duplicate_node_id() {
     assert!(world.closes.contains(&clash), "{:?}", world.closes);
 }
 
-/// Relays must catch up when they reconnect, instead of at the next periodic poll. No time passes after the links heal.
+/// Relays must catch up when they reconnect, not at the next periodic poll, so the clock stands still after the reconnect.
 #[test]
-fn relays_heal_on_reconnect_without_the_writers() {
+fn relays_converge_on_reconnect_while_clients_are_offline() {
     const DOCUMENTS: [&str; 3] = ["plans", "notes", "trip"];
     let (chain, ring) = ([(0, 1), (1, 2)], [(0, 1), (1, 2), (2, 0)]);
     for seed in 0..20 {

@@ -14,14 +14,14 @@ const GAP: u8 = 0x06;
 const PART: u8 = 0x0d;
 const PART_BYTES: usize = 100;
 
-/// Sends deltas over 300 bytes in parts of 100 bytes, with a window of 400 bytes.
+/// Configures a node to split deltas over 300 bytes into parts of 100 bytes, with at most 400 bytes unacknowledged.
 fn small(config: &mut Config) {
     config.limits.chunk_bytes = 3 * PART_BYTES;
     config.limits.part_bytes = PART_BYTES;
     config.limits.window_bytes = 4 * PART_BYTES;
 }
 
-/// Two clients of one relay.
+/// Returns a simulation with one relay and two connected clients.
 fn three(seed: u64) -> (World, usize, [usize; 2]) {
     let mut world = World::new(seed);
     let relay = world.add(Role::Relay, small);
@@ -126,7 +126,7 @@ fn a_transfer_resumes_after_a_reconnect() {
         assert!(cuts >= 4, "the parts were cut off {cuts} times");
         world.settle();
         assert_eq!(world.text(ben, "notes"), world.text(anna, "notes"));
-        // After each cut, the first part and the parts that were in flight are sent again.
+        // After each disconnect, only the delta's first part and the parts that were in flight are sent again.
         let parts = delivered(&world, PART);
         assert!(parts <= 2 * 52 + 6 * cuts, "{parts} parts, {cuts} cuts");
         world.check_converged("notes");
@@ -182,7 +182,7 @@ fn a_large_delta_from_two_relays_is_stored_once() {
 }
 
 #[test]
-fn a_second_sender_takes_over_when_a_link_breaks() {
+fn second_relay_completes_a_large_download_when_the_first_disconnects() {
     for seed in 0..20 {
         let mut world = World::new(seed);
         let relays = [(); 2].map(|()| world.add(Role::Relay, small));
@@ -227,7 +227,7 @@ fn newcomer(world: &mut World, relays: [usize; 2]) -> usize {
 }
 
 #[test]
-fn several_large_documents_sync_within_the_assembly_limit() {
+fn several_large_documents_sync_with_a_small_reassembly_buffer() {
     for room in [2_000, 64 << 20] {
         let (mut world, relay, [anna, ben]) = {
             let mut world = World::new(3);
@@ -261,7 +261,7 @@ fn several_large_documents_sync_within_the_assembly_limit() {
 }
 
 #[test]
-fn parts_wait_for_a_congested_link() {
+fn large_delta_transfer_pauses_while_the_link_is_congested() {
     let (mut world, relay, [anna, ben]) = three(5);
     let link = world.link_between(ben, relay).unwrap();
     world.input(relay, Input::Congested { link });

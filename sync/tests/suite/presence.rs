@@ -40,7 +40,7 @@ fn seen(world: &World, host: usize) -> Vec<String> {
         .collect()
 }
 
-/// Two linked relays with a client each.
+/// Returns a simulation with two connected relays and one client on each.
 fn four() -> (World, [usize; 2], [usize; 2]) {
     let mut world = World::new(1);
     let (a, b) = (world.relay(), world.relay());
@@ -53,7 +53,7 @@ fn four() -> (World, [usize; 2], [usize; 2]) {
 }
 
 #[test]
-fn updates_and_departures_cross_relays() {
+fn presence_updates_and_removals_propagate_between_relays() {
     let (mut world, _, [anna, ben]) = four();
     announce(&mut world, anna, "anna");
     world.settle();
@@ -221,8 +221,7 @@ fn presence_returns_through_another_relay_after_a_link_breaks() {
     world.settle();
     announce(&mut world, anna, "anna");
     world.settle();
-    // The other two relays already have Anna's presence from her relay when they connect to each
-    // other.
+    // Relays 1 and 2 have both received Anna's presence from relay 0 before they connect to each other.
     world.route(relays[1], relays[2], (LinkKind::Mesh, LinkKind::Down));
     world.connect_all();
     world.settle();
@@ -293,7 +292,7 @@ fn presence_for_another_node_id_is_ignored() {
 }
 
 #[test]
-fn tabs_see_each_other_across_relay_disconnects() {
+fn tabs_keep_each_others_presence_when_the_relay_disconnects() {
     let mut world = World::new(4);
     let relay = world.relay();
     let anna = world.client(&[relay], "notes");

@@ -31,7 +31,7 @@ fn line(seed: u64, relays: usize) -> World {
     world
 }
 
-/// Reconnects every link and runs the world for 70 seconds.
+/// Reconnects every link and runs the simulation for 70 seconds.
 fn redial(world: &mut World) {
     for link in world.links() {
         world.cut(link);
@@ -104,7 +104,7 @@ fn a_purge_reaches_every_relay_and_client_of_a_chain() {
     }
     assert!(was_told(&world, late));
 
-    // A repeated purge sends nothing. After a lift, the document syncs normally again.
+    // Purging the document again sends no messages. After the purge is lifted (revoked), the document syncs normally again.
     world.delivered.clear();
     purge(&mut world, 1, false);
     world.settle();
@@ -121,7 +121,7 @@ fn a_purge_reaches_every_relay_and_client_of_a_chain() {
 }
 
 #[test]
-fn an_offline_relay_is_pending_until_it_reconnects_and_purges() {
+fn purge_stays_pending_until_an_offline_relay_reconnects() {
     let mut world = line(2, 3);
     world.connect_all();
     world.type_text(5, "trip", "secret ");
@@ -182,7 +182,7 @@ fn a_purge_completes_after_a_crash() {
 }
 
 #[test]
-fn a_lift_takes_effect_only_after_the_store_has_purged() {
+fn revoking_a_purge_takes_effect_only_after_the_data_is_deleted() {
     let mut world = line(4, 1);
     world.connect_all();
     world.type_text(1, "trip", "secret ");
@@ -213,7 +213,7 @@ fn link_relays(world: &mut World) {
 }
 
 #[test]
-fn the_latest_purge_or_lift_wins_regardless_of_count() {
+fn latest_timestamp_wins_between_a_purge_and_a_concurrent_revocation() {
     let mut world = parted(5);
     for (relay, lift) in [(0, false), (0, true), (1, false)] {
         purge(&mut world, relay, lift);
@@ -228,7 +228,7 @@ fn the_latest_purge_or_lift_wins_regardless_of_count() {
 }
 
 #[test]
-fn a_relay_that_missed_a_purge_and_its_lift_restores_the_document() {
+fn relay_that_missed_a_revoked_purge_restores_the_document() {
     let mut world = parted(6);
     for lift in [false, true] {
         purge(&mut world, 0, lift);
@@ -241,7 +241,7 @@ fn a_relay_that_missed_a_purge_and_its_lift_restores_the_document() {
 }
 
 #[test]
-fn an_edit_after_a_lift_reaches_a_relay_that_was_still_purging() {
+fn edit_after_a_revoked_purge_reaches_a_relay_that_was_still_purging() {
     let mut world = parted(7);
     link_relays(&mut world);
     // Runs only the jobs of `hosts`, so that the second relay's store stalls.
@@ -305,11 +305,11 @@ fn purge_records_merge_to_the_same_result_in_any_order() {
     }
 }
 
-/// Random relays purge and lift while links break and relays crash.
+/// Random relays purge the document or revoke the purge, while links break and relays crash.
 #[test]
 fn relays_agree_on_a_purge_after_random_faults() {
     let mut purged = 0;
-    // Fewer on WebAssembly, where the test only needs to show that the code runs.
+    // Use fewer seeds on WebAssembly, where the test only needs to show that the code runs.
     let worlds = if cfg!(target_arch = "wasm32") { 15 } else { 60 };
     for seed in 0..worlds {
         let mut world = line(seed, 3);

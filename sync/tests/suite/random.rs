@@ -1,6 +1,6 @@
-//! Seeded randomness: the same seed gives the same world.
+//! A seeded random number generator, which makes simulations reproducible.
 
-/// `SplitMix64`.
+/// A `SplitMix64` pseudo-random number generator.
 pub(crate) struct Random(u64);
 
 impl Random {

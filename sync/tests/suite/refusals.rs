@@ -77,8 +77,8 @@ fn a_client_reports_a_missing_hello_as_a_timeout() {
         let mut now = Time::from_millis(5_000);
         let connected = Input::Connected { link: LINK, kind };
         node.handle(now, connected).for_each(drop);
-        // The page was busy or the computer was asleep, so the client has not read its incoming
-        // messages.
+        // Skip 60 seconds, as if the browser tab was busy or the computer was asleep. The client could not read
+        // messages in that time, so it must not time out yet.
         now = now + Duration::from_secs(60);
         assert_eq!(node.handle(now, Input::Tick).count(), 0);
         now = now + Duration::from_secs(5);
@@ -206,7 +206,7 @@ fn an_open_over_the_document_limit_is_refused() {
     assert_eq!(sent(&relay.open(256, "one more")).len(), 1);
 }
 
-/// Otherwise each late reply would occupy a document slot until the link closes.
+/// If a reply that arrives after its document was closed counted, it would occupy a document slot until the link closes.
 #[test]
 fn open_replies_for_closed_documents_do_not_count_towards_the_limit() {
     let config = Config::new(Role::Client, NodeId(2));
@@ -247,7 +247,7 @@ fn using_one_channel_for_two_documents_closes_the_link() {
 }
 
 #[test]
-fn opening_twice_is_answered_once() {
+fn duplicate_open_message_gets_no_second_reply() {
     let mut relay = Relay::greeted();
     assert_eq!(sent(&relay.open(1, "a")).len(), 1);
     assert!(sent(&relay.open(1, "a")).is_empty());
@@ -469,7 +469,7 @@ fn a_rate_limited_client_delays_its_uploads() {
 }
 
 #[test]
-fn a_replica_id_is_retired_before_uploading_if_the_relay_is_ahead() {
+fn client_detects_replica_id_reuse_before_uploading_if_the_relay_is_ahead() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(2)));
     let now = Time::from_millis(5_000);
     let (own, document) = (ReplicaId::new(5), name("a"));
@@ -507,7 +507,7 @@ fn a_replica_id_is_retired_before_uploading_if_the_relay_is_ahead() {
 }
 
 #[test]
-fn two_tabs_with_the_same_replica_id_both_report_a_fork() {
+fn two_tabs_with_the_same_replica_id_both_report_the_conflict() {
     let (now, own) = (Time::from_millis(5_000), ReplicaId::new(7));
     let document = name("notes");
     // A cloned device has the same replica ID and the same version.

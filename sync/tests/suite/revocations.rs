@@ -1,4 +1,4 @@
-//! The list of revocations converges across a mesh, whatever a relay has missed or lost.
+//! Tests that all connected relays converge on the same list of token revocations, even after missed messages or data loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,7 +37,7 @@ fn raise(list: &mut List, entry: &RevocationEntry) -> bool {
     is_new
 }
 
-/// Relays that each store the revocations that their node reports.
+/// Simulated relays, and the list of revocations that each relay has persisted.
 struct Mesh {
     world: World,
     stored: Vec<List>,
@@ -99,7 +99,7 @@ impl Mesh {
         self.store_events();
     }
 
-    /// Delivers a notice to relay 1, as if relay 0 had passed it on.
+    /// Delivers a `Control::Notice` with this payload to relay 1, as if relay 0 had forwarded it.
     fn pass_on(&mut self, payload: &[u8]) {
         let notice = Control::Notice {
             id: 7,
@@ -114,7 +114,7 @@ impl Mesh {
 }
 
 #[test]
-fn relays_catch_up_through_each_other_after_a_year_with_the_original_values() {
+fn revocations_propagate_unchanged_across_relays_after_a_year_offline() {
     let mut mesh = Mesh::new(1, 4, &[(1, 0), (1, 2), (3, 2)]);
     mesh.revoke(0, vec![entry("eve", 10), entry("bob", 20)]);
     mesh.revoke(3, vec![entry("eve", 15), entry("bob", 5), entry("kim", 0)]);
@@ -140,7 +140,7 @@ fn a_relay_that_is_restored_from_an_older_backup_catches_up() {
 }
 
 #[test]
-fn an_expired_entry_is_not_sent() {
+fn expired_revocation_is_not_sent_to_other_relays() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     let token = |subject, seconds| RevocationEntry {
         expires: mesh.world.now + Duration::from_secs(seconds),
@@ -153,7 +153,7 @@ fn an_expired_entry_is_not_sent() {
 }
 
 #[test]
-fn a_reconnect_sends_only_the_buckets_that_differ() {
+fn reconnect_sends_only_the_differing_parts_of_the_revocation_list() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     mesh.revoke(
         0,
@@ -176,7 +176,7 @@ fn a_reconnect_sends_only_the_buckets_that_differ() {
 }
 
 #[test]
-fn the_wire_format_is_as_specified_and_malformed_messages_change_nothing() {
+fn valid_revocation_message_is_applied_and_malformed_ones_are_rejected() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     mesh.heal();
     let valid = b"revocations 1\n\x02\x03eve\x07\xff\xff\xff\xff\xff\x7f";
@@ -198,12 +198,12 @@ fn the_wire_format_is_as_specified_and_malformed_messages_change_nothing() {
 }
 
 #[test]
-fn digests_that_differ_are_answered_once() {
+fn mismatched_revocation_digests_do_not_cause_a_reply_loop() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     mesh.revoke(1, vec![entry("eve", 1)]);
     mesh.heal();
-    // The relay answers both kinds of digest message with its entries. It adds its own digests only
-    // for a request (kind 0).
+    // A message with digests of the revocation list is either a request (kind 0) or a reply (kind 1). The relay answers
+    // both with its revocations, and adds its own digests only for a request.
     for (kind, notices) in [(0, 2), (1, 1)] {
         mesh.world.delivered.clear();
         mesh.pass_on(&[&b"revocations 1\n"[..], &[kind], &[0; 1_024]].concat());
@@ -212,7 +212,7 @@ fn digests_that_differ_are_answered_once() {
 }
 
 #[test]
-fn a_client_cannot_revoke_and_learns_no_revocation() {
+fn client_can_neither_add_nor_receive_revocations() {
     let mut mesh = Mesh::new(1, 1, &[]);
     mesh.revoke(0, vec![entry("eve", 1)]);
     let client = mesh.world.client(&[0], "plan");
@@ -235,7 +235,7 @@ fn a_client_cannot_revoke_and_learns_no_revocation() {
 }
 
 #[test]
-fn an_oversized_subject_is_reported_and_the_other_entries_arrive() {
+fn oversized_revocation_is_reported_and_does_not_block_the_others() {
     let mut mesh = Mesh::new(1, 2, &[(0, 1)]);
     mesh.heal();
     let (largest, oversized) = ("a".repeat(2_048), "b".repeat(2_049));
@@ -246,7 +246,7 @@ fn an_oversized_subject_is_reported_and_the_other_entries_arrive() {
 }
 
 #[test]
-fn lists_converge_under_random_partitions_and_restores() {
+fn revocation_lists_converge_under_random_partitions_and_backup_restores() {
     for seed in 0..scaled(60, 2_000) as u64 {
         let mut mesh = Mesh::new(seed, 5, &[(0, 1), (1, 2), (2, 0), (3, 2), (3, 4), (4, 3)]);
         let mut backups = mesh.stored.clone();

@@ -1,6 +1,7 @@
-//! Authenticated users restore each other's changes after a rollback, and cannot forge them otherwise.
+//! Tests of recovery after a relay's store is rolled back to a backup. Authenticated users may then upload each other's
+//! lost changes, but must not be able to forge changes at any other time.
 //!
-//! The properties are written for any [`Deployment`]. `shared/rollback.rs` runs them on a shared store.
+//! The checks work on any [`Deployment`]. `shared/rollback.rs` runs them on relays that share one store.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ const NOTE: &str = "notes/a/1";
 /// The text of every forged change.
 const FORGED: &str = "!";
 
-/// Relays and their storage. The relays are the first hosts of the world.
+/// A set of simulated relays and their storage. The relays come first in `World::hosts`.
 pub(crate) trait Deployment {
     fn world(&mut self) -> &mut World;
     fn relays(&self) -> usize;
@@ -29,7 +30,7 @@ pub(crate) trait Deployment {
     fn deltas(&mut self) -> Vec<Arc<[u8]>>;
     fn restart(&mut self, relay: usize);
     fn back_up(&mut self);
-    /// Puts the backup in place of the store, or an empty store if there is none.
+    /// Replaces the store with the backup, or with an empty store if there is no backup.
     fn restore(&mut self);
 }
 
@@ -107,7 +108,7 @@ pub(crate) struct Team<D: Deployment> {
     pub(crate) site: D,
     pub(crate) users: Vec<usize>,
     forger: usize,
-    /// When the rollback was detected. Each relay is given this time after a restart.
+    /// The time at which the rollback was detected. It is passed to each relay again after a restart.
     detected: Option<Time>,
 }
 
@@ -120,7 +121,8 @@ impl<D: Deployment> Drop for Team<D> {
 }
 
 impl<D: Deployment> Team<D> {
-    /// Two to five users, whose replica IDs every relay has bound. All of them are offline.
+    /// Creates two to five users. Each writes once through every relay, so that all relays record who owns each replica
+    /// ID, and then disconnects.
     pub(crate) fn new(seed: u64, mut site: D) -> Self {
         let count = 2 + site.world().random.below(4);
         let users = (0..count).map(|_| site.world().client(&[], NOTE)).collect();
@@ -176,7 +178,8 @@ impl<D: Deployment> Team<D> {
         self.site.settle();
     }
 
-    /// The users take turns, so that each ends with a different part of the others' changes.
+    /// Lets random users connect, write and disconnect one at a time, so that each ends up with a different subset of
+    /// all changes.
     pub(crate) fn take_turns(&mut self) {
         for _ in 0..3 * self.users.len() {
             let (user, relay) = (self.any_user(), self.any_relay());
@@ -208,7 +211,8 @@ impl<D: Deployment> Team<D> {
         stored.text("body").to_string().contains(FORGED)
     }
 
-    /// Uploads the victim's next change, together with one of the forger's, as after a real rollback.
+    /// Makes the forger upload a forged change under the victim's replica ID together with a change of its own. The
+    /// delta looks like a legitimate upload after a rollback.
     fn send_forgery(&mut self, victim: usize, relay: usize) {
         let hosts = &self.site.world().hosts;
         let replicas = [victim, self.forger].map(|host| hosts[host].replica);
@@ -291,8 +295,8 @@ impl<D: Deployment> Team<D> {
         }
     }
 
-    /// One connection restores everything that a user has, even if no other user ever reconnects.
-    /// The same holds after a second rollback.
+    /// Checks that, after a detected rollback, one user's reconnect restores every change that the user has, even if no
+    /// other user reconnects. The check is repeated for a second rollback.
     pub(crate) fn recovers_from_detected_rollbacks(mut self) {
         for _ in 0..2 {
             self.lose_some_turns();
@@ -303,7 +307,8 @@ impl<D: Deployment> Team<D> {
                 assert!(self.has_all_of(user));
                 self.disconnect(user);
                 self.restart_all();
-                // In a mesh, ownership is per relay.
+                // Relays with separate stores track the owners of replica IDs separately, so forgery is checked only
+                // with a single store.
                 if self.protects_on_all_relays() {
                     self.assert_protected(user);
                 }
@@ -320,7 +325,7 @@ impl<D: Deployment> Team<D> {
         routes.iter().all(|it| it.kinds.0 != LinkKind::Mesh)
     }
 
-    /// A refused user is asked again when the relay learns of the rollback.
+    /// Checks that a relay that has refused a user's upload requests it again once the rollback is detected.
     pub(crate) fn recovers_from_a_late_detection(mut self) {
         self.lose_some_turns();
         let (user, relay) = (self.any_user(), self.any_relay());
@@ -331,8 +336,8 @@ impl<D: Deployment> Team<D> {
         self.assert_convergence();
     }
 
-    /// Users who stay connected recover without reconnecting. Others recover by visiting one at a time, even
-    /// if the relays restart in between.
+    /// Checks recovery from a rollback that the relays were not informed of. The users either all stay connected, or
+    /// connect one at a time with relay restarts in between.
     pub(crate) fn recovers_from_an_undetected_rollback(mut self) {
         self.lose_some_turns();
         let stay = self.seed.is_multiple_of(2);
@@ -369,7 +374,8 @@ impl<D: Deployment> Team<D> {
         self.assert_convergence();
     }
 
-    /// Offline edits, crashes, and clients that are ahead of one of their relays are no evidence of a loss.
+    /// Checks that forged changes are always refused when there was no rollback. A relay must not mistake offline
+    /// edits, crashes, or a client that is ahead of it for evidence of data loss.
     pub(crate) fn resists_forgery(mut self) {
         for _ in 0..1_500 {
             let (user, relay, forger) = (self.any_user(), self.any_relay(), self.forger);
@@ -404,7 +410,7 @@ fn any_writer_restores_changes_after_a_detected_rollback() {
 }
 
 #[test]
-fn a_refusal_ends_when_the_rollback_is_detected() {
+fn refused_upload_is_accepted_once_the_rollback_is_detected() {
     teams().for_each(Team::recovers_from_a_late_detection);
 }
 
@@ -414,20 +420,21 @@ fn authors_restore_their_changes_after_an_undetected_rollback() {
 }
 
 #[test]
-fn any_writer_refills_a_wiped_store() {
+fn any_writer_can_reupload_its_copy_to_a_wiped_store() {
     teams().for_each(Team::recovers_from_a_wiped_store);
 }
 
 #[test]
-fn no_writer_forges_a_change_without_a_rollback() {
+fn forged_changes_are_refused_when_there_was_no_rollback() {
     for seed in 0..scaled(12, 300) as u64 {
         Team::new(seed, Mesh::new(seed, 1)).resists_forgery();
     }
 }
 
-/// The forged change has the dot of a stored one, so the relay sees only the forger's own change as new.
+/// The forged change reuses the dot of a stored change, so the relay accepts the delta for the forger's own new change.
+/// A client that is still downloading the document must not receive the forged content.
 #[test]
-fn a_forged_copy_of_a_stored_change_does_not_overtake_a_download() {
+fn forged_copy_of_a_stored_change_does_not_reach_a_downloading_client() {
     let mut team = Team::new(0, Mesh::new(0, 1));
     let (victim, forger) = (team.users[0], team.forger);
     team.connect(forger, 0);
@@ -456,7 +463,7 @@ fn a_forged_copy_of_a_stored_change_does_not_overtake_a_download() {
 }
 
 #[test]
-fn a_corrupt_document_is_no_evidence_of_a_rollback() {
+fn corrupt_document_is_not_treated_as_a_rollback() {
     let mut team = Team::new(0, Mesh::new(0, 1));
     let (victim, document) = (team.users[0], name(NOTE));
     team.site.world.hosts[0].disk.clear();

@@ -1,4 +1,4 @@
-//! Acknowledgements and loads, one message at a time.
+//! Message-by-message tests of how a node acknowledges changes and loads them from its store.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ fn a_duplicate_is_acknowledged_again_but_not_before_it_is_flushed() {
 }
 
 #[test]
-fn an_empty_load_is_retried_after_the_next_flush() {
+fn store_read_that_returns_nothing_is_retried_after_the_next_flush() {
     let (deltas, versions) = two_deltas();
     let mut relay = Relay::greeted();
     relay.open(1, "a");
@@ -115,7 +115,7 @@ fn an_empty_load_is_retried_after_the_next_flush() {
 }
 
 #[test]
-fn a_finished_load_of_a_closed_document_frees_its_slot() {
+fn finished_load_of_a_closed_document_stops_counting_towards_the_load_limit() {
     let (_, versions) = two_deltas();
     let mut relay = Relay::greeted();
     let opened = Input::Open {
@@ -212,7 +212,7 @@ fn a_client_that_changes_its_replica_id_gets_acks_for_the_new_id() {
 }
 
 #[test]
-fn a_tabs_ack_for_a_closed_document_does_not_suppress_a_later_saved() {
+fn ack_from_a_tab_for_a_closed_document_does_not_suppress_a_later_saved_event() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(3)));
     let mut input = |input| -> Vec<Output> {
         let outputs = node.handle(Time::from_millis(5_000), input);

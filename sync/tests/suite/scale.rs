@@ -45,8 +45,8 @@ fn two_thousand_documents_sync_and_reconnect_within_a_tight_rate_limit() {
 const RELAY: usize = 0;
 const CLIENTS: usize = 15_000;
 
-/// Clients behind one proxy address. Frames go straight from host to host, because `World::settle`
-/// scans every wire for each frame.
+/// Simulates many clients behind one proxy address. Frames are passed directly between hosts, because `World::settle`
+/// scans every connection for each frame and would be too slow.
 struct Proxy {
     world: World,
     /// The client of each link, by link number.
@@ -103,7 +103,7 @@ impl Proxy {
         }
     }
 
-    /// Returns whether the connection stays up.
+    /// Connects a client to the relay. Returns whether the relay kept the connection open.
     fn dial(&mut self, client: usize) -> bool {
         let link = LinkId(self.links.len() as u64);
         self.links.push(client);
@@ -184,7 +184,7 @@ impl Proxy {
 }
 
 #[test]
-fn fifteen_thousand_users_behind_one_address_return_after_a_restart() {
+fn fifteen_thousand_users_behind_one_address_reconnect_after_a_restart() {
     let mut proxy = Proxy::new(|client| format!("person-{client}"));
     proxy.connect_all();
     proxy.restart_relay();
@@ -195,7 +195,7 @@ fn fifteen_thousand_users_behind_one_address_return_after_a_restart() {
 }
 
 #[test]
-fn fifteen_thousand_clients_with_one_token_are_paced_and_all_get_online() {
+fn fifteen_thousand_clients_with_one_token_are_throttled_but_all_connect() {
     let took = Proxy::new(|_| "person".into()).connect_all();
     println!("online after {took:?} of simulated time");
     assert!(took > Duration::from_secs(10));

@@ -66,8 +66,7 @@ fn large_documents_upload_one_at_a_time_across_reconnects() {
         let all = documents.iter();
         saved.push(all.filter(|it| is_saved(&world, anna, it)).count());
     }
-    // The count after the first connection varies, because it starts with whichever `Open` is
-    // answered first.
+    // Skip the count of saved documents after the first connection. It varies with which document's `Open` is answered first.
     assert_eq!(saved[1..], [2, 3, 4]);
 }
 
@@ -101,7 +100,7 @@ fn a_keystroke_overtakes_a_large_delta_within_seconds() {
 }
 
 #[test]
-fn the_window_grows_quickly_on_a_fast_link() {
+fn send_window_grows_quickly_on_a_fast_link() {
     let (mut world, anna) = offline(&["a"], 400);
     world.connect_all();
     world.trickle(100 << 20, 1);
@@ -202,7 +201,7 @@ fn a_partial_delta_does_not_expire_while_a_shorter_one_is_sent() {
 }
 
 #[test]
-fn loads_pause_while_the_send_backlog_is_large() {
+fn store_reads_pause_while_the_send_backlog_is_large() {
     let documents = ["a", "b", "c", "d", "e"];
     let setup = |it: &mut Config| (it.limits.delta_bytes, it.limits.loads) = (150_000, 1);
     let (mut world, anna) = offline_with(setup, &documents, 100);

@@ -21,7 +21,7 @@ struct Pair {
     bytes: BTreeMap<u8, usize>,
     /// The documents for which each side sent `Open`.
     opened: [BTreeSet<String>; 2],
-    /// The number of documents listed in `Changes` messages.
+    /// The number of documents listed in `Changes` messages, which carry a relay's change feed.
     listed: usize,
 }
 
@@ -206,7 +206,7 @@ fn finds_1000_differences_among_a_million_documents_in_60_kb() {
 }
 
 #[test]
-fn equal_stores_open_no_documents() {
+fn relays_with_equal_stores_sync_no_documents() {
     let (mut pair, _) = differing(1_000, 1);
     pair.hold(0, &document(0), 9);
     pair.hold(1, &document(0), 9);
@@ -217,7 +217,7 @@ fn equal_stores_open_no_documents() {
 }
 
 #[test]
-fn falls_back_to_a_listing_when_most_documents_differ() {
+fn reconciliation_falls_back_to_a_full_listing_when_most_documents_differ() {
     for (left, right) in [
         (1_500, 300),
         (300, 1_500),
@@ -301,7 +301,7 @@ fn a_restarted_relay_is_reconciled_from_scratch() {
 }
 
 #[test]
-fn everything_is_compared_once_an_hour() {
+fn relays_rerun_full_set_reconciliation_every_hour() {
     let (mut pair, _) = differing(1_000, 1);
     pair.meet();
     for _ in 0..59 {

@@ -214,7 +214,7 @@ fn message() -> impl Strategy<Value = Message> {
     ]
 }
 
-/// Fewer on WebAssembly, where the test only needs to show that the code runs.
+/// The number of proptest cases. It is lower on WebAssembly, where the test only needs to show that the code runs.
 const CASES: u32 = if cfg!(target_arch = "wasm32") {
     100
 } else {
@@ -258,7 +258,7 @@ proptest! {
     }
 
     #[test]
-    fn random_bytes_are_an_error_or_a_canonical_message(
+    fn random_bytes_fail_to_decode_or_re_encode_identically(
         bytes in vec(any::<u8>(), 0..200),
         tag in 0..23u8,
     ) {
@@ -272,7 +272,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_byte_never_panics(message in message(), at: prop::sample::Index, with: u8) {
+    fn decoding_a_message_with_a_flipped_byte_never_panics(message in message(), at: prop::sample::Index, with: u8) {
         let mut bytes = message.encode().to_vec();
         let at = at.index(bytes.len());
         bytes[at] ^= with;
@@ -308,7 +308,7 @@ fn golden_messages_keep_their_encoding() {
 }
 
 #[test]
-fn a_count_beyond_the_input_length_is_an_error() {
+fn element_count_larger_than_the_message_is_rejected() {
     let huge = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
     for head in [
         &[0x02, 1, 1, b'a'][..],
@@ -326,7 +326,7 @@ fn a_count_beyond_the_input_length_is_an_error() {
 }
 
 #[test]
-fn out_of_order_listings_are_an_error() {
+fn unsorted_document_lists_fail_to_decode() {
     let changes = |after, upto, numbers: &[u64]| {
         let listed = |&number: &u64| Listed {
             number,
@@ -365,7 +365,7 @@ fn out_of_order_listings_are_an_error() {
 
 #[test]
 fn an_unsupported_hello_version_is_distinguished_from_garbage() {
-    // The bytes after the version range have an unknown layout.
+    // A `Hello` for versions 5 to 9. The bytes after the version range must not be parsed, because their layout is unknown.
     let error = Message::decode(&[0x01, 5, 9, 0xaa, 0xbb]).unwrap_err();
     assert_eq!(error, WireError::Version { min: 5, max: 9 });
     assert!(matches!(

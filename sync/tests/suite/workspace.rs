@@ -21,7 +21,7 @@ const BOB: usize = 2;
 const NOTE: &str = "notes/a/1";
 const LISTING_TAG: u8 = 0x1b;
 
-/// Ada has written a note, and Bob has subscribed with this token.
+/// Returns a simulation in which Ada has written one document, and Bob has subscribed to the workspace with `token`.
 fn shared_note(token: &str, keep: Keep) -> World {
     let mut world = World::new(1);
     world.guarded = true;
@@ -51,7 +51,7 @@ fn log_in(world: &mut World, host: usize, token: &str) {
 }
 
 #[test]
-fn a_first_sync_opens_nothing_and_a_reconnect_costs_only_the_difference() {
+fn first_sync_opens_no_documents_and_reconnects_transfer_only_differences() {
     let count = scaled(1_500, 10_000);
     let note = |number: usize| format!("notes/{number:036}");
     let mut world = World::new(1);
@@ -108,7 +108,7 @@ fn a_first_sync_opens_nothing_and_a_reconnect_costs_only_the_difference() {
 }
 
 #[test]
-fn pushes_are_coalesced_and_wait_for_a_congested_link() {
+fn listing_updates_are_batched_and_pause_while_the_link_is_congested() {
     let mut world = shared_note("bob", Keep::Opened);
     assert_eq!(
         (world.status(BOB).documents, world.status(BOB).stored),
@@ -134,7 +134,7 @@ fn pushes_are_coalesced_and_wait_for_a_congested_link() {
 }
 
 #[test]
-fn an_offline_edit_restores_the_whole_deleted_note() {
+fn offline_edit_restores_a_deleted_document_with_all_its_content() {
     let mut world = shared_note("bob", Keep::All);
     world.cut(world.link_between(BOB, RELAY).unwrap());
     world.write(BOB, NOTE, "new ");
@@ -148,7 +148,7 @@ fn an_offline_edit_restores_the_whole_deleted_note() {
 }
 
 #[test]
-fn concurrent_deletions_by_two_users_agree_and_can_be_undone() {
+fn concurrent_deletions_by_two_users_converge_and_can_be_undone() {
     for ada_edits_first in [false, true] {
         let mut world = shared_note("bob", Keep::All);
         world.cut_all();
@@ -188,7 +188,7 @@ fn a_reader_cannot_delete() {
 }
 
 #[test]
-fn a_discarded_document_is_recreated_empty() {
+fn cleared_and_deleted_document_starts_empty_when_edited_again() {
     let mut doc = Doc::new(ReplicaId::new(1));
     assert!(delete(doc.version()).is_none());
     let mut edit = doc.edit(1);
@@ -213,7 +213,7 @@ fn a_discarded_document_is_recreated_empty() {
 }
 
 #[test]
-fn a_purge_is_reported_online_and_after_a_reconnect() {
+fn purge_is_reported_to_connected_and_reconnecting_clients() {
     let mut world = shared_note("bob", Keep::All);
     world.cut(world.link_between(BOB, RELAY).unwrap());
     world.input(
@@ -231,7 +231,7 @@ fn a_purge_is_reported_online_and_after_a_reconnect() {
 }
 
 #[test]
-fn a_relay_that_lost_a_document_gets_it_back() {
+fn client_reuploads_a_document_that_the_relay_lost() {
     let mut world = shared_note("bob", Keep::Opened);
     world.hosts[RELAY].disk.clear();
     world.restart(RELAY);
@@ -241,7 +241,7 @@ fn a_relay_that_lost_a_document_gets_it_back() {
 }
 
 #[test]
-fn names_outside_the_rights_cause_no_traffic_and_cannot_be_fetched() {
+fn unauthorized_documents_are_not_listed_and_cannot_be_fetched() {
     let mut world = shared_note("bob write notes/b/", Keep::All);
     let link = world.link_between(BOB, RELAY).unwrap();
     world.call(ADA, |node, now| node.close_workspace(now, PREFIX).collect());
@@ -275,7 +275,7 @@ fn names_outside_the_rights_cause_no_traffic_and_cannot_be_fetched() {
 }
 
 #[test]
-fn the_listing_follows_the_authorization_endpoint() {
+fn document_list_reflects_decisions_of_the_authorization_endpoint() {
     let mut world = shared_note("guest", Keep::All);
     let link = world.link_between(BOB, RELAY).unwrap();
     let error = |world: &World| world.status(BOB).error.map(|it| it.code);
@@ -316,7 +316,7 @@ fn a_failed_download_is_reported_and_retried() {
 }
 
 #[test]
-fn a_workspace_over_the_limit_starts_when_another_closes() {
+fn workspace_over_the_subscription_limit_syncs_when_another_closes() {
     let mut world = shared_note("bob", Keep::All);
     for number in 1..=64 {
         world.call(BOB, |node, now| {
@@ -336,7 +336,7 @@ fn a_workspace_over_the_limit_starts_when_another_closes() {
 }
 
 #[test]
-fn an_older_relay_yields_an_error_and_gets_no_unknown_message() {
+fn client_reports_workspaces_as_unsupported_on_an_older_relay() {
     let (now, link) = (Time::from_millis(1), LinkId(1));
     let mut node = Node::new(Config::new(Role::Client, NodeId(1)));
     node.open_workspace(now, PREFIX, Keep::All, Vec::new())
@@ -367,7 +367,7 @@ fn an_older_relay_yields_an_error_and_gets_no_unknown_message() {
 }
 
 #[test]
-fn messages_and_entries_match_their_vectors() {
+fn workspace_encodings_match_the_test_vectors() {
     let request = 1;
     let summary = Summary::Stored {
         digest: 2,
@@ -430,7 +430,7 @@ fn messages_and_entries_match_their_vectors() {
 
 /// `Host` checks every listing and download against the receiver's rights as it is sent.
 #[test]
-fn subscriptions_converge_through_cuts_crashes_rights_changes_and_deletions() {
+fn workspaces_converge_despite_disconnects_crashes_access_changes_and_deletions() {
     const TOKENS: [&str; 4] = [
         "dee read notes/a/",
         "dee read notes/b/",
@@ -449,7 +449,7 @@ fn subscriptions_converge_through_cuts_crashes_rights_changes_and_deletions() {
         ];
         let mut token = TOKENS[0];
         let reader = world.device(&[first, second], token, Keep::All);
-        // Some worlds have enough documents to be reconciled with sketches.
+        // Every fifth seed creates enough documents for the listing to use set reconciliation.
         let notes: Vec<String> = (0..if seed % 5 == 0 { 140 } else { 8 })
             .map(|n| format!("notes/{}/{n}", ["a", "b"][n % 2]))
             .collect();

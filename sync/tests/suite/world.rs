@@ -19,7 +19,7 @@ const REPEATABLE: [u8; 4] = [0x04, 0x05, 0x06, 0x0a];
 const DELTA: u8 = 0x04;
 const NEXT: u8 = 0x15;
 
-/// Two hosts that connect to each other whenever they can.
+/// A pair of hosts that should be connected. `World::connect_all` opens a connection for each route that has none.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Route {
     pub(crate) from: usize,
@@ -27,16 +27,17 @@ pub(crate) struct Route {
     pub(crate) kinds: (LinkKind, LinkKind),
 }
 
-/// The frames in flight to one end of a wire. Each document can have its own independent lane.
+/// The frames in flight in one direction of a connection. Each document can have its own stream (a *lane*), as in QUIC.
 #[derive(Default)]
 struct Queue {
-    /// Frames that belong to no lane.
+    /// The frames on the connection's main stream, as opposed to a per-document stream.
     common: VecDeque<Frame>,
-    /// The bytes of the first frame in `common` that have already crossed a slow wire.
+    /// On a bandwidth-limited connection, the bytes of the first frame in `common` that have been transmitted so far.
     carried: usize,
     pushed: u64,
     taken: u64,
-    /// Each frame is paired with the number of `common` frames that must be delivered before it.
+    /// The per-document streams. Each frame is paired with the number of main-stream (`common`) frames that must be
+    /// delivered before it.
     lanes: BTreeMap<Channel, VecDeque<(u64, Frame)>>,
 }
 
@@ -54,7 +55,7 @@ impl Queue {
         self.common.is_empty() && self.lanes.is_empty()
     }
 
-    /// Takes the next frame from `common` or from a lane that is not blocked, chosen at random.
+    /// Takes the next frame of a random stream: the main stream, or a per-document stream that is not waiting for the main one.
     fn pop(&mut self, random: &mut Random) -> Option<Frame> {
         let common = (!self.common.is_empty()).then_some(None);
         let ready = |(&channel, lane): (&Channel, &VecDeque<(u64, Frame)>)| {
@@ -104,9 +105,9 @@ pub(crate) struct World {
     pub(crate) lanes: bool,
     wires: BTreeMap<LinkId, Wire>,
     last_number: u64,
-    /// The number of delivered frames, by tag. `Next` counts as `Delta`.
+    /// The number of delivered frames, by message tag. A `Next` message (a delta without its header) counts as `Delta`.
     pub(crate) delivered: BTreeMap<u8, usize>,
-    /// The bytes of the delivered `Delta` and `Next` frames.
+    /// The total size of the delivered deltas, with a header (`Delta`) or without (`Next`).
     pub(crate) delta_bytes: usize,
     /// The bytes of all delivered frames.
     pub(crate) bytes: usize,
@@ -117,7 +118,7 @@ pub(crate) fn name(text: &str) -> DocumentName {
     DocumentName::new(text).unwrap()
 }
 
-/// The size of a test: `full` with `DRIFTWOOD_FULL_SCALE=1`.
+/// Chooses the size of a test: `full` if `DRIFTWOOD_FULL_SCALE=1` is set, and `default` otherwise.
 pub(crate) fn scaled(default: usize, full: usize) -> usize {
     #[allow(
         clippy::disallowed_methods,
@@ -234,7 +235,7 @@ impl World {
         self.hosts[host].node.saved(&name(document), level).get(own)
     }
 
-    /// Lets a host do one of its jobs.
+    /// Runs one of the host's pending jobs, such as a flush or a load, if it has any.
     pub(crate) fn work(&mut self, host: usize) {
         if !self.hosts[host].jobs.is_empty() {
             let effects = self.hosts[host].work(self.now, &mut self.random);
@@ -278,7 +279,7 @@ impl World {
         self.wires.keys().copied().collect()
     }
 
-    /// Dials every route that has no wire.
+    /// Opens a connection for every configured pair of hosts (`Route`) that is not connected.
     pub(crate) fn connect_all(&mut self) {
         for route in self.routes.clone() {
             self.connect(route);
@@ -312,7 +313,7 @@ impl World {
         );
     }
 
-    /// Breaks a wire and notifies both ends. Frames in flight are lost.
+    /// Breaks a connection and notifies both ends. Frames in flight are lost.
     pub(crate) fn cut(&mut self, link: LinkId) {
         if let Some(wire) = self.wires.remove(&link) {
             self.input(wire.route.from, Input::Disconnected { link });
@@ -320,14 +321,14 @@ impl World {
         }
     }
 
-    /// Breaks a wire and notifies only the end that dialled.
+    /// Breaks a connection and notifies only the host that opened it.
     pub(crate) fn lose(&mut self, link: LinkId) {
         if let Some(wire) = self.wires.remove(&link) {
             self.input(wire.route.from, Input::Disconnected { link });
         }
     }
 
-    /// Breaks a wire without telling either end.
+    /// Breaks a connection without notifying either end.
     pub(crate) fn sever(&mut self, link: LinkId) {
         self.wires.remove(&link);
     }
@@ -343,7 +344,7 @@ impl World {
         self.hosts[host].crash(self.now, number, &mut self.random);
     }
 
-    /// Delivers the next frame of a random wire. Returns false if there is nothing to deliver.
+    /// Delivers the next frame of a random connection. Returns false if there is nothing to deliver.
     pub(crate) fn deliver(&mut self, duplicates: bool) -> bool {
         let mut full = Vec::new();
         for (&link, wire) in &self.wires {
@@ -361,7 +362,7 @@ impl World {
         true
     }
 
-    /// Runs for `seconds`, with each wire limited to `rate` bytes per second in each direction.
+    /// Runs for `seconds`, with each connection limited to `rate` bytes per second in each direction.
     pub(crate) fn trickle(&mut self, rate: usize, seconds: usize) {
         const TICKS: usize = 10;
         for _ in 0..seconds * TICKS {
@@ -444,7 +445,7 @@ impl World {
         }
     }
 
-    /// Like [`Self::settle`], but runs for `duration` and ticks hosts at their deadlines.
+    /// Runs the simulation for `duration`: delivers all frames, runs all jobs, and ticks each host at its deadlines.
     pub(crate) fn run(&mut self, duration: Duration) {
         let end = self.now + duration;
         loop {
@@ -463,8 +464,8 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Asserts that every change reported to a client as saved is flushed on the disks that its
-    /// level requires.
+    /// Asserts that every change reported to a client as saved is flushed where its `Level` requires: on the client's
+    /// disk, on one relay, or on two relays.
     pub(crate) fn check_saved(&self) {
         for client in self.hosts.iter().filter(|host| host.role == Role::Client) {
             for ((document, level), version) in &client.saved {

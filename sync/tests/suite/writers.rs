@@ -1,4 +1,5 @@
-//! Header compression: `Next` messages, which omit the replica ID and minute of a compact delta.
+//! Tests of header compression. A `Next` message is a single-operation delta without its header, which holds the
+//! replica ID and the minute of the timestamp.
 
 use std::time::Duration;
 
@@ -107,7 +108,7 @@ fn a_keystroke_takes_ten_bytes_in_each_direction() {
 }
 
 #[test]
-fn the_header_is_restored_for_the_store_and_for_older_readers() {
+fn relay_restores_omitted_delta_headers_for_storage_and_older_clients() {
     for (version, as_sent) in [(1, signed as fn(&[u8]) -> Message), (2, unsigned)] {
         let (mut relay, mut anna) = (relay_for(version), Typist::new(5));
         let (first, next) = (anna.keystroke(), anna.keystroke());
@@ -123,7 +124,7 @@ fn a_headerless_delta_without_a_predecessor_is_requested_again() {
     let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
     let steps = [(); 3].map(|()| anna.keystroke());
     relay.say(&signed(&steps[0]));
-    // The relay receives the second keystroke, but on another link.
+    // The second keystroke reaches the relay on another link, so the writer's link has no header to restore the third from.
     tell(&mut relay, READER, &signed(&steps[1]));
     let outputs = relay.say(&unsigned(&steps[2]));
     assert!(stored(&outputs).is_empty());
@@ -132,7 +133,7 @@ fn a_headerless_delta_without_a_predecessor_is_requested_again() {
 }
 
 #[test]
-fn the_first_delta_after_a_gap_has_a_full_header() {
+fn first_delta_after_a_resend_request_has_a_full_header() {
     let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
     relay.say(&signed(&anna.keystroke()));
     let version = anna.0.version().clone();
@@ -149,7 +150,7 @@ fn the_first_delta_after_a_gap_has_a_full_header() {
 }
 
 #[test]
-fn replicas_with_the_same_id_byte_and_seq_are_not_confused() {
+fn header_compression_distinguishes_replica_ids_with_the_same_low_byte() {
     let mut relay = relay_for(2);
     let [mut anna, mut ben] = [0x105, 0x205].map(Typist::new);
     relay.say(&signed(&anna.keystroke()));
@@ -163,7 +164,7 @@ fn replicas_with_the_same_id_byte_and_seq_are_not_confused() {
 }
 
 #[test]
-fn the_header_table_holds_sixteen_writers() {
+fn header_compression_tracks_up_to_sixteen_writers() {
     for (count, as_sent) in [(16, unsigned as fn(&[u8]) -> Message), (17, signed)] {
         let mut relay = relay_for(2);
         let mut all: Vec<Typist> = (1..=count).map(Typist::new).collect();

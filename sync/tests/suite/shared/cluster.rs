@@ -1,6 +1,6 @@
-//! The shells of three relays on one store, in a [`World`] that provides the clients and links.
+//! Simulates three relays that share one store, in a [`World`] that provides the clients and connections.
 //!
-//! Every request to the store, answer and broadcast is a task, and tasks run in a random order.
+//! Each store request, store response and broadcast between relays is a task. Tasks run in random order.
 
 use std::time::Duration;
 
@@ -42,18 +42,18 @@ pub(super) struct Commit {
 pub(super) struct Cluster {
     pub(super) world: World,
     pub(super) store: Store,
-    /// Each task with the relay that it belongs to.
+    /// The pending tasks, each with the index of its relay.
     pub(super) tasks: Vec<(usize, Task)>,
-    /// Exchanges that were reported as failed, and that the store may still execute.
+    /// Store requests that failed from the relay's point of view, but that the store may still execute.
     pub(super) delayed: Vec<Exchange>,
     pub(super) commits: Vec<Commit>,
-    /// The relays' events that need no answer.
+    /// The events that the simulation only records, each with the index of the relay that emitted it.
     pub(super) events: Vec<(usize, Event)>,
     /// Whether tasks fail, and broadcasts are lost and repeated, at random.
     pub(super) is_faulty: bool,
     pub(super) loses_broadcasts: bool,
     pub(super) omits_deltas: bool,
-    /// The relays whose tasks wait.
+    /// The relays that are paused: their tasks stay queued and do not run.
     pub(super) paused: Vec<usize>,
 }
 
@@ -132,7 +132,7 @@ impl Cluster {
         self.world.connect_all();
     }
 
-    /// Restarts a relay. The store may still execute the exchanges that it had sent.
+    /// Restarts a relay. The store may still execute requests that the relay sent before the crash.
     pub(super) fn crash(&mut self, relay: usize) {
         self.take_events(relay);
         self.world.restart(relay);
@@ -146,7 +146,7 @@ impl Cluster {
         }
     }
 
-    /// Purges [`NOTE`] or lifts its purge, and tells every relay.
+    /// Purges the document [`NOTE`], or revokes the purge if it is already purged, and notifies every relay.
     pub(super) fn toggle_purge(&mut self) {
         self.log().toggle_purge();
         let message = Broadcast::Changed {
@@ -156,7 +156,7 @@ impl Cluster {
         self.broadcast(None, &message);
     }
 
-    /// Starts a relay's own change to the stored document, and returns its index in `commits`.
+    /// Starts an edit that the relay makes itself, as for an HTTP API request. Returns the edit's index in `commits`.
     pub(super) fn commit(&mut self, relay: usize, document: &str, is_conditional: bool) -> usize {
         let (document, ticket) = (name(document), self.commits.len());
         let replica = ReplicaId::new(1_000_000 + ticket as u64);
@@ -188,7 +188,7 @@ impl Cluster {
         }
     }
 
-    /// Turns a relay's requests into tasks.
+    /// Collects a relay's pending store requests and queues them as tasks.
     pub(super) fn take_requests(&mut self, relay: usize) {
         self.take_events(relay);
         let host = &mut self.world.hosts[relay];
@@ -263,7 +263,7 @@ impl Cluster {
         self.take_events(relay);
     }
 
-    /// Returns the task that follows.
+    /// Executes a task. Returns its follow-up task, if any, such as delivering the store's response.
     fn execute(&mut self, relay: usize, task: Task) -> Option<Task> {
         match task {
             Task::Exchange(exchange) => {
@@ -365,7 +365,7 @@ impl Cluster {
         clients.filter(|&it| self.world.serve(it)).count() > 0
     }
 
-    /// Like [`Self::settle`], but for this many seconds.
+    /// Runs the cluster for `seconds` of simulated time, and finishes all pending work after each clock step.
     pub(super) fn run(&mut self, seconds: u64) {
         let end = self.world.now + Duration::from_secs(seconds);
         self.settle();
@@ -378,7 +378,7 @@ impl Cluster {
         }
     }
 
-    /// The store has committed every change that a relay may acknowledge or that a client counts as saved.
+    /// Asserts that every change that a relay or client counts as saved has been committed by the store.
     pub(super) fn check_acknowledgements(&self) {
         for (document, log) in &self.store.logs {
             for host in &self.world.hosts {

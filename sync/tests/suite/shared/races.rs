@@ -8,7 +8,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 use super::cluster::{Cluster, Task, NOTE, RELAYS};
 use crate::world::name;
 
-/// Connects a new user who writes under the same replica ID as every other such user.
+/// Connects a new user with the fixed replica ID 77, so that all users created here compete for that ID.
 fn claimant(cluster: &mut Cluster, relay: usize) -> usize {
     let world = &mut cluster.world;
     let client = world.add(Role::Client, |_| {});
@@ -27,7 +27,7 @@ fn edit(cluster: &mut Cluster, client: usize, change: impl FnOnce(&mut Edit<'_>)
     cluster.settle();
 }
 
-/// Makes a paused relay start to read the note, so that the deltas that follow wait in its queue.
+/// Makes a paused relay start a store read of the test document, so that later deltas queue behind that read.
 fn start_read(cluster: &mut Cluster, relay: usize) {
     cluster.world.hosts[relay].node.resync(cluster.world.now);
     cluster.settle();
@@ -39,7 +39,7 @@ fn start_read(cluster: &mut Cluster, relay: usize) {
 }
 
 #[test]
-fn the_loser_of_a_replica_id_gets_no_acknowledgement() {
+fn user_who_loses_a_race_for_a_replica_id_gets_no_ack() {
     for seed in 0..40 {
         let mut cluster = Cluster::new(seed, true);
         let users = [claimant(&mut cluster, 0), claimant(&mut cluster, 1)];
@@ -58,7 +58,7 @@ fn the_loser_of_a_replica_id_gets_no_acknowledgement() {
         assert!(cluster.is_saved(winner, Level::Relay), "seed {seed}");
         assert_eq!(cluster.log().owners().len(), 1);
         cluster.disconnect(loser);
-        // The owner is also known to a relay that has not seen the document.
+        // Relay 2 has never loaded the document, but must also refuse anyone but the replica ID's owner.
         for loser in [loser, claimant(&mut cluster, 2)] {
             assert_eq!(cluster.world.saved(loser, loser, NOTE, Level::Relay), 0);
             assert_eq!(cluster.last_error(loser), Some(ErrorCode::ForgedReplica));
@@ -68,7 +68,7 @@ fn the_loser_of_a_replica_id_gets_no_acknowledgement() {
 }
 
 #[test]
-fn a_rejected_delta_causes_no_dot_conflict_with_the_winner() {
+fn rejected_delta_does_not_conflict_with_the_stored_delta_of_the_same_dot() {
     let mut cluster = Cluster::new(0, true);
     cluster.omits_deltas = true;
     let reader = cluster.join(1);
@@ -79,7 +79,7 @@ fn a_rejected_delta_causes_no_dot_conflict_with_the_winner() {
     cluster.paused.clear();
     cluster.settle();
     assert_eq!(cluster.world.text(reader, NOTE), "a");
-    // A client repeats a delta that it has also received from a sibling.
+    // The reader uploads the winner's delta again, as if it had also received that delta from another tab.
     let delta = cluster.log().deltas().next().unwrap().clone();
     let bytes = Message::Delta { channel: 1, delta }.encode().to_vec();
     let link = cluster.world.link_between(reader, 1).unwrap();
@@ -89,7 +89,7 @@ fn a_rejected_delta_causes_no_dot_conflict_with_the_winner() {
 }
 
 #[test]
-fn one_of_two_conditional_commits_succeeds() {
+fn exactly_one_of_two_concurrent_conditional_commits_succeeds() {
     for seed in 0..60 {
         let mut cluster = Cluster::new(seed, false);
         if seed % 2 == 0 {
@@ -111,7 +111,7 @@ fn one_of_two_conditional_commits_succeeds() {
 }
 
 #[test]
-fn a_purge_beats_an_append_even_after_a_lift() {
+fn write_concurrent_with_a_purge_is_rejected_even_if_the_purge_is_revoked() {
     for is_lifted in [false, true] {
         let mut cluster = Cluster::new(0, true);
         let (writer, reader) = (cluster.join(0), cluster.join(1));
@@ -144,7 +144,7 @@ fn a_purge_beats_an_append_even_after_a_lift() {
 }
 
 #[test]
-fn a_duplicate_does_not_bring_erased_content_back() {
+fn duplicate_delta_does_not_restore_erased_content() {
     const SECRET: &str = "secret";
     for (is_reading, is_compacted) in [(false, false), (false, true), (true, false), (true, true)] {
         let mut cluster = Cluster::new(0, false);
@@ -156,7 +156,7 @@ fn a_duplicate_does_not_bring_erased_content_back() {
         edit(&mut cluster, author, |it| {
             it.map("map").set("key", SECRET).unwrap();
         });
-        // The first link stays open, so its relay still has a reason to store the delta.
+        // Move the author to relay 1 without notifying relay 0. Relay 0 still sees an open link, so it keeps the delta queued.
         cluster
             .world
             .route(author, 1, (LinkKind::Up, LinkKind::Down));
@@ -190,7 +190,7 @@ fn a_duplicate_does_not_bring_erased_content_back() {
 }
 
 #[test]
-fn one_of_two_writers_gets_the_last_replica_id() {
+fn concurrent_writers_cannot_exceed_the_replica_limit() {
     for is_reading in [false, true] {
         let mut cluster = Cluster::with_config(0, false, |it| it.limits.replicas = 2);
         let [first, winner, loser] = RELAYS.map(|relay| cluster.join(relay));

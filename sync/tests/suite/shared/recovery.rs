@@ -1,4 +1,4 @@
-//! Recovery from lost broadcasts and lost records.
+//! Tests that relays on a shared store recover when broadcasts between them are lost, or when the store loses records.
 
 use driftwood_sync::{Event, Keep, Level};
 #[cfg(target_arch = "wasm32")]
@@ -7,7 +7,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 use super::cluster::{Cluster, Task, NOTE};
 use crate::world::name;
 
-/// Runs the cluster until a task that matches is waiting, and returns its index.
+/// Runs the cluster until a pending task satisfies `is_wanted`, and returns that task's index.
 fn run_until(cluster: &mut Cluster, relay: usize, is_wanted: fn(&Task) -> bool) -> usize {
     for _ in 0..1_000 {
         cluster.take_requests(relay);
@@ -22,7 +22,7 @@ fn run_until(cluster: &mut Cluster, relay: usize, is_wanted: fn(&Task) -> bool) 
 }
 
 #[test]
-fn an_open_and_a_poll_find_a_change_whose_broadcast_was_lost() {
+fn change_with_a_lost_broadcast_is_found_on_open_or_by_polling() {
     let mut cluster = Cluster::new(0, true);
     let (writer, reader) = (cluster.join(0), cluster.join(1));
     cluster.loses_broadcasts = true;
@@ -37,7 +37,7 @@ fn an_open_and_a_poll_find_a_change_whose_broadcast_was_lost() {
 }
 
 #[test]
-fn a_load_does_not_put_a_client_ahead_of_its_relay() {
+fn client_can_write_after_its_download_races_with_a_write_on_another_relay() {
     let mut cluster = Cluster::new(0, true);
     cluster.loses_broadcasts = true;
     let writer = cluster.join(0);
@@ -55,7 +55,7 @@ fn a_load_does_not_put_a_client_ahead_of_its_relay() {
 }
 
 #[test]
-fn a_resync_repeats_the_requests_that_are_running() {
+fn resync_repeats_in_flight_store_requests() {
     let is_read: fn(&Task) -> bool = |it| matches!(it, Task::Exchanged(..));
     let is_listing: fn(&Task) -> bool = |it| matches!(it, Task::Listed(_));
     for is_answer in [is_read, is_listing] {
@@ -93,7 +93,7 @@ fn a_download_completes_although_the_store_loses_part_of_it() {
 }
 
 #[test]
-fn a_loss_is_noticed_although_the_record_numbers_are_reused() {
+fn lost_records_are_detected_even_if_their_sequence_numbers_are_reused() {
     for guarded in [false, true] {
         let mut cluster = Cluster::new(0, guarded);
         let author = cluster.join(0);
@@ -116,7 +116,7 @@ fn a_loss_is_noticed_although_the_record_numbers_are_reused() {
     }
 }
 
-/// Each user's upload holds the other's lost changes.
+/// The store loses one change of each user, and each user's upload also contains the other user's lost change.
 #[test]
 fn two_users_restore_interleaved_changes_through_their_own_relays() {
     let mut cluster = Cluster::new(0, true);

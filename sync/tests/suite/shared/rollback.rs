@@ -1,5 +1,4 @@
-//! Runs the properties of `rollback.rs` on a shared store, and tests the rollback evidence that is
-//! specific to it.
+//! Runs the rollback checks of `suite/rollback.rs` on relays that share one store, and tests how such relays detect data loss.
 
 use std::sync::Arc;
 
@@ -41,11 +40,11 @@ impl Deployment for Site {
     fn settle(&mut self) {
         self.cluster.world.connect_all();
         self.cluster.run(1);
-        // The next poll repairs whatever the faults have delayed.
+        // Run without faults for one polling interval, so that the relays catch up on everything that the faults delayed.
         self.cluster.is_faulty = false;
         self.cluster.run(5);
         self.cluster.is_faulty = true;
-        // A restored store receives no requests that were meant for the old one.
+        // Execute the delayed requests now, so that none of them reaches the store after it is restored from a backup.
         for exchange in std::mem::take(&mut self.cluster.delayed) {
             self.cluster.store.exchange(&exchange);
         }
@@ -88,7 +87,7 @@ fn any_writer_restores_changes_after_a_detected_rollback() {
 }
 
 #[test]
-fn a_refusal_ends_when_the_rollback_is_detected() {
+fn refused_upload_is_accepted_once_the_rollback_is_detected() {
     teams().for_each(Team::recovers_from_a_late_detection);
 }
 
@@ -98,19 +97,19 @@ fn authors_restore_their_changes_after_an_undetected_rollback() {
 }
 
 #[test]
-fn any_writer_refills_a_wiped_store() {
+fn any_writer_can_reupload_its_copy_to_a_wiped_store() {
     teams().for_each(Team::recovers_from_a_wiped_store);
 }
 
 #[test]
-fn no_writer_forges_a_change_without_a_rollback() {
+fn forged_changes_are_refused_when_there_was_no_rollback() {
     teams().for_each(Team::resists_forgery);
 }
 
-/// The only client of the relay that detects the loss is a reader. That relay restarts before any
-/// writer reconnects.
+/// The relay that detects the data loss has only a read-only client, and restarts before any writer reconnects. The
+/// other relays must still learn of the loss.
 #[test]
-fn a_running_relay_tells_the_others_of_a_loss() {
+fn data_loss_detected_by_one_relay_lets_all_relays_recover() {
     for mut team in teams() {
         team.site.back_up();
         team.take_turns();
@@ -135,9 +134,10 @@ fn a_running_relay_tells_the_others_of_a_loss() {
     }
 }
 
-/// The client receives a change from one relay and uploads it, with its own, to a relay that has not read it.
+/// A client receives another user's change from relay 1. It uploads that change, with its own, to relay 0, which has
+/// not yet read it from the store. Relay 0 must not record this as evidence of data loss.
 #[test]
-fn a_client_ahead_of_its_relay_leaves_no_recovery_note() {
+fn client_ahead_of_its_relay_is_not_recorded_as_evidence_of_data_loss() {
     let mut cluster = Cluster::new(0, true);
     let (ada, eve) = (cluster.join(0), cluster.join(1));
     cluster.write(ada, "a");
@@ -149,7 +149,7 @@ fn a_client_ahead_of_its_relay_leaves_no_recovery_note() {
     world.route(ada, 1, (LinkKind::Up, LinkKind::Down));
     world.connect_all();
     cluster.settle();
-    // The second relay never receives the next change.
+    // Disconnect Ada from relay 1, so that relay 1 never receives her next change.
     cluster
         .world
         .routes
@@ -176,7 +176,7 @@ fn a_client_ahead_of_its_relay_leaves_no_recovery_note() {
 }
 
 #[test]
-fn refused_users_who_keep_typing_add_no_recovery_notes() {
+fn repeated_refused_uploads_do_not_add_more_data_loss_records() {
     let mut cluster = Cluster::new(0, true);
     let [ada, bob, absent] = RELAYS.map(|relay| cluster.join(relay));
     for user in [ada, bob, absent, absent, ada, bob] {
@@ -193,7 +193,7 @@ fn refused_users_who_keep_typing_add_no_recovery_notes() {
     for _ in 0..10 {
         cluster.write(ada, "x");
         cluster.write(bob, "x");
-        // Any binding makes the relays ask for the refused changes again.
+        // A new writer registers a replica ID, which makes the relays request the refused changes again.
         let newcomer = cluster.join(2);
         cluster.write(newcomer, "n");
     }

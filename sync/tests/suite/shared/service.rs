@@ -1,4 +1,4 @@
-//! The features of a relay, with clients on different relays of one store.
+//! Tests presence, quotas, workspaces and access control when clients use different relays that share one store.
 
 use driftwood_sync::{
     Capacity, ChangeKind, ErrorCode, Event, Input, Keep, Level, LinkKind, Quota, Right, Role,
@@ -32,7 +32,7 @@ fn with_quota(quota: &Quota) -> Cluster {
 }
 
 #[test]
-fn presence_crosses_relays_and_follows_its_client() {
+fn presence_stays_visible_when_a_client_moves_between_relays() {
     for seed in 0..10 {
         let mut cluster = Cluster::new(seed, true);
         let ada = cluster.join(0);
@@ -54,7 +54,7 @@ fn presence_crosses_relays_and_follows_its_client() {
 }
 
 #[test]
-fn presence_expires_when_its_relay_falls_silent() {
+fn presence_expires_after_its_relay_crashes() {
     let mut cluster = Cluster::new(0, false);
     let (ada, bob) = (cluster.join(0), cluster.join(1));
     announce(&mut cluster, ada, "ada");
@@ -97,7 +97,7 @@ fn a_quota_counts_what_other_relays_have_stored() {
 }
 
 #[test]
-fn a_repeated_exchange_still_asks_for_the_usage() {
+fn retried_store_request_still_asks_for_quota_usage() {
     let mut cluster = with_quota(&Quota::new("notes/").with_bytes(100));
     cluster.join(0);
     let (now, node) = (cluster.world.now, &mut cluster.world.hosts[0].node);
@@ -110,7 +110,7 @@ fn a_repeated_exchange_still_asks_for_the_usage() {
 }
 
 #[test]
-fn changes_are_replicated_only_with_a_standby() {
+fn changes_count_as_replicated_only_with_a_standby_database() {
     let mut cluster = Cluster::new(0, false);
     let ada = cluster.join(0);
     let refusal = |cluster: &Cluster| {
@@ -134,7 +134,7 @@ fn changes_are_replicated_only_with_a_standby() {
 }
 
 #[test]
-fn a_change_is_one_record_and_is_delivered_only_after_its_commit() {
+fn changes_are_stored_once_and_delivered_only_after_commit() {
     let mut cluster = Cluster::new(0, false);
     let [writer, near, far] = [0, 0, 1].map(|relay| cluster.join(relay));
     cluster.paused = vec![0];
@@ -154,7 +154,7 @@ fn a_change_is_one_record_and_is_delivered_only_after_its_commit() {
 }
 
 #[test]
-fn a_workspace_follows_changes_and_purges_on_other_relays() {
+fn workspace_receives_changes_and_purges_made_on_other_relays() {
     let mut cluster = Cluster::new(0, true);
     let device = cluster.world.device(&[1], "bob", Keep::All);
     let ada = cluster.join(0);
@@ -170,7 +170,7 @@ fn a_workspace_follows_changes_and_purges_on_other_relays() {
 }
 
 #[test]
-fn access_that_ends_during_the_read_refuses_the_open() {
+fn open_is_refused_if_access_is_revoked_during_the_store_read() {
     let mut cluster = Cluster::new(0, true);
     cluster.world.hosts[1].node.defer_opens();
     let owner = cluster.join(0);
@@ -199,7 +199,7 @@ fn access_that_ends_during_the_read_refuses_the_open() {
 }
 
 #[test]
-fn notices_use_broadcasts_and_relay_links_are_refused() {
+fn relays_broadcast_notices_and_refuse_direct_relay_connections() {
     let mut cluster = Cluster::new(0, false);
     let world = &mut cluster.world;
     world.route(0, 1, (LinkKind::Mesh, LinkKind::Down));

@@ -12,7 +12,7 @@ use wasm_bindgen_test::wasm_bindgen_test as test;
 use super::cluster::{Cluster, NOTE, RELAYS};
 use crate::world::{name, scaled};
 
-/// Editors keep the first two open. Devices open any of them briefly.
+/// The test documents. The clients in `EDITORS` keep the first two open. Workspace clients open any of them briefly.
 const NOTES: [&str; 4] = [NOTE, "notes/b/2", "notes/a/3", "notes/b/4"];
 const EDITORS: [usize; 3] = [3, 4, 5];
 const STEPS: usize = 1_200;
@@ -20,12 +20,12 @@ const STEPS: usize = 1_200;
 struct Simulation {
     seed: u64,
     cluster: Cluster,
-    /// The clients with a workspace, and the prefix that each may read.
+    /// The clients that sync a workspace, each with the prefix of the document names that it may read.
     devices: Vec<(usize, &'static str)>,
     loses_records: bool,
-    /// The stored versions at the time when each link connected.
+    /// For each connection, the version of every document in the store when that connection opened.
     at_connect: BTreeMap<LinkId, BTreeMap<DocumentName, VersionVector>>,
-    /// The relay of each entry in `Cluster::commits`, until that relay crashes.
+    /// For each entry in `Cluster::commits`, the relay that makes the commit, or `None` if that relay has crashed since.
     committers: Vec<Option<usize>>,
 }
 
@@ -50,7 +50,7 @@ impl Simulation {
         let mut devices = Vec::new();
         if world.random.one_in(2) {
             devices.push((world.device(&[0], "ada", Keep::All), ""));
-            // A reader could be the only client with a lost change, and could not upload it.
+            // Bob needs write access if the store loses records: he could be the only client that still has a lost change.
             let token = if loses_records {
                 "bob write notes/a/"
             } else {
@@ -83,7 +83,7 @@ impl Simulation {
             self.cluster.store.exchange(&exchange);
         }
         self.cluster.world.connect_all();
-        // Without a broadcast, a document is read again within 5 seconds, and a listing within 65.
+        // If a broadcast was lost, a relay re-reads a document within 5 seconds, and a workspace's document list within 65.
         self.cluster
             .run(if self.devices.is_empty() { 11 } else { 140 });
         self.check_opens();
@@ -162,7 +162,7 @@ impl Simulation {
         }
     }
 
-    /// An editor that is synced on a link has everything that was committed before the link connected.
+    /// Asserts that a client that reports a document as synced has every change that was committed before it connected.
     fn check_opens(&mut self) {
         let Cluster { world, store, .. } = &mut self.cluster;
         for link in world.links() {
@@ -213,8 +213,8 @@ impl Simulation {
         }
     }
 
-    /// Each commit's result matches the store, and a conditional commit is stored exactly at its
-    /// expected version.
+    /// Asserts that each commit reported success exactly if it was stored, and that a conditional commit was stored
+    /// only at its expected version.
     fn check_commits(&self) {
         for (commit, committer) in self.cluster.commits.iter().zip(&self.committers) {
             assert!(commit.result.is_some() || committer.is_none(), "no result");
@@ -230,13 +230,13 @@ impl Simulation {
         }
     }
 
-    /// Clients see no fault of the store. Slow links can time out, also during the handshake.
+    /// Asserts that no store failure reached a client as an error. Timeouts are allowed, including during the handshake.
     fn check_errors(&self) {
         for host in &self.cluster.world.hosts {
             let codes = host.problems.iter().map(|it| it.0);
             let errors = codes.filter(|it| match *it {
                 ErrorCode::Timeout | ErrorCode::Unauthenticated => false,
-                // An upload can arrive before the evidence that the store has lost its changes.
+                // A client may upload another user's lost changes before the relay has detected the loss, and is then refused.
                 ErrorCode::Forbidden => !(self.loses_records && self.cluster.world.guarded),
                 _ => true,
             });
@@ -266,14 +266,14 @@ fn three_relays_converge_and_lose_no_acknowledged_change() {
 
 /// Without authentication, any client may upload the lost changes of another.
 #[test]
-fn clients_heal_a_store_that_keeps_losing_records() {
+fn clients_restore_changes_to_a_store_that_keeps_losing_records() {
     for seed in 0..scaled(15, 300) as u64 {
         Simulation::new(seed, false, true).run();
     }
 }
 
 #[test]
-fn authenticated_clients_heal_a_store_that_keeps_losing_records() {
+fn authenticated_clients_restore_changes_to_a_store_that_keeps_losing_records() {
     for seed in 0..scaled(15, 300) as u64 {
         Simulation::new(seed, true, true).run();
     }

@@ -12,15 +12,15 @@ use driftwood_sync::{DocumentName, Scope, Summary};
 #[derive(Default)]
 pub(super) struct Log {
     purges: u64,
-    /// The number of records that the checkpoint replaces.
+    /// The number of records that have been compacted into `checkpoint`.
     base: u64,
-    /// The replaced records merged into one, with the stamp of the last.
+    /// All compacted records merged into one. It keeps the `stamp` of the last compacted record.
     checkpoint: Option<Append>,
     pub(super) records: Vec<Append>,
     pub(super) version: VersionVector,
     /// Everything that was ever committed, including lost and purged records.
     pub(super) committed: VersionVector,
-    /// The part of `committed` that a standby has received.
+    /// The committed changes that a standby database has also received.
     pub(super) replicated: VersionVector,
     /// The version of the log just before each replica's first change.
     pub(super) first_written_at: BTreeMap<ReplicaId, VersionVector>,
@@ -51,7 +51,7 @@ impl Log {
         }
     }
 
-    /// The records after a cursor; `None` if the cursor is not in the log.
+    /// Returns the records after `cursor`, or `None` if the cursor does not point into this log.
     fn after(&self, cursor: Cursor) -> Option<&[Append]> {
         let count = cursor.seq.checked_sub(self.base)? as usize;
         let (read, unread) = self.records.split_at_checked(count)?;
@@ -87,12 +87,12 @@ impl Log {
         self.records.push(record.clone());
     }
 
-    /// Merges the whole log, in order.
+    /// Builds the document by merging all deltas of the log in order.
     pub(super) fn document(&self, replica: ReplicaId) -> Doc {
         merge(self.deltas(), replica)
     }
 
-    /// Answers `Output::Load`.
+    /// Returns the deltas for an `Output::Load` request: the changes after `since`, and the tombstones named in `anchors`.
     pub(super) fn load(&self, since: &VersionVector, anchors: &[Dot]) -> Vec<Arc<[u8]>> {
         if !anchors.is_empty() {
             let doc = self.document(ReplicaId::new(0));
@@ -102,7 +102,7 @@ impl Log {
         missing.flat_map(|it| it.deltas.clone()).collect()
     }
 
-    /// Replaces all records but the newest `tail` with their merged state.
+    /// Merges all records except the newest `tail` into the checkpoint.
     pub(super) fn compact(&mut self, tail: usize) {
         let count = self.records.len().saturating_sub(tail);
         let Some(last) = self.records[..count].last().cloned() else {
@@ -127,7 +127,7 @@ impl Log {
         self.version = raised_by(self.all());
     }
 
-    /// Purges the document, or lifts its purge.
+    /// Purges the document, or revokes the purge if it is already purged.
     pub(super) fn toggle_purge(&mut self) {
         *self = Self {
             purges: self.purges + 1,
@@ -215,7 +215,7 @@ impl Store {
         }
     }
 
-    /// Answers `Node::take_listing`.
+    /// Returns a summary of each stored document that matches `scopes`, as requested by `Node::take_listing`.
     pub(super) fn list(&self, scopes: &[Scope]) -> Vec<(DocumentName, Summary)> {
         let summary = |name: &DocumentName, log: &Log| {
             if log.end().is_purged() {
