@@ -53,7 +53,7 @@ pub trait Replica<O>: Structure<O> {
         self.apply_offline(ops, cap)
     }
 
-    /// Encodes the full history for an empty replica. Returns `None` if the engine has only single updates.
+    /// Encodes the full history as one update for an empty replica. Returns `None` if the engine can encode only single edits.
     fn full(&mut self) -> Option<Vec<u8>>;
 
     /// Applies edits in one transaction until the time runs out. Returns the number applied, or `None` if the engine
@@ -84,7 +84,7 @@ pub trait Replica<O>: Structure<O> {
         cap.each(updates, |update| self.merge(update))
     }
 
-    /// Like [`Self::merge_each`], with the call that returns change events if the engine has one.
+    /// Like [`Self::merge_each`], but also produces change events if the engine's merge can return them.
     fn merge_each_with_events(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
         self.merge_each(updates, cap)
     }
@@ -92,10 +92,11 @@ pub trait Replica<O>: Structure<O> {
 
 /// An engine or plain structure under test, with its constructors.
 pub struct Contender<O> {
-    /// Its name in the tables.
+    /// The contender's name in the result tables.
     pub name: &'static str,
     make: Make<O>,
-    /// Whether its local edits are identical to the previous contender's, and so are not measured again.
+    /// Whether this contender makes local edits exactly like another one (such as yrs with another encoding), so that
+    /// they need not be measured again.
     pub edits_like_another: bool,
 }
 
@@ -184,8 +185,9 @@ trait Open<O>: Replica<O> + Sized {
     fn load(id: u64, saved: &[u8]) -> Self;
 }
 
-/// Returns a replica ID as large as a random one. IDs increase with `number`, because some engines order concurrent
-/// insertions by ID. It has 53 bits, which every engine accepts; engines with 64-bit IDs apply [`wide`].
+/// Returns a replica ID that takes as many bytes as a random one. IDs increase with `number`, because some engines
+/// order concurrent insertions by ID. An ID has 53 bits, which every engine accepts; engines with 64-bit IDs extend it
+/// with [`wide`].
 fn id(number: u64) -> u64 {
     (1 << 52) + number * 0x1_9e37_79b9 + 0x3_51a7_c0de
 }

@@ -1,7 +1,7 @@
-//! Compares Driftwood with other CRDT engines, called peers. All run in one process, and alternate in each row.
+//! Compares Driftwood with other CRDT engines, called peers. All engines run in one process and take turns in each measurement.
 //!
-//! Times are medians of process CPU time, and the allocator counts memory. Each contender's content is checked against
-//! the expected result, so that all do the same work.
+//! Times are medians of process CPU time, and the allocator counts memory. Each engine's content is checked against the
+//! expected result, so that all do the same work.
 
 mod contender;
 mod measure;
@@ -16,29 +16,29 @@ use anyhow::Result;
 use clap::Parser;
 use std::path::PathBuf;
 
-/// Measures Driftwood beside its peers
+/// Benchmarks Driftwood against other CRDT engines
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench engine", max_term_width = 100)]
 pub struct Args {
-    /// Under a minute: one trace, less of everything
+    /// Finish in under a minute: one trace and smaller workloads
     #[arg(long)]
     quick: bool,
-    /// Tiny, made-up input: only to see that it works
+    /// Run tiny generated workloads, only to check that the benchmark works
     #[arg(long)]
     smoke: bool,
-    /// A folder with editing traces; without it, typing is made up
+    /// A folder with recorded editing traces; without it, typing is generated
     #[arg(long, value_name = "DIR")]
     traces: Option<PathBuf>,
-    /// Only what has this in its name: a contender, a workload or a row; may be given several times
+    /// Run only the engines, workloads or measurements whose name contains this text; may be repeated
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Measure each row of Driftwood this often without anyone else, for a profiler
+    /// Repeat each measurement N times for Driftwood alone, for use with a profiler
     #[arg(long, value_name = "N")]
     profile_loop: Option<usize>,
-    /// Where the results go when everything was measured
+    /// The file to write the results to, after a complete run
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
-    /// One case of growth once, as the bench runs itself under callgrind
+    /// Run one scaling case once; the benchmark passes this when it runs itself under callgrind
     #[arg(long, hide = true, num_args = 2, value_names = ["NAME", "EDITS"])]
     be_counted: Vec<String>,
 }

@@ -45,7 +45,8 @@ impl Cap {
 
     /// Calls `step` for each item until the time runs out. Returns the number of items processed.
     pub fn each<T>(&self, items: &[T], mut step: impl FnMut(&T)) -> usize {
-        // A compromise: a step takes milliseconds in some engines, and nanoseconds in others.
+        // The number of steps between clock checks. It is a compromise, because a step takes milliseconds in some
+        // engines and nanoseconds in others.
         const BETWEEN_LOOKS: usize = 128;
         for (number, chunk) in items.chunks(BETWEEN_LOOKS).enumerate() {
             if number > 0 && self.is_over() {

@@ -15,8 +15,8 @@ pub struct Patch {
     pub at_byte: usize,
     /// The number of bytes to delete.
     pub deleted_bytes: usize,
-    /// The text to insert. Short text is stored inline, so that it is in the CPU cache like a key that was just typed.
-    /// Otherwise the measurement would include a cache miss.
+    /// The text to insert. Short text is stored inline, so that reading it adds no cache miss to the measurement. In a
+    /// real editor, a character that was just typed is in the CPU cache too.
     pub inserted: SmolStr,
 }
 
@@ -38,7 +38,7 @@ impl Patch {
 pub struct Put {
     /// The key.
     pub key: String,
-    /// Its value.
+    /// The value to set.
     pub value: i64,
 }
 
@@ -51,7 +51,7 @@ pub enum ListOp {
     Delete(usize),
 }
 
-/// Changes a page of blocks, each of which is a map with a level, a kind and a text of its own.
+/// An edit of a block-based document: a list of blocks, each a map with a level, a kind and its own text.
 #[derive(Clone, Debug)]
 pub enum BlockOp {
     /// Inserts a block with this text at an index.
@@ -63,7 +63,7 @@ pub enum BlockOp {
 }
 
 impl BlockOp {
-    /// The kind of every block.
+    /// The value of every block's `kind` field.
     pub const KIND: &'static str = "paragraph";
     /// The initial level of a block.
     pub const LEVEL: i64 = 1;

@@ -68,7 +68,7 @@ pub fn finish(args: &Args, started: &Started, tables: &[Table], growth: &str) ->
     Ok(())
 }
 
-/// Counts the rows in which Driftwood is ahead, and lists the others.
+/// Counts the measurements in which Driftwood beats all other engines, and lists the remaining ones.
 fn summary(tables: &[Table]) -> String {
     let compared: usize = tables.iter().map(Table::compared).sum();
     let behind: Vec<_> = tables.iter().map(|table| (table, table.behind())).collect();

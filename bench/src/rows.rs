@@ -16,9 +16,9 @@ use std::time::Duration;
 /// The time limits of a run.
 #[derive(Clone, Copy)]
 pub struct Budget {
-    /// The number of turns that each contender gets in each row.
+    /// How many times each engine is measured for each table row.
     pub rounds: usize,
-    /// A contender gets no further turn in a row once it has used this many milliseconds.
+    /// The time budget of one engine for one table row, in milliseconds. Once it is used up, the engine skips further rounds.
     pub row_ms: f64,
     /// The time limit for one sample.
     pub cap: Duration,
@@ -26,7 +26,7 @@ pub struct Budget {
 
 /// One measurement of one contender.
 pub enum Sample {
-    /// Milliseconds.
+    /// The CPU time taken, in milliseconds.
     Took(f64),
     /// A deterministic value, which needs only one sample.
     Exact(f64),
@@ -38,7 +38,7 @@ pub enum Sample {
     Absent,
 }
 
-/// Times `work`, which returns the number of steps that it completed, out of `of`, and its result.
+/// Times `work` with a time limit. `work` returns how many of the `of` steps it completed, and its result.
 pub fn sample<T>(of: usize, limit: Duration, work: impl FnOnce(&Cap) -> (usize, T)) -> (Sample, T) {
     let cap = Cap::of(limit);
     let (ms, (done, made)) = timed(|| work(&cap));
@@ -50,7 +50,7 @@ pub fn sample<T>(of: usize, limit: Duration, work: impl FnOnce(&Cap) -> (usize, 
     (sample, made)
 }
 
-/// One contender's samples in one row.
+/// The samples of one engine for one table row, over all rounds.
 #[derive(Default)]
 struct Turns {
     times: Vec<f64>,
@@ -59,7 +59,7 @@ struct Turns {
 }
 
 impl Turns {
-    /// Takes the samples of one turn. Short measurements are repeated, because a single one is too imprecise.
+    /// Takes one round's samples. Short measurements are repeated, because a single one is too imprecise.
     fn take(&mut self, budget: &Budget, mut measure: impl FnMut() -> Result<Sample>) -> Result<()> {
         const A_TURN_MS: f64 = 20.0;
         const SAMPLES_MAX: usize = 20;
@@ -94,8 +94,8 @@ impl Turns {
     }
 }
 
-/// Runs `work` for a contender. A peer's panic or wrong result is reported in its cell, whereas Driftwood's ends the
-/// run.
+/// Runs `work` for the engine `name`. If a third-party engine panics or gives a wrong result, the failure is shown in
+/// the result table. A failure of Driftwood ends the run.
 pub fn guarded(name: &str, work: impl FnOnce() -> Result<Sample>) -> Result<Sample> {
     if name == OURS {
         return work();
@@ -110,7 +110,7 @@ pub fn guarded(name: &str, work: impl FnOnce() -> Result<Sample>) -> Result<Samp
     }
 }
 
-/// Runs a contender's setup. Returns `None` if a peer's setup fails.
+/// Runs an engine's setup. Returns `None` if the setup of a third-party engine fails.
 pub fn prepared<T>(name: &str, work: impl FnOnce() -> Result<Option<T>>) -> Result<Option<T>> {
     let mut made = None;
     guarded(name, || {
@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn median_of_odd_even_and_empty_samples() {
+    fn median_is_the_middle_value_or_none_without_samples() {
         assert_eq!(median(&mut [3.0, 1.0, 2.0]), Some(2.0));
         assert_eq!(median(&mut [4.0, 1.0, 2.0, 3.0]), Some(2.5));
         assert_eq!(median(&mut []), None);

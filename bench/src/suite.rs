@@ -63,7 +63,7 @@ pub fn run(args: &Args) -> Result<()> {
     if let [name, edits] = &args.be_counted[..] {
         return growth::counted::be_counted(name, edits.parse()?);
     }
-    // A peer's panic is reported in its cell, so one line of output is enough.
+    // A third-party engine's panic is reported in the result table, so print only one line for it here.
     panic::set_hook(Box::new(|info| {
         eprintln!("{}", info.to_string().replace('\n', ": "));
     }));
@@ -162,7 +162,7 @@ fn texts(args: &Args) -> Result<Vec<History<Patch>>> {
     Ok(traces.into_iter().map(from_trace).collect())
 }
 
-/// Whether a `--only` value matches a row's name. Other values filter workloads.
+/// Whether a `--only` value matches the name of a measurement (a table row). Other values filter workloads.
 fn is_row(part: &str) -> bool {
     let names = history::names()
         .into_iter()
@@ -186,7 +186,7 @@ impl Run<'_> {
         named.peek().is_none() || named.any(|part| name.contains(part.as_str()))
     }
 
-    /// Whether a row of a workload passes both the row filters and the workload filters.
+    /// Whether the `--only` filters select both this workload and this measurement (`row`).
     fn wants(&self, workload: &str, row: &str) -> bool {
         let (rows, workloads): (Vec<&str>, Vec<&str>) =
             self.filters.iter().partition(|part| is_row(part));

@@ -1,4 +1,4 @@
-//! Formats results as Markdown, with a column for each contender, the best peer, and Driftwood's ratio to it.
+//! Formats results as Markdown tables, with columns for each engine, the best third-party engine, and Driftwood's ratio to it.
 
 use crate::contender::OURS;
 use std::fmt::Write;
@@ -32,7 +32,7 @@ pub enum Cell {
 pub struct Column {
     /// The contender's name.
     pub name: &'static str,
-    /// Whether it is a plain structure, which never counts as the best peer.
+    /// Whether this is a plain data structure rather than a CRDT, and so is excluded when choosing the best competitor.
     pub is_plain: bool,
 }
 
@@ -46,20 +46,20 @@ pub struct Table {
     pub rows: Vec<(&'static str, Unit, Vec<Cell>)>,
 }
 
-/// The row that encodes an unchanged document, which is a cache hit in Driftwood.
+/// The name of the table row for encoding an unchanged document, which is a cache hit in Driftwood.
 pub const CACHED_ENCODE: &str = "b2 encode full history (ms)";
-/// The row that saves an unchanged document, which is a cache hit too.
+/// The name of the table row for saving an unchanged document, which is a cache hit in Driftwood.
 pub const CACHED_SAVE: &str = "d1 save (ms)";
 
 impl Table {
-    /// The rows that count as wins or losses.
+    /// The rows that count towards Driftwood's wins and losses: all except those that measure a cache hit.
     fn counted(&self) -> impl Iterator<Item = &(&'static str, Unit, Vec<Cell>)> {
         self.rows
             .iter()
             .filter(|(name, ..)| ![CACHED_ENCODE, CACHED_SAVE].contains(name))
     }
 
-    /// The best peer of a row, and its number.
+    /// Returns the name and result of the best third-party engine in a table row.
     fn record(&self, cells: &[Cell]) -> Option<(&'static str, f64)> {
         let numbers = self
             .columns
@@ -74,7 +74,7 @@ impl Table {
         numbers.min_by(|a, b| a.1.total_cmp(&b.1))
     }
 
-    /// Driftwood's result divided by the best peer's.
+    /// Driftwood's result divided by that of the best third-party engine.
     fn ratio(&self, cells: &[Cell]) -> Option<f64> {
         let ours = self.columns.iter().position(|column| column.name == OURS)?;
         match (&cells[ours], self.record(cells)) {
@@ -83,7 +83,7 @@ impl Table {
         }
     }
 
-    /// The rows in which a peer is ahead: the row's name, the peer and the ratio.
+    /// The rows in which another engine beats Driftwood: the row's name, that engine's name and the ratio.
     pub fn behind(&self) -> Vec<(&'static str, &'static str, f64)> {
         let rows = self.counted().filter_map(|(name, _, cells)| {
             let (holder, _) = self.record(cells)?;
@@ -93,7 +93,7 @@ impl Table {
         rows.collect()
     }
 
-    /// How many rows have both Driftwood and a peer in them.
+    /// The number of rows with results for both Driftwood and a third-party engine.
     pub fn compared(&self) -> usize {
         self.counted()
             .filter(|(_, _, cells)| self.ratio(cells).is_some())
@@ -129,7 +129,7 @@ fn ratio_shown(ratio: f64) -> String {
         ratio if ratio >= 10.0 => format!("{ratio:.1}x"),
         ratio => format!("{ratio:.2}x"),
     };
-    // Show losses in bold.
+    // Show the ratio in bold unless Driftwood is ahead.
     if ratio < 1.0 {
         figures
     } else {
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn plain_structure_is_never_the_best_peer() {
+    fn non_crdt_baseline_is_never_ranked_as_best_competitor() {
         let cells = [1.0, 4.0, 8.0, 2.0].map(Cell::Number).to_vec();
         let table = table(cells);
         assert_eq!(table.behind(), [("row", "b", 2.0)]);
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn unfinished_contender_is_never_the_best_peer() {
+    fn timed_out_engine_is_never_ranked_as_best_competitor() {
         let cells = vec![
             Cell::Empty,
             Cell::Number(3.0),
@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_hits_are_shown_but_not_counted() {
+    fn cache_hit_rows_are_shown_but_not_counted_as_wins_or_losses() {
         let mut table = table([1.0, 1.0, 8.0, 2.0].map(Cell::Number).to_vec());
         table.rows[0].0 = CACHED_SAVE;
         assert_eq!(table.compared(), 0);

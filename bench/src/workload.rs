@@ -33,11 +33,11 @@ pub struct History<O> {
     pub after_extra: Shown,
 }
 
-/// The schedule of a concurrent history.
+/// The order in which the authors of a concurrent history edit and merge.
 pub struct Session {
     /// The number of authors.
     pub agents: usize,
-    /// The turns, in causal order.
+    /// The authors' turns, in causal order. In a turn, one author merges remote edits and then edits locally.
     pub turns: Vec<Turn>,
 }
 
@@ -118,8 +118,8 @@ pub fn pushes(ops: usize) -> History<ListOp> {
     })
 }
 
-/// Edits a page of blocks, as a note editor does. Of every five edits, one inserts a block with a sentence at a random
-/// position, one changes that block's level, and three append a character to it.
+/// Edits a list of text blocks, as a note editor does. Of every five edits, one inserts a block with a sentence at a
+/// random position, one changes that block's level, and three append a character to it.
 pub fn blocks(ops: usize) -> History<BlockOp> {
     let mut random = Random::new(5);
     let (mut at, mut len) = (0, 0);
@@ -185,11 +185,11 @@ fn generated_text(name: &str, ops: Vec<Patch>) -> History<Patch> {
     let about = format!("made up, {} edits", ops.len());
     History::alone(name, about, ops, |end| match end {
         Shown::Text(end) => two_patches(end),
-        Shown::Numbers { .. } => unreachable!("a text was typed"),
+        Shown::Numbers { .. } => unreachable!("a text workload produces text"),
     })
 }
 
-/// An insertion in the middle, and one before it.
+/// Returns two one-character insertions: one in the middle of `text`, and one a third of the way in.
 fn two_patches(text: &str) -> [Patch; 2] {
     let chars = text.chars().count();
     [2, 3].map(|part| {
@@ -207,8 +207,8 @@ fn two_patches(text: &str) -> [Patch; 2] {
     })
 }
 
-/// Converts transactions into turns. Each transaction has an agent, the indexes of its parent transactions, and a range
-/// of edits.
+/// Builds the edit and merge order of a concurrent trace. Each transaction has an author, the indexes of its parent
+/// transactions, and a range of edits.
 pub fn session(transactions: &[(usize, Vec<usize>, Range<usize>)]) -> Session {
     let agents = transactions
         .iter()

@@ -96,13 +96,13 @@ impl Client {
         self.incoming.arrived
     }
 
-    /// Encodes updates as protocol messages.
+    /// Encodes updates as messages of the server's protocol.
     pub fn messages(&self, updates: &[Update]) -> Vec<Vec<u8>> {
         let message = |update: &Update| self.dialect.change(&update.bytes);
         updates.iter().map(message).collect()
     }
 
-    /// The message that sets its presence.
+    /// Encodes the message that sets this client's presence to `state`.
     pub fn presence(&self, client: u64, count: u64, state: &str) -> Result<Vec<u8>> {
         let message = self.dialect.presence(client, count, state);
         message.context("this protocol has no presence")
@@ -114,10 +114,10 @@ impl Client {
     }
 }
 
-/// The measurements that the clients of a [`Crowd`] share.
+/// The measurements that all clients of a [`Crowd`] (a group of benchmark clients) record together.
 #[derive(Default)]
 pub struct Seen {
-    /// The scheduled send time of each update, indexed by marker.
+    /// The scheduled send time of each update, indexed by the number that the update inserts into the text (its marker).
     pub due: Vec<Instant>,
     /// The time from the scheduled send to each delivery, in microseconds.
     pub latencies: Vec<u32>,
@@ -125,18 +125,18 @@ pub struct Seen {
     pub save_latencies: Vec<u32>,
     /// The time of the last delivery.
     pub last: Option<Instant>,
-    /// Deliveries of this marker and higher ones are counted in `finals`.
+    /// The marker (update number) from which updates belong to the final batch. Their deliveries are counted in `finals`.
     pub final_from: Option<u32>,
     pub finals: usize,
     /// The number of acknowledged updates.
     pub saved: u64,
     /// The bytes of changes received.
     pub bytes: u64,
-    /// The first error.
+    /// The first error that any client encountered.
     pub broken: Option<String>,
     /// The changes received by each reader whose text is verified.
     pub kept: HashMap<usize, Vec<Bytes>>,
-    /// A cache of the markers in large changes, so that each is decompressed only once.
+    /// A cache of the markers (update numbers) found in each large change, so that each change is decompressed only once.
     known: HashMap<Bytes, Rc<[u32]>>,
 }
 
@@ -167,8 +167,9 @@ impl Crowd {
         self.seen.borrow_mut()
     }
 
-    /// Starts a reader's task. To verify its text later, pass the changes received so far as `check`. The markers in
-    /// `own` are the reader's own updates. Some servers echo those, and they do not count as deliveries.
+    /// Starts a task that records the updates that `client` receives. To verify its text later, pass the changes
+    /// received so far as `check`. `own` holds the numbers of the client's own updates, which some servers echo and
+    /// which do not count as deliveries.
     pub fn add_reader(
         &mut self,
         client: Client,
@@ -187,7 +188,8 @@ impl Crowd {
         self.spawn(async move { read(client, number, contender, mine, &seen).await });
     }
 
-    /// Starts a task that records a writer's acknowledgements. `upto` has each update's [`Update::upto`] and marker.
+    /// Starts a task that records a writer's acknowledgements. For each update, `upto` holds the writer's sequence
+    /// number after it ([`Update::upto`]) and the update's number (its marker).
     pub fn add_author(&mut self, client: Client, upto: Vec<(u64, u32)>) {
         let seen = Rc::clone(&self.seen);
         self.spawn(async move { hear_saved(client, upto, &seen).await });
@@ -227,7 +229,7 @@ impl Crowd {
         }
     }
 
-    /// Checks that each verified reader has `text`, after merging `base` and the changes that it received.
+    /// Checks that each reader selected for verification ends up with `text`, after merging `base` and the changes it received.
     pub fn check(&self, text: &str, base: &[Bytes]) -> Result<()> {
         for changes in self.seen.borrow().kept.values() {
             check(self.contender, base.iter().chain(changes), text)?;

@@ -5,7 +5,7 @@ use crate::Site;
 use std::path::Path;
 use std::process::Command;
 
-/// A server.
+/// A server implementation that the benchmark measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Contender {
     Driftwood,
@@ -16,7 +16,7 @@ pub enum Contender {
     YSweet,
 }
 
-/// All servers: Driftwood, then the baselines for ratios, then third-party servers.
+/// All servers: Driftwood, then the two minimal baseline servers, then the third-party servers.
 pub const ALL: [Contender; 6] = [
     Contender::Driftwood,
     Contender::RawLog,
@@ -39,27 +39,27 @@ impl Contender {
         }
     }
 
-    /// Whether it is a third-party server.
+    /// Whether this is a third-party server.
     pub fn is_peer(self) -> bool {
         matches!(self, Self::YWebsocket | Self::Hocuspocus | Self::YSweet)
     }
 
-    /// Whether it stores changes.
+    /// Whether the server stores changes.
     pub fn keeps(self) -> bool {
         self != Self::Raw
     }
 
-    /// Whether it acknowledges changes.
+    /// Whether the server acknowledges changes.
     pub fn acknowledges(self) -> bool {
         matches!(self, Self::Driftwood | Self::RawLog | Self::Hocuspocus)
     }
 
-    /// Whether the cluster rows can run several instances of it on one database.
+    /// Whether several instances of the server can share one database, as the cluster scenarios require.
     pub fn has_cluster_mode(self) -> bool {
         matches!(self, Self::Driftwood | Self::Hocuspocus)
     }
 
-    /// Whether it is installed.
+    /// Whether the server is installed.
     pub fn is_here(self, site: &Site) -> bool {
         match self {
             Self::Driftwood => site.relay.is_file(),
@@ -70,7 +70,7 @@ impl Contender {
         }
     }
 
-    /// The command that starts it on a loopback port, with its data in `folder`.
+    /// Builds the command that starts the server on a loopback port, with its data in `folder`.
     pub fn command(self, site: &Site, port: u16, folder: &Path) -> Command {
         let listen = format!("127.0.0.1:{port}");
         let mut command = match self {
@@ -117,7 +117,7 @@ impl Contender {
         command
     }
 
-    /// Creates the client side of its protocol.
+    /// Creates the client side of the server's protocol.
     pub fn dialect(self, room: &str, replica: u64) -> Box<dyn Dialect> {
         match self {
             Self::Driftwood => Box::new(Driftwood::new(room, replica)),
@@ -129,7 +129,7 @@ impl Contender {
     }
 }
 
-/// Driftwood's relay, without the flags that choose its store.
+/// Builds the command that starts Driftwood's relay, without the flags that choose its store.
 pub fn relay_command(site: &Site, port: u16) -> Command {
     let mut command = Command::new(&site.relay);
     command.args(["--listen", &format!("127.0.0.1:{port}"), "--log", "warn"]);

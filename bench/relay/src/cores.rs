@@ -5,7 +5,7 @@ use nix::sched::{sched_getaffinity, sched_setaffinity, CpuSet};
 use nix::unistd::Pid;
 use std::sync::OnceLock;
 
-/// A set of cores. With only one core available, all three are that core.
+/// The CPU cores to pin a process to. On a single-core machine, all variants mean that core.
 #[derive(Clone, Copy)]
 pub enum Cores {
     Server,
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_generator_leaves_the_server_core_after_a_server_starts() {
+    fn load_generator_and_server_are_pinned_to_different_cores() {
         let all = current().unwrap();
         let pinned = |cores| pin(cores).map(|()| current().unwrap()).unwrap();
         assert_eq!(pinned(Cores::Server), [all[0]]);

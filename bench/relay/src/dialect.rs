@@ -51,7 +51,7 @@ pub trait Dialect {
     /// The URL path of the WebSocket.
     fn path(&self) -> String;
 
-    /// The opening messages of a client at the encoded version `held`.
+    /// Returns the messages that a client sends to open the document. `held` is the client's encoded version vector.
     fn join(&self, held: &[u8]) -> Vec<Vec<u8>>;
 
     /// Encodes a change as a message.

@@ -30,7 +30,10 @@ impl Copy {
         if contender.is_peer() {
             return Self::Yjs(yjs::Copy::new(replica));
         }
-        assert!(!contender.is_peer(), "without the feature `peers`");
+        assert!(
+            !contender.is_peer(),
+            "third-party servers need the `peers` feature"
+        );
         let replica = ReplicaId::new(replica);
         let since = SystemTime::now().duration_since(UNIX_EPOCH);
         Self::Driftwood {
@@ -133,7 +136,7 @@ fn update_of(delta: &Delta, replica: ReplicaId) -> Update {
     }
 }
 
-/// Decompresses a change if necessary, so that its text can be searched for markers.
+/// Decompresses a change if necessary, so that its text can be searched for the numbered words that identify updates.
 pub fn readable(contender: Contender, change: &Bytes) -> Result<Bytes> {
     /// The first byte of a compressed delta. See docs/reference/encoding.md.
     const COMPRESSED: u8 = 0x11;

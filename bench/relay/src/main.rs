@@ -31,76 +31,76 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Measures Driftwood's relay beside other sync servers
+/// Benchmarks Driftwood's relay against other sync servers
 #[derive(Parser)]
 #[command(bin_name = "cargo xtask bench relay", max_term_width = 100)]
 struct Args {
     #[command(subcommand)]
     command: Option<Command>,
-    /// Under a minute: one round, less of everything, our own and the raw servers
+    /// Finish in under a minute: one round, smaller workloads, only Driftwood and the baseline servers
     #[arg(long)]
     quick: bool,
-    /// Tiny: only to see that it works
+    /// Run tiny workloads, only to check that the benchmark works
     #[arg(long)]
     smoke: bool,
-    /// How often everybody has a turn
+    /// How many times to measure each server in each scenario
     #[arg(long, value_name = "N", default_value_t = 3)]
     rounds: usize,
-    /// A folder with editing traces; without it, typing is made up
+    /// A folder with recorded editing traces; without it, typing is generated
     #[arg(long, value_name = "DIR")]
     traces: Option<PathBuf>,
-    /// Only rows with this in their name; may be given several times
+    /// Run only the scenarios whose name contains this text; may be repeated
     #[arg(long, value_name = "ROW")]
     only: Vec<String>,
-    /// Only these servers, with commas in between
+    /// Measure only these servers (comma-separated)
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     peers: Vec<String>,
-    /// Run the cluster rows instead of the single-server rows
+    /// Run the cluster scenarios instead of the single-server scenarios
     #[arg(long, requires = "postgres")]
     cluster: bool,
-    /// Messages per second in the cluster rows
+    /// Messages per second in the cluster scenarios
     #[arg(long, value_name = "N", default_value = "2000")]
     rate: NonZeroUsize,
-    /// Readers per document in the cluster rows
+    /// Readers per document in the cluster scenarios
     #[arg(long, value_name = "N", default_value = "1")]
     readers: NonZeroUsize,
-    /// The folder of PostgreSQL's programs, for the cluster rows
+    /// The folder with PostgreSQL's executables, for the cluster scenarios
     #[arg(long, value_name = "DIR")]
     postgres: Option<PathBuf>,
-    /// The Redis server, for Hocuspocus in the cluster rows
+    /// The Redis executable, for Hocuspocus in the cluster scenarios
     #[arg(long, value_name = "FILE")]
     redis: Option<PathBuf>,
-    /// Driftwood's relay
+    /// The executable of Driftwood's relay
     #[arg(
         long,
         value_name = "FILE",
         default_value = "target/release/driftwood-relay"
     )]
     relay: PathBuf,
-    /// y-sweet, if it is there
+    /// The y-sweet executable, if installed
     #[arg(
         long,
         value_name = "FILE",
         default_value = "target/y-sweet/bin/y-sweet"
     )]
     y_sweet: PathBuf,
-    /// Where servers keep what they keep
+    /// The folder for the servers' data and logs
     #[arg(long, value_name = "DIR", default_value = "target/bench-relay")]
     work: PathBuf,
-    /// Where the results go
+    /// The file to write the results to
     #[arg(long, value_name = "FILE")]
     results: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
 enum Command {
-    /// Be a raw server
+    /// Run a baseline server, which only forwards messages
     #[command(hide = true)]
     Serve {
-        /// Where to listen
+        /// The address to listen on
         #[arg(long)]
         listen: String,
-        /// Keep what comes
+        /// Also append every message to this log file
         #[arg(long)]
         log: Option<PathBuf>,
     },
@@ -139,7 +139,7 @@ pub struct Scale {
     pub cluster: Load,
 }
 
-/// A server that takes longer than this for one row counts as stalled.
+/// A server that takes longer than this for one scenario counts as stalled.
 const ROW_TIME_MAX: Duration = Duration::from_secs(180);
 
 fn main() -> Result<()> {
@@ -192,7 +192,8 @@ async fn run(args: &Args) -> Result<()> {
                     Err(why) => eprintln!("round {}: {row_name}, {name}: {why}", round + 1),
                 }
                 if let (Err(why), false) = (&measured, contender.is_peer()) {
-                    // A high `--rate` may overload one cluster size only, so the other rows still run.
+                    // A failed cluster scenario does not abort the run, because a high `--rate` may overload only one
+                    // cluster size.
                     ensure!(row.is_cluster(), "{row_name}, {name}: {why}");
                     failures.push(format!("{row_name}, {name}: {why}"));
                 }
@@ -307,7 +308,7 @@ fn scale(args: &Args) -> Result<Scale> {
             passing: 10_000,
             ingest_time: Duration::from_secs(60),
             session: session(None)?,
-            // With the warm-up, this is two of the periods in which Hocuspocus stores a busy document.
+            // 18 seconds plus the 2-second warm-up cover two of the intervals at which Hocuspocus stores a busy document.
             cluster: cluster(500, 18),
         }
     })

@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn find_returns_only_complete_markers() {
+    fn find_skips_incomplete_update_markers() {
         let text = format!("~~x{}{}~12{}~", word(7), word(1_234_567), word(0));
         let found: Vec<u32> = find(text.as_bytes()).collect();
         assert_eq!(found, [7, 1_234_567, 0]);

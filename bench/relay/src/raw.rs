@@ -23,7 +23,7 @@ use tokio_tungstenite::tungstenite::handshake::server::{Request, Response};
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::Message;
 
-/// The same values as in Driftwood's relay.
+/// Buffer and batch sizes, with the same values as in Driftwood's relay.
 const READ_BUFFER_BYTES: usize = 8 << 10;
 const WRITE_BUFFER_BYTES: usize = 64 << 10;
 const GATHER_FRAMES: usize = 64;
@@ -43,7 +43,7 @@ struct Rooms {
     log: Option<Log>,
 }
 
-/// Serves until it is killed.
+/// Runs the baseline server until the process is killed.
 pub fn serve(listen: &str, log: Option<&Path>) -> Result<()> {
     let mut rooms = Rooms::default();
     if let Some(path) = log {

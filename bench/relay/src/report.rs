@@ -9,7 +9,7 @@ use crate::{Scale, Site};
 use goals::Goals;
 use std::fmt::Write as _;
 
-/// One server's results in one row: a value for each round and column.
+/// One server's results in one scenario (`Row`): a value for each round and metric.
 struct Cell {
     row: Row,
     contender: Contender,
@@ -56,7 +56,7 @@ impl Report {
         }
     }
 
-    /// Whether a server has failed in a row.
+    /// Whether the server's measurement failed in this scenario.
     pub fn has_failed(&self, row: Row, contender: Contender) -> bool {
         self.cell(row, contender)
             .is_some_and(|cell| cell.failed.is_some())
@@ -67,7 +67,7 @@ impl Report {
         cells.find(|cell| cell.row == row && cell.contender == contender)
     }
 
-    /// The median of a column.
+    /// Returns the median over all rounds of one metric (`column`), for one scenario and server.
     fn value(&self, row: Row, contender: Contender, column: &str) -> Option<f64> {
         let cell = self.cell(row, contender)?;
         let of_round = |values: &Values| {

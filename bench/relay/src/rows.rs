@@ -22,13 +22,13 @@ pub use cluster::{Load, Traffic};
 use std::time::{Duration, Instant};
 use tokio::time::sleep_until;
 
-/// The results of a row, as column names and values.
+/// The results of one scenario, as metric names and values.
 pub type Values = Vec<(&'static str, f64)>;
 
-/// How long the last deliveries of a row may take.
+/// How long a scenario waits for outstanding deliveries after its last send.
 const LATE_MAX: Duration = Duration::from_secs(20);
 
-/// The names of the columns that the goals refer to.
+/// The names of the report columns that the performance goals refer to.
 pub const CPU: &str = "CPU s per 100,000";
 pub const P50: &str = "p50 ms";
 pub const P99: &str = "p99 ms";
@@ -43,7 +43,7 @@ pub const EACH_OWN: &str = "KiB each, a document each";
 pub const JOIN: &str = "join after restart ms";
 pub const WHOLE: &str = "all synced ms";
 
-/// A scenario.
+/// A benchmark scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Row {
     FanOut(usize),
@@ -53,7 +53,7 @@ pub enum Row {
     Ingest,
     Rejoin,
     Slow,
-    /// This many relays on one database.
+    /// A cluster of this many relays that share one database.
     Cluster(usize, Traffic),
 }
 
@@ -109,7 +109,7 @@ impl Row {
         }
     }
 
-    /// Whether the row applies to a server.
+    /// Whether this scenario applies to the given server.
     pub fn takes(self, contender: Contender) -> bool {
         match self {
             Self::Ingest | Self::Rejoin => contender.keeps(),
@@ -118,12 +118,12 @@ impl Row {
         }
     }
 
-    /// Whether the row needs PostgreSQL.
+    /// Whether this scenario runs a cluster of relays, and so needs PostgreSQL.
     pub fn is_cluster(self) -> bool {
         matches!(self, Self::Cluster(..))
     }
 
-    /// Measures it once.
+    /// Runs this scenario once against a server.
     pub async fn measure(self, site: &Site, contender: Contender, scale: &Scale) -> Result<Values> {
         match self {
             Self::FanOut(readers) => fan_out::measure(site, contender, readers, scale).await,
@@ -140,7 +140,7 @@ impl Row {
     }
 }
 
-/// A writer that appends markers to its text.
+/// A writer whose every update appends a marker, a numbered word that identifies the update, to its text.
 struct Author {
     copy: Copy,
     length: usize,
@@ -167,7 +167,7 @@ impl Author {
 }
 
 /// Sends each message at its scheduled time, round-robin over the connections. With one connection, all messages that
-/// are due share a write.
+/// are due are sent in a single socket write.
 async fn send_when_due(outgoing: &[Outgoing], messages: &[Vec<u8>], due: &[Instant]) -> Result<()> {
     let mut next = 0;
     while next < messages.len() {

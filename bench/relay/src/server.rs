@@ -116,7 +116,7 @@ impl Server {
         Ok(())
     }
 
-    /// The address that it listens on.
+    /// The address that the server listens on.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -126,7 +126,7 @@ impl Server {
         self.contender
     }
 
-    /// The user and system CPU time of all its threads so far.
+    /// The user and system CPU time that all threads of the server have used so far.
     pub fn cpu(&self) -> Duration {
         // Reading the clock fails once the process has exited.
         self.clock.now().map_or(Duration::ZERO, Duration::from)

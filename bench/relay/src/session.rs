@@ -11,7 +11,7 @@ use std::rc::Rc;
 /// The file to read from the folder of traces.
 const RECORDED: &str = "automerge-paper.json.gz";
 
-/// One edit, in characters.
+/// One text edit. Its position and length are in characters.
 pub struct Stroke {
     pub at: usize,
     pub deleted: usize,

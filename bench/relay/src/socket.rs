@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_of_all_lengths_are_read() {
+    fn frame_headers_parse_with_every_payload_length_encoding() {
         let header = |bytes: &[u8]| frame_header(bytes).expect("well-formed");
         assert_eq!(header(&[0x82, 5]), Some((BINARY, 2, 5)));
         assert_eq!(header(&[0x82, 126, 1, 0]), Some((BINARY, 4, 256)));

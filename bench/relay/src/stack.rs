@@ -42,7 +42,7 @@ impl Cpu {
         }
     }
 
-    /// The time of everything but the load generator.
+    /// The total CPU time of the relays, PostgreSQL and Redis, without the load generator.
     pub fn servers(self) -> Duration {
         self.relays + self.postgres + self.redis
     }
@@ -87,7 +87,7 @@ impl Stack {
         self.relays.iter().map(|relay| Ok(relay.memory()?.0)).sum()
     }
 
-    /// Ends the relays and returns the database's counters, which are complete only once its sessions have ended.
+    /// Stops the relays and returns PostgreSQL's write counters, which are complete only after the relays have disconnected.
     pub async fn finish(mut self) -> Result<Writes> {
         self.relays.clear();
         self.postgres.wait_until_unused().await?;

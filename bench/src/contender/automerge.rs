@@ -10,8 +10,8 @@ use automerge::{
 };
 use std::marker::PhantomData;
 
-const OWN: &str = "what was written here can be read";
-const FITS: &str = "the edit fits the document";
+const OWN: &str = "the engine can decode its own output";
+const FITS: &str = "the edit is valid for the document";
 
 /// Maps an operation to automerge's API.
 pub trait Write {
@@ -108,14 +108,17 @@ impl<O: Write> Open<O> for Automerge<O> {
 }
 
 fn named(doc: &AutoCommit, name: &str) -> ObjId {
-    let (_, found) = doc.get(ROOT, name).expect(FITS).expect("it was created");
+    let (_, found) = doc
+        .get(ROOT, name)
+        .expect(FITS)
+        .expect("the benchmark created this entry earlier");
     found
 }
 
 fn number(value: &ValueRef<'_>) -> i64 {
     match value {
         ValueRef::Scalar(ScalarValueRef::Int(number)) => *number,
-        other => panic!("{other:?} was never written"),
+        other => panic!("unexpected value {other:?}: the benchmark writes only integers"),
     }
 }
 
@@ -140,7 +143,7 @@ impl Write for Patch {
 }
 
 impl Write for Put {
-    /// The document's root is already a map.
+    /// Creates nothing, because the document's root is already a map.
     fn create(_doc: &mut AutoCommit) {}
 
     fn find(_doc: &AutoCommit) -> ObjId {
@@ -182,7 +185,10 @@ impl Write for ListOp {
 }
 
 fn child<P: Into<automerge::Prop>>(doc: &AutoCommit, at: &ObjId, prop: P) -> ObjId {
-    let (_, found) = doc.get(at, prop).expect(FITS).expect("it was created");
+    let (_, found) = doc
+        .get(at, prop)
+        .expect(FITS)
+        .expect("the benchmark created this entry earlier");
     found
 }
 
@@ -219,7 +225,10 @@ impl Write for BlockOp {
     fn shown(doc: &AutoCommit, page: &ObjId) -> Shown {
         Shown::blocks((0..doc.length(page)).map(|index| {
             let block = child(doc, page, index);
-            let (level, _) = doc.get(&block, "level").expect(FITS).expect("a level");
+            let (level, _) = doc
+                .get(&block, "level")
+                .expect(FITS)
+                .expect("every block has a level");
             let text = doc.text(child(doc, &block, "text")).expect(FITS);
             (level.as_i64().unwrap_or_default(), text)
         }))
@@ -241,7 +250,10 @@ impl Write for Add {
     }
 
     fn shown(doc: &AutoCommit, at: &ObjId) -> Shown {
-        let (value, _) = doc.get(at, "counter").expect(FITS).expect("it was created");
+        let (value, _) = doc
+            .get(at, "counter")
+            .expect(FITS)
+            .expect("the benchmark created this entry earlier");
         Shown::counter(value.as_i64().unwrap_or_default())
     }
 }

@@ -7,7 +7,7 @@ use crate::op::{Patch, Shown};
 use cola::{Deletion, EncodedReplica, Insertion};
 use serde::{Deserialize, Serialize};
 
-const OWN: &str = "what was written here can be read";
+const OWN: &str = "the engine can decode its own output";
 
 pub struct Cola {
     positions: cola::Replica,
@@ -64,7 +64,7 @@ impl Structure<Patch> for Cola {
 
     fn save(&mut self) -> Vec<u8> {
         bincode::serialize(&(self.positions.encode(), self.text.to_string()))
-            .expect("it has no cycles")
+            .expect("bincode can serialize cola's types")
     }
 
     fn read(&mut self) -> Shown {
@@ -81,7 +81,7 @@ impl Replica<Patch> for Cola {
             (Some(deletion), Some(insertion)) => Message::Replaced(deletion, insertion, text()),
             (None, None) => return Vec::new(),
         };
-        bincode::serialize(&message).expect("it has no cycles")
+        bincode::serialize(&message).expect("bincode can serialize cola's types")
     }
 
     fn merge(&mut self, update: &[u8]) {

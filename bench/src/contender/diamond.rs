@@ -8,7 +8,7 @@ use diamond_types::list::encoding::{ENCODE_FULL, ENCODE_PATCH};
 use diamond_types::list::ListCRDT;
 use diamond_types::AgentId;
 
-const OWN: &str = "what was written here can be read";
+const OWN: &str = "the engine can decode its own output";
 
 pub struct Diamond {
     list: ListCRDT,

@@ -43,7 +43,7 @@ impl<O> Driftwood<O> {
 
 impl<O: Write> Structure<O> for Driftwood<O> {
     fn apply(&mut self, op: &O) {
-        // No delta is encoded. As with the other engines, that happens only for sending.
+        // Do not encode a delta here. As for the other engines, encoding is measured only where an update is sent.
         op.write(&mut self.edit());
     }
 
@@ -66,7 +66,7 @@ impl<O: Write> Replica<O> for Driftwood<O> {
     fn merge(&mut self, update: &[u8]) {
         // No change events are built, because the other engines run without subscribers too.
         let merged = self.doc.merge_without_events(update);
-        merged.expect("deltas of our own can be read, and come in their order");
+        merged.expect("the deltas are valid and in order");
     }
 
     fn merge_each_with_events(&mut self, updates: &[Vec<u8>], cap: &Cap) -> usize {
@@ -97,9 +97,9 @@ impl<O: Write> Replica<O> for Driftwood<O> {
         Some(cap.each(ops, |op| op.write(&mut edit)))
     }
 
-    /// Driftwood keeps neither history nor deleted content, only tombstones for a grace period. This collects them. A
-    /// replica that was offline for longer must then supply them, much as Loro cannot merge changes from before the
-    /// start of a shallow snapshot.
+    /// Garbage-collects all tombstones, then saves. Driftwood keeps no history or deleted content, only tombstones for
+    /// a grace period. A replica that was offline for longer must supply the tombstones that its changes refer to.
+    /// Loro's shallow snapshots have a similar limit: they cannot merge changes from before their start.
     fn save_without_history(&mut self) -> Option<Vec<u8>> {
         let mut doc = self.doc.clone();
         doc.collect_garbage(self.now_ms, 0, &[]);
@@ -114,7 +114,7 @@ impl<O: Write> Open<O> for Driftwood<O> {
 
     fn load(id: u64, saved: &[u8]) -> Self {
         let doc = Doc::load(ReplicaId::new(wide(id)), saved);
-        Self::of(doc.expect("a document of our own can be read"))
+        Self::of(doc.expect("Driftwood can load its own saved document"))
     }
 }
 
@@ -127,7 +127,7 @@ impl Write for Patch {
             (_, "") => text.delete(range),
             (_, inserted) => text.replace(range, inserted),
         };
-        written.expect("the patch lies in the text");
+        written.expect("the patch is within the text's bounds");
     }
 
     fn shown(doc: &Doc) -> Shown {
@@ -137,13 +137,13 @@ impl Write for Patch {
 
 /// Reads an integer value.
 fn number(item: &Item) -> i64 {
-    item.as_int().expect("only whole numbers were written")
+    item.as_int().expect("the benchmark writes only integers")
 }
 
 impl Write for Put {
     fn write(&self, edit: &mut Edit<'_>) {
         let written = edit.map("map").set(&self.key, self.value);
-        written.expect("a key and a number can be written");
+        written.expect("the key and value are valid");
     }
 
     fn shown(doc: &Doc) -> Shown {
@@ -159,7 +159,7 @@ impl Write for ListOp {
             Self::Insert(index, value) => list.insert(index, value),
             Self::Delete(index) => list.delete(index..index + 1),
         };
-        written.expect("the index lies in the list");
+        written.expect("the index is within the list's bounds");
     }
 
     fn shown(doc: &Doc) -> Shown {
@@ -183,14 +183,14 @@ impl Write for BlockOp {
                 .map(*index)
                 .and_then(|mut block| block.set("level", *level)),
         };
-        written.expect("the index lies in the page");
+        written.expect("the index is within the block list's bounds");
     }
 
     fn shown(doc: &Doc) -> Shown {
         let page = doc.list("page");
         Shown::blocks((0..page.len()).map(|index| {
             let block = page.map(index);
-            let level = block.get("level").expect("every block has one");
+            let level = block.get("level").expect("every block has a level");
             (number(&level), block.text_at("text").to_string())
         }))
     }
@@ -199,11 +199,11 @@ impl Write for BlockOp {
 impl Write for Add {
     fn write(&self, edit: &mut Edit<'_>) {
         let written = edit.counter("counter").add(self.0);
-        written.expect("the sum fits");
+        written.expect("the counter does not overflow");
     }
 
     fn shown(doc: &Doc) -> Shown {
         let value = i64::try_from(doc.counter("counter").value());
-        Shown::counter(value.expect("the sum fits"))
+        Shown::counter(value.expect("the counter does not overflow"))
     }
 }

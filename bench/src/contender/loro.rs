@@ -8,8 +8,8 @@ use loro::{
     ValueOrContainer,
 };
 
-const OWN: &str = "what was written here can be read";
-const FITS: &str = "the edit fits the document";
+const OWN: &str = "the engine can decode its own output";
+const FITS: &str = "the edit is valid for the document";
 
 /// Maps an operation to Loro's API.
 pub trait Write {
@@ -27,13 +27,15 @@ pub struct Loro<O: Write> {
 impl<O: Write> Loro<O> {
     fn of(doc: LoroDoc, id: u64) -> Self {
         doc.set_peer_id(wide(id))
-            .expect("nothing is uncommitted yet");
+            .expect("the document has no pending changes");
         let root = O::root(&doc);
         Self { doc, root }
     }
 
     fn export(&self, mode: ExportMode<'_>) -> Vec<u8> {
-        self.doc.export(mode).expect("all of the document is there")
+        self.doc
+            .export(mode)
+            .expect("the document has its full history")
     }
 }
 
@@ -102,7 +104,7 @@ impl<O: Write> Open<O> for Loro<O> {
 fn number(value: ValueOrContainer) -> i64 {
     match value {
         ValueOrContainer::Value(LoroValue::I64(number)) => number,
-        other => panic!("{other:?} was never written"),
+        other => panic!("unexpected value {other:?}: the benchmark writes only integers"),
     }
 }
 
@@ -168,12 +170,16 @@ impl Write for ListOp {
 }
 
 fn child(value: Option<ValueOrContainer>) -> Container {
-    let value = value.expect("it is there").into_container();
-    value.expect("a container was put there")
+    let value = value
+        .expect("the edited or requested item exists")
+        .into_container();
+    value.expect("the value is a container")
 }
 
 fn text(block: &LoroMap) -> LoroText {
-    child(block.get("text")).into_text().expect("a text")
+    child(block.get("text"))
+        .into_text()
+        .expect("a block's text is a text container")
 }
 
 impl Write for BlockOp {
@@ -184,7 +190,11 @@ impl Write for BlockOp {
     }
 
     fn write(&self, page: &LoroList) {
-        let block = |index| child(page.get(index)).into_map().expect("a block");
+        let block = |index| {
+            child(page.get(index))
+                .into_map()
+                .expect("all blocks are maps")
+        };
         match self {
             Self::Insert(index, text) => {
                 let block = page.insert_container(*index, LoroMap::new()).expect(FITS);
@@ -201,8 +211,10 @@ impl Write for BlockOp {
 
     fn shown(page: &LoroList) -> Shown {
         Shown::blocks((0..page.len()).map(|index| {
-            let block = child(page.get(index)).into_map().expect("a block");
-            let level = block.get("level").expect("each has a level");
+            let block = child(page.get(index))
+                .into_map()
+                .expect("all blocks are maps");
+            let level = block.get("level").expect("every block has a level");
             (number(level), text(&block).to_string())
         }))
     }

@@ -6,7 +6,7 @@ use driftwood_crdt::codec::{Reader, Writer};
 use std::collections::HashMap;
 
 /// The panic message for decoding the benchmark's own output.
-const OWN: &str = "what was saved can be read";
+const OWN: &str = "the structure can decode its own output";
 
 #[derive(Default)]
 pub struct Map(HashMap<String, i64>);

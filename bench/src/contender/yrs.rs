@@ -11,7 +11,7 @@ use yrs::{
 };
 use yrs::{Transact, TransactionMut, Update};
 
-const OWN: &str = "what was written here can be read";
+const OWN: &str = "the engine can decode its own output";
 
 /// Maps an operation to the yrs API.
 pub trait Write {
@@ -135,7 +135,7 @@ fn number(out: Out) -> i64 {
     match out {
         Out::Any(Any::Number(Number::Int(number))) => number,
         Out::Any(Any::Number(Number::Float(number))) => number as i64,
-        other => panic!("{other:?} was never written"),
+        other => panic!("unexpected value {other:?}: the benchmark writes only integers"),
     }
 }
 
@@ -204,13 +204,15 @@ impl Write for ListOp {
 }
 
 fn block(page: &ArrayRef, txn: &impl ReadTxn, index: usize) -> MapRef {
-    let block = page.get(txn, length(index)).expect("the index is there");
+    let block = page
+        .get(txn, length(index))
+        .expect("the block index is in bounds");
     block.cast().expect("all blocks are maps")
 }
 
 fn text(block: &MapRef, txn: &impl ReadTxn) -> TextRef {
-    let text = block.get(txn, "text").expect("each has a text");
-    text.cast().expect("the text is one")
+    let text = block.get(txn, "text").expect("every block has a text");
+    text.cast().expect("a block's text is a text container")
 }
 
 impl Write for BlockOp {
@@ -244,7 +246,7 @@ impl Write for BlockOp {
         let txn = doc.transact();
         Shown::blocks(page.iter(&txn).map(|block| {
             let block: MapRef = block.cast().expect("all blocks are maps");
-            let level = block.get(&txn, "level").expect("each has a level");
+            let level = block.get(&txn, "level").expect("every block has a level");
             (number(level), text(&block, &txn).get_string(&txn))
         }))
     }

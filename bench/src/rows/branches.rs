@@ -19,15 +19,15 @@ const ROWS: [(&str, Unit); 3] = [
     (SIZE, Unit::Bytes),
 ];
 
-/// The replica number of the main branch, which no author has.
+/// The replica number of the main branch, distinct from every author's number.
 const MAIN: u64 = 5_000;
 
-/// The names of all rows.
+/// Returns the names of this workload's measurements.
 pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that `wanted` selects.
+/// Runs the measurements that `wanted` selects.
 pub fn run(
     repository: &Repository,
     contenders: &[Contender<Patch>],
@@ -56,7 +56,9 @@ pub fn run(
             let bytes: usize = updates.iter().map(Vec::len).sum();
             return Ok(Sample::Exact(bytes as f64));
         }
-        let mut main = contender.new_replica(MAIN).expect("it is not plain");
+        let mut main = contender
+            .new_replica(MAIN)
+            .expect("the contender is a CRDT");
         let (sample, ()) = sample(updates.len(), budget.cap, |cap| match row {
             WITH_EVENTS => (main.merge_each_with_events(updates, cap), ()),
             _ => (main.merge_each(updates, cap), ()),

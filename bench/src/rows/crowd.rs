@@ -31,12 +31,12 @@ const ROWS: [(&str, Unit); 5] = [
     ("load + read (ms)", Unit::Ms),
 ];
 
-/// The names of all rows.
+/// Returns the names of this workload's measurements.
 pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that `wanted` selects.
+/// Runs the measurements that `wanted` selects.
 pub fn run<O: Op>(
     crowd: &Crowd<O>,
     contenders: &[Contender<O>],
@@ -89,7 +89,7 @@ fn keep<O: Op>(crowd: &Crowd<O>, contender: &Contender<O>, limit: Duration) -> R
     });
     let updates = edited.collect::<Result<Vec<_>>>()?;
     let mut all = contender.new_replica(5_000).context("it has replicas")?;
-    // Limit the merge time. If an engine runs out of time, the rows that need its saved document are skipped.
+    // Limit the merge time. If an engine runs out of time, the measurements that need its saved document are skipped.
     let cap = crate::measure::Cap::of(limit);
     let done = all.merge_together(&updates, &cap);
     let end = all.read();

@@ -23,7 +23,7 @@ const LIMIT: Duration = Duration::from_secs(15);
 /// noise.
 const ROUNDS: usize = 3;
 
-/// One measure at both sizes. `None` means that the time ran out.
+/// One metric at the base size and at ten times that size. A value of `None` means that the time ran out.
 struct Growth {
     name: String,
     unit: Unit,
@@ -133,7 +133,7 @@ fn ours<O: Op>() -> Contender<O> {
     found.expect("Driftwood has every kind of container")
 }
 
-/// Measures one kind of history at both sizes.
+/// Measures one editing workload at the base size and at ten times that size.
 fn compare<O: Op>(
     name: &str,
     both: [&[O]; 2],
@@ -179,7 +179,7 @@ fn compare<O: Op>(
     }
 }
 
-/// Keeps the minimum of each measure.
+/// Updates `least` to the minimum of each metric in `least` and `next`.
 fn keep_least(least: &mut Vec<Cost>, next: Vec<Cost>) {
     if least.is_empty() {
         *least = next;
@@ -191,34 +191,35 @@ fn keep_least(least: &mut Vec<Cost>, next: Vec<Cost>) {
     }
 }
 
-/// A measure's name, unit and value. The value is `None` if the time ran out.
+/// A metric's name, unit and value. The value is `None` if the time ran out.
 type Cost = (&'static str, Unit, Option<f64>);
 
 fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
     let ours = ours::<O>();
-    let mut doc = ours.new_replica(1).expect("Driftwood has replicas");
+    let mut doc = ours.new_replica(1).expect("Driftwood is a CRDT contender");
     let (edit, updates) = timed(|| doc.apply_each_encoded(ops, &Cap::of(limit)));
     if updates.len() < ops.len() {
         return vec![("edit, encode", Unit::Ms, None)];
     }
-    let mut other = ours.new_replica(2).expect("Driftwood has replicas");
+    let mut other = ours.new_replica(2).expect("Driftwood is a CRDT contender");
     let (merge, merged) = timed(|| other.merge_each(&updates, &Cap::of(limit)));
     let all = merged == updates.len();
     assert!(
         !all || doc.read() == other.read(),
         "who has merged all shows the same"
     );
-    // Time the save before any other full encoding, which would fill the cache. It also precedes the large drops, whose
-    // cleanup the allocator defers.
+    // Time the save before any other full encoding, which would fill Driftwood's encoding cache. Also time it before
+    // dropping the large values, because the allocator defers their cleanup to later allocations.
     let (save, saved) = timed(|| doc.save());
     drop((other, updates));
-    let full = doc.full().expect("Driftwood gives all at once");
-    let mut third = ours.new_replica(3).expect("Driftwood has replicas");
+    let full = doc.full().expect("Driftwood can encode its full history");
+    let mut third = ours.new_replica(3).expect("Driftwood is a CRDT contender");
     let (merge_full, ()) = timed(|| third.merge(&full));
     drop(third);
     let (load, _) = timed(|| ours.load_structure(4, &saved));
     let (used, _loaded) = memory(|| ours.load_structure(4, &saved));
-    // Keep these in the order in which they were timed: `counted` matches instruction counts to them by position.
+    // Keep these results in the order in which they were timed: the `counted` module matches instruction counts to them
+    // by position.
     vec![
         ("edit, encode", Unit::Ms, Some(edit)),
         ("merge one by one", Unit::Ms, all.then_some(merge)),
@@ -236,7 +237,7 @@ fn least(cost: impl Fn() -> Option<f64>) -> Option<f64> {
     rounds?.into_iter().reduce(f64::min)
 }
 
-/// Measures a case with a single result at both sizes.
+/// Measures a case that has a single metric, at `size` and at ten times `size`.
 fn compare_one(
     name: &str,
     size: usize,
@@ -257,16 +258,16 @@ fn compare_one(
     }
 }
 
-/// Many replicas with one edit each.
+/// Times one replica merging one edit from each of `peers` other replicas.
 fn crowd(peers: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
     let update = |number| {
         let peer = ours.new_replica(number as u64);
-        peer.expect("Driftwood has replicas")
+        peer.expect("Driftwood is a CRDT contender")
             .apply_encoded(&Patch::ascii(0, 0, "hello"))
     };
     let updates: Vec<_> = (1..=peers).map(update).collect();
-    let mut all = ours.new_replica(0).expect("Driftwood has replicas");
+    let mut all = ours.new_replica(0).expect("Driftwood is a CRDT contender");
     let (ms, merged) = timed(|| all.merge_each(&updates, &Cap::of(limit)));
     (merged == peers).then_some(ms)
 }
@@ -274,7 +275,10 @@ fn crowd(peers: usize, limit: Duration) -> Option<f64> {
 /// Two replicas take turns appending a character. This builds a right-leaning tree of one-character runs.
 fn in_turn(size: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
-    let mut peers = [1, 2].map(|number| ours.new_replica(number).expect("Driftwood has replicas"));
+    let mut peers = [1, 2].map(|number| {
+        ours.new_replica(number)
+            .expect("Driftwood is a CRDT contender")
+    });
     let turns: Vec<usize> = (0..size).collect();
     let (ms, made) = timed(|| {
         Cap::of(limit).each(&turns, |&at| {

@@ -1,4 +1,4 @@
-//! The rows for an editing history: replaying, encoding, merging, saving and loading it.
+//! The measurements for an editing history: replaying, encoding, merging, saving and loading it.
 
 mod measures;
 
@@ -12,7 +12,7 @@ use anyhow::{ensure, Result};
 use measures::Merge;
 use std::time::Duration;
 
-/// A contender's results of replaying the history, which the later rows use as input.
+/// The outputs of one engine's replay of the editing history, which later measurements use as input.
 struct Kept<O> {
     /// Small updates, one for each edit.
     updates: Vec<Vec<u8>>,
@@ -40,7 +40,7 @@ struct Case<'a, O> {
 
 type Measure<O> = fn(&mut Case<'_, O>) -> Result<Sample>;
 
-/// One row of the table. `needs_kept` means that it needs the contender's [`Kept`].
+/// One measurement, shown as a table row. `needs_kept` is true if it needs the outputs of an earlier replay ([`Kept`]).
 struct Row<O> {
     name: &'static str,
     unit: Unit,
@@ -52,7 +52,7 @@ const AS_RECORDED: &str = "g3 text as recorded";
 const TOO_SLOW: &str = "replay takes too long";
 const NOT_KEPT: &str = "replay takes too long, or fails";
 
-/// Measures the rows that `wanted` selects.
+/// Runs the measurements that `wanted` selects.
 pub fn run<O: Op>(
     history: &History<O>,
     contenders: &[Contender<O>],
@@ -66,7 +66,7 @@ pub fn run<O: Op>(
     let mut kept = Vec::new();
     for contender in contenders {
         let needed = rows.iter().any(|row| row.needs_kept);
-        // Allow more time than for a sample, because all later rows depend on this replay.
+        // Allow three times the usual time limit, because later measurements depend on this replay.
         let keep = || keep(history, contender, 3 * budget.cap);
         kept.push(if needed {
             prepared(contender.name, keep)?
@@ -88,8 +88,8 @@ pub fn run<O: Op>(
         let row = &rows[row];
         let kept = kept[column].as_mut();
         if row.needs_kept && kept.is_none() {
-            // Plain structures cannot replay a concurrent session, and the "as recorded" row does not apply to a single
-            // writer.
+            // Plain data structures cannot replay a concurrent history. The comparison with the recorded final text
+            // (`AS_RECORDED`) applies only to concurrent histories.
             let is_asked = match history.session {
                 Some(_) => !contenders[column].is_plain(),
                 None => row.name != AS_RECORDED,
@@ -110,7 +110,7 @@ pub fn run<O: Op>(
     Ok(Some(table))
 }
 
-/// The names of all rows.
+/// Returns the names of all measurements of an editing history.
 pub fn names() -> Vec<&'static str> {
     rows::<crate::op::Patch>()
         .iter()
@@ -222,10 +222,13 @@ fn rows<O: Op>() -> Vec<Row<O>> {
 
 impl<O> Case<'_, O> {
     fn kept(&mut self) -> &mut Kept<O> {
-        self.kept.as_mut().expect("the row says that it needs it")
+        self.kept
+            .as_mut()
+            .expect("`needs_kept` is set, so the history was replayed")
     }
 
-    /// Checks `shown` against the contender's own replay if there is one, or else against the recorded result.
+    /// Checks the content `shown` against the result of this engine's earlier replay, or against the history's expected
+    /// result if there was no replay.
     fn check_end(&self, shown: &Shown) -> Result<()> {
         let recorded = &self.history.end;
         let fits = match &self.kept {
@@ -240,8 +243,8 @@ impl<O> Case<'_, O> {
         Ok(())
     }
 
-    /// Whether the local-edit rows apply: the history has one writer, and this contender's edits are not measured
-    /// elsewhere.
+    /// Whether to measure local edits: the history must have one writer, and no other variant of the same engine may
+    /// already cover them.
     fn edits(&self) -> bool {
         self.history.session.is_none() && !self.contender.edits_like_another
     }
@@ -257,8 +260,8 @@ fn is_as<O>(history: &History<O>, shown: &Shown, expected: &Shown) -> bool {
     shown == expected || (history.session.is_some() && shown.has_letters_of(expected))
 }
 
-/// Replays the history to prepare the later rows. Returns `None` if the time runs out, or if a plain structure is given
-/// a concurrent session.
+/// Replays the history to prepare the inputs of later measurements. Returns `None` if the time runs out, or if a plain
+/// data structure is given a concurrent history.
 fn keep<O: Op>(
     history: &History<O>,
     contender: &Contender<O>,
@@ -303,7 +306,7 @@ fn keep<O: Op>(
     );
     let saved = replica.save();
     let other = contender.load_replica(77, &saved);
-    let mut other = other.expect("what can be made new can be loaded");
+    let mut other = other.expect("a CRDT contender can load a replica");
     Ok(Some(Kept {
         updates,
         saved,
@@ -316,7 +319,7 @@ fn keep<O: Op>(
 
 type Replicas<O> = Vec<Box<dyn Replica<O>>>;
 
-/// Replays a session with one replica per agent. At the end all replicas have every update, unless the time ran out.
+/// Replays a concurrent history with one replica per author. At the end all replicas have every update, unless time ran out.
 fn play<O: Op>(
     history: &History<O>,
     session: &Session,
@@ -325,7 +328,7 @@ fn play<O: Op>(
 ) -> (Replicas<O>, Vec<Vec<u8>>) {
     let replica = |agent| contender.new_replica(1 + agent as u64);
     let replicas: Option<Vec<_>> = (0..session.agents).map(replica).collect();
-    let mut replicas = replicas.expect("a plain structure has no replicas");
+    let mut replicas = replicas.expect("concurrent histories run only on CRDT contenders");
     let mut merged = vec![vec![false; history.ops.len()]; session.agents];
     let mut updates: Vec<Vec<u8>> = Vec::with_capacity(history.ops.len());
     cap.each(&session.turns, |turn| {

@@ -16,7 +16,7 @@ pub struct Apart<O> {
     edits: [Vec<O>; 2],
 }
 
-/// A contender's results of the offline edits, which the rows use as input.
+/// The outputs of one engine's offline edits, which the measurements use as input.
 struct Kept {
     /// Each replica's saved document before the merge.
     saved: [Vec<u8>; 2],
@@ -33,12 +33,12 @@ const ROWS: [(&str, Unit); 4] = [
     ("load + read (ms)", Unit::Ms),
 ];
 
-/// The names of all rows.
+/// Returns the names of this workload's measurements.
 pub fn names() -> Vec<&'static str> {
     ROWS.iter().map(|(name, _)| *name).collect()
 }
 
-/// Measures the rows that `wanted` selects.
+/// Runs the measurements that `wanted` selects.
 pub fn run<O: Op>(
     apart: &Apart<O>,
     contenders: &[Contender<O>],

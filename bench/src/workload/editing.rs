@@ -14,7 +14,7 @@ pub fn edit_text(edits: usize, random: &mut Random) -> Vec<Patch> {
             _ => (size(random), size(random)),
         };
         let deleted = deleted.min(len - at);
-        // There is nothing to delete at the end of the text.
+        // An edit that deletes nothing, as happens at the end of the text, must insert at least one character.
         let inserted = inserted.max(usize::from(deleted == 0));
         cursor = at + inserted;
         len = len - deleted + inserted;
@@ -23,7 +23,7 @@ pub fn edit_text(edits: usize, random: &mut Random) -> Vec<Patch> {
     (0..edits).map(edit).collect()
 }
 
-/// Most edits are within a few lines of the previous one.
+/// Picks the position of the next edit. Most edits are within a few lines of the previous one.
 fn next_position(len: usize, cursor: usize, random: &mut Random) -> usize {
     match random.below(10) {
         0..2 => cursor,

@@ -11,7 +11,7 @@ const HEADING: &str = "# section\n";
 /// The number of branches that are open at a time.
 const OPEN: usize = 8;
 
-/// A history of branches.
+/// A generated history of a source file that is edited on branches and merged.
 pub struct Repository {
     /// The name of the workload.
     pub name: String,
@@ -91,7 +91,7 @@ pub fn repository(authors: usize) -> Repository {
     }
 }
 
-/// Returns a random number below `limit` that is allowed.
+/// Returns a random number below `limit` that satisfies `is_allowed`.
 fn pick(limit: usize, is_allowed: impl Fn(usize) -> bool, random: &mut Random) -> usize {
     loop {
         let number = random.below(limit);

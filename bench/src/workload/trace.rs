@@ -13,11 +13,11 @@ use str_indices::chars;
 
 /// A trace, ready to be replayed.
 pub struct Trace {
-    /// The name of its file.
+    /// The name of the trace's file.
     pub name: String,
     /// All patches, in causal order.
     pub patches: Vec<Patch>,
-    /// The authors and their turns, if the trace is concurrent.
+    /// The authors and the order of their edits and merges, if the trace is concurrent.
     pub session: Option<Session>,
     /// The text at the end.
     pub end: String,

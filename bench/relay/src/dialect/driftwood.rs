@@ -23,15 +23,15 @@ pub struct Driftwood {
     parts: Vec<u8>,
     /// The header of the last delta sent.
     sent: Cell<Option<Signature>>,
-    /// The header of each writer's last compact delta. In this benchmark, the writers of a document differ in the low
-    /// bytes of their IDs.
+    /// The last delta header received from each writer, for restoring omitted headers. A delta without a header
+    /// identifies its writer only by the low byte of the replica ID, which is unique per document in this benchmark.
     heard: Vec<Signature>,
 }
 
 impl Driftwood {
     pub fn new(room: &str, replica: u64) -> Self {
         Self {
-            document: DocumentName::new(room).expect("rooms have short names"),
+            document: DocumentName::new(room).expect("room names are valid document names"),
             replica,
             parts: Vec::new(),
             sent: Cell::new(None),
@@ -47,7 +47,7 @@ impl Driftwood {
         }
     }
 
-    /// Restores the header of a compact delta that arrived without one.
+    /// Restores the header of a single-operation delta that arrived without one.
     fn sign(&self, step: &[u8]) -> Option<Vec<u8>> {
         let seen = Reader::new(step.get(2..)?).varint().ok()?;
         let mut writers = self.heard.iter();
@@ -72,7 +72,8 @@ impl Dialect for Driftwood {
         let open = Message::Open {
             channel: CHANNEL,
             document: self.document.clone(),
-            version: VersionVector::decode(held).expect("made by our own document"),
+            version: VersionVector::decode(held)
+                .expect("the version was encoded by the benchmark's own document"),
             own: Some(ReplicaId::new(self.replica)),
         };
         vec![hello.encode().to_vec(), open.encode().to_vec()]

@@ -4,14 +4,14 @@ use super::{Dialect, Heard, Saved};
 use anyhow::{bail, Context, Result};
 use bytes::{Buf as _, Bytes};
 
-/// A change, in either direction.
+/// The tag of a message that carries a change, in either direction.
 pub const CHANGE: u8 = 0;
 /// From the server: the client's messages up to this number (`u64`, little endian) are durable.
 pub const SAVED: u8 = 1;
 /// From the server: the room's history has been sent.
 pub const JOINED: u8 = 2;
 
-/// A client of a room.
+/// A client of one room (document) on a baseline server.
 pub struct Raw {
     room: String,
 }

@@ -32,7 +32,8 @@ pub enum Flavour {
 pub struct Yjs {
     flavour: Flavour,
     room: String,
-    /// The number of acknowledgements, and the number of sync step 2 replies, which are acknowledged like updates.
+    /// `saved` counts the acknowledgements received. `offered` counts the sync step 2 replies sent, which the server
+    /// acknowledges as if they were updates.
     saved: u64,
     offered: u64,
 }
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_round_trip_in_every_flavour() {
+    fn messages_round_trip_in_every_protocol_variant() {
         for flavour in [Flavour::Plain, Flavour::Named, Flavour::Sweet] {
             let mut yjs = Yjs::new(flavour, "room");
             let update = vec![7; 300];

@@ -1,4 +1,5 @@
-//! The log of `raw-log`: one file and one writer thread. Messages that arrive during a sync share the next sync.
+//! The append-only log of the `raw-log` baseline server: one file and one writer thread. Messages that arrive during an
+//! fsync share the next fsync.
 
 use super::{saved, Queue};
 use anyhow::{Context, Result};
@@ -9,7 +10,7 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
 
-/// A message of a room.
+/// A log entry: a message and the room (document) that it was sent to.
 pub(super) struct Entry {
     pub(super) room: String,
     pub(super) message: Bytes,
@@ -30,11 +31,11 @@ impl Log {
     pub(super) fn open(path: &Path) -> Result<Self> {
         let file = File::options().create(true).append(true).open(path)?;
         let (appends, to_append) = mpsc::channel();
-        thread::spawn(move || append(file, &to_append).expect("the disk takes what it is given"));
+        thread::spawn(move || append(file, &to_append).expect("writing the log succeeds"));
         Ok(Self { appends })
     }
 
-    /// Queues a message. Its author is acknowledged once the message is durable.
+    /// Queues a message for the log. The sender receives an acknowledgement once the message is durable.
     pub(super) fn append(&self, room: &str, message: Bytes, count: u64, author: Queue) {
         let room = room.to_owned();
         let entry = Entry { room, message };
@@ -45,7 +46,7 @@ impl Log {
         };
         self.appends
             .send(append)
-            .expect("the thread of the log runs");
+            .expect("the log's writer thread is running");
     }
 }
 

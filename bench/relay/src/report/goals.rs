@@ -11,9 +11,9 @@ use std::fmt;
 /// The limit that a figure must meet.
 #[derive(Clone, Copy)]
 enum Limit {
-    /// At most this multiple of `raw-log`'s figure.
+    /// At most this multiple of the result of `raw-log`, the baseline server with a log.
     TimesRawLog(f64),
-    /// At least this multiple of `raw`'s figure.
+    /// At least this multiple of the result of `raw`, the baseline server that only forwards.
     OfRaw(f64),
     /// At most this absolute value.
     AtMost(f64),
@@ -63,7 +63,7 @@ const GOALS: [Goal; 20] = [
     goal(CLUSTERS[2], ROWS_WRITTEN, Limit::TimesOneRelay(1.05)),
 ];
 
-/// The rows and columns in which Driftwood should beat the third-party servers with persistent storage.
+/// The scenarios and metrics in which Driftwood should beat the third-party servers that have persistent storage.
 const COMPARED: [(&[Row], &str); 9] = [
     (
         &[
@@ -92,7 +92,7 @@ const COMPARED: [(&[Row], &str); 9] = [
     (&CLUSTERS, P50),
 ];
 
-/// The goals of a report.
+/// Formats a report's performance goals, and whether each is met, as Markdown.
 pub(super) struct Goals<'a>(pub(super) &'a Report);
 
 impl fmt::Display for Goals<'_> {
@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cluster_goals_compare_with_hocuspocus_and_with_one_relay() {
+    fn cluster_goals_use_hocuspocus_and_a_single_relay_as_baselines() {
         let (ours, peer) = (Contender::Driftwood, Contender::Hocuspocus);
         let mut report = Report::new(&[ours, peer]);
         report.add(CLUSTERS[0], ours, Ok(vec![(ROWS_WRITTEN, 2.0)]));

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 const READERS: usize = 100;
 
-/// Updates per second in the first step.
+/// The initial update rate, per second. Each step of the scenario doubles it.
 const FIRST: usize = 100;
 
 /// Updates per second in the last step. Driftwood's relay allows a connection 10,000 messages per second sustained, and

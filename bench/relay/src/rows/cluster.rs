@@ -1,4 +1,5 @@
-//! Several relays on one database. Each document has one writer, and its readers connect to the following relays.
+//! The cluster scenarios: several relays share one database. Each document has one writer, and its readers are assigned
+//! round-robin to the relays, starting with the relay after the writer's.
 
 use super::{
     moments, percentile, send_when_due, Author, Values, ACK_P99, LATE_MAX, P50, P99, ROWS_WRITTEN,
@@ -15,11 +16,12 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
-/// Load that runs before the measurement, so that Node has compiled its hot code and the connection pools are open.
+/// How long load runs before the measurement, so that Node.js has compiled its hot code and the connection pools are open.
 const WARM_UP_SECONDS: usize = 2;
-/// Hocuspocus stores a document two seconds after its last change. CPU time and writes include that period for both servers.
+/// How long CPU time and database writes are still counted after the last message, for every server. Hocuspocus stores
+/// a document only two seconds after its last change.
 const DEFERRED_WRITES: Duration = Duration::from_millis(2_500);
-/// Driftwood compacts a small document after 1,024 changes. The compaction row sends each document slightly more.
+/// Driftwood compacts a small document after 1,024 changes. The compaction scenario sends each document slightly more.
 const CHANGES_PER_COMPACTION: usize = 1_100;
 
 /// The kind of message that the writers send.
@@ -52,7 +54,7 @@ pub struct Load {
     pub documents: usize,
     /// Readers per document.
     pub readers: usize,
-    /// The measured time.
+    /// The duration of the measurement, excluding the warm-up.
     pub seconds: usize,
 }
 
@@ -153,7 +155,7 @@ pub async fn measure(
             per_change(written.wal_bytes - empty.wal_bytes),
         ),
     ]);
-    // With few connections, the relays' fixed costs would dominate this figure.
+    // Skip the memory per connection for compaction: it has few connections, so the relays' fixed memory would dominate.
     if traffic != Traffic::Compaction {
         let connections = load.documents * (1 + load.readers);
         let each = (joined_memory - base_memory) / connections as f64;
@@ -163,7 +165,7 @@ pub async fn measure(
     Ok(values)
 }
 
-/// The servers' total per delivery, and each program's time per message that a writer sent.
+/// Returns the report's CPU columns, in microseconds: all server processes per delivery, then each program per message sent.
 fn cpu_columns(cpu: Cpu, sent: usize, deliveries: usize) -> [(&'static str, f64); 5] {
     let per = |time: Duration, count: usize| time.as_secs_f64() * 1e6 / count as f64;
     [
@@ -181,7 +183,7 @@ struct Clients {
     traffic: Traffic,
     load: Load,
     writers: Vec<Outgoing>,
-    /// Message `n` carries marker `n`, and belongs to writer `n % writers.len()`.
+    /// The encoded messages. Message `n` contains the number `n` and is sent by writer `n % writers.len()`.
     messages: Vec<Vec<u8>>,
     /// The final text of the first document.
     first_text: String,
@@ -233,7 +235,7 @@ impl Clients {
         Ok(clients)
     }
 
-    /// Sends the messages with these markers and waits for their delivery. Earlier latencies are discarded.
+    /// Sends the messages in this index range and waits for their delivery. Latencies recorded earlier are discarded.
     async fn send(&mut self, markers: Range<usize>) -> Result<()> {
         let count = markers.len();
         let due = moments(count, self.load.rate as f64);

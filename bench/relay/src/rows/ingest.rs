@@ -26,7 +26,7 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Third-party servers acknowledge before storing, or not at all. They have stored everything after this time.
+/// How long to wait for a third-party server to store everything. These servers acknowledge before storing, or never.
 const PEER_STORES_WITHIN: Duration = Duration::from_secs(12);
 
 /// The number of restarts, each followed by a join. The median is reported.
@@ -68,7 +68,7 @@ pub async fn measure(site: &Site, contender: Contender, scale: &Scale) -> Result
     ])
 }
 
-/// Returns the session's updates and its final text.
+/// Returns the encoded updates of the editing session to upload, and its final text.
 fn updates(contender: Contender, scale: &Scale) -> Result<(Vec<Update>, String)> {
     let mut copy = Copy::new(contender, 1);
     let mut updates = Vec::new();

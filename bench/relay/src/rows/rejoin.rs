@@ -77,7 +77,8 @@ fn edited(contender: Contender, number: u32, base: &[u8]) -> Result<Returning> {
     let mut copy = Copy::new(contender, 100 + u64::from(number));
     copy.merge(base)?;
     let held = copy.held();
-    // Spread the edits over the text, at a different offset for each client. Going backwards avoids splitting a marker.
+    // Spread the edits over the text, at a different offset for each client. Insert from back to front, so that no
+    // insertion splits a numbered word inserted earlier.
     let apart = (BASE_WORDS * 6) as u32 / EDITS;
     for edit in (0..EDITS).rev() {
         let place = edit * apart + number * 7 % apart;

@@ -35,7 +35,8 @@ impl Postgres {
         let bin = site.postgres.clone();
         let bin = bin.context("PostgreSQL is missing; pass --postgres DIR")?;
         let root = fs::metadata("/proc/self")?.uid() == 0;
-        // `nobody` may have no access to root's work folder, and the usual temporary folder may be in memory.
+        // As root, use `/var/tmp`: PostgreSQL then runs as `nobody`, who may have no access to the work folder, and the
+        // default temporary folder may be in memory.
         let parent = if root {
             Path::new("/var/tmp")
         } else {
@@ -85,7 +86,7 @@ impl Postgres {
         self.service.cpu()
     }
 
-    /// A session reports its row counts up to ten seconds late, and at the latest when it ends.
+    /// Reads the write counters. PostgreSQL adds a session's row counts up to ten seconds late, or when the session ends.
     pub fn writes(&self) -> Result<Writes> {
         let number = |sql| query(&self.bin, self.service.port(), sql);
         Ok(Writes {

@@ -1,4 +1,4 @@
-//! A server that the relays depend on, and the CPU time of its process tree.
+//! Runs a service that the relays depend on (PostgreSQL or Redis), and measures the CPU time of its process tree.
 
 use crate::Site;
 use anyhow::{ensure, Context, Result};
@@ -105,7 +105,7 @@ impl Stat {
     }
 
     fn parse(line: &str) -> Option<Self> {
-        // Field 2 is the program's name in parentheses, and may contain any character. Numbers are those of proc(5).
+        // Field 2 is the program's name in parentheses, and may contain any character. Fields are numbered as in proc(5).
         let (_, rest) = line.rsplit_once(')')?;
         let field = |number: usize| rest.split_whitespace().nth(number - 3)?.parse::<u32>().ok();
         Some(Self {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn stat_fields_are_counted_from_the_end_of_the_name() {
+    fn proc_stat_parses_with_special_characters_in_the_process_name() {
         let line = "9 (a) b) S 4 5 6 7 -1 9 10 11 12 13 14 15 160 17 20 0 1";
         let expected = Stat {
             parent: 4,

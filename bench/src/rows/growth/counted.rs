@@ -17,7 +17,7 @@ use std::{env, fs, thread};
 /// No time limit, because everything is fifty times slower under callgrind.
 const LIMIT: Duration = Duration::MAX;
 
-/// A case's name, the divisor for its size, and the function that measures it.
+/// A benchmark case: its name, the number by which the workload size is divided for it, and the function that runs it.
 type Case = (&'static str, usize, fn(usize) -> Vec<Cost>);
 
 const CASES: [Case; 5] = [
@@ -38,7 +38,7 @@ const CASES: [Case; 5] = [
     ("map, distinct keys", 1, |size| costs(&puts(size), LIMIT)),
 ];
 
-/// A measure's name, and its instructions per edit at each size.
+/// A metric's name, and its instructions per edit at each workload size.
 type Row = (String, Vec<f64>);
 
 /// Counts the cases that `wanted` selects, from a tenth of `size` to ten times `size`, and returns a Markdown table.
@@ -47,12 +47,14 @@ type Row = (String, Vec<f64>);
 /// If valgrind is installed but fails.
 pub fn run(size: usize, wanted: &dyn Fn(&str) -> bool) -> Result<String> {
     let cases = CASES.iter().filter(|(name, ..)| wanted(name));
-    // Load does not affect instruction counts, so all cases run in parallel.
+    // CPU load does not affect instruction counts, so all cases run in parallel.
     let all: Result<Option<String>> = thread::scope(|scope| {
         let counting = cases.map(|case| scope.spawn(move || rows_of(case, size)));
         let counting: Vec<_> = counting.collect();
         let counted = counting.into_iter().map(thread::ScopedJoinHandle::join);
-        counted.map(|rows| rows.expect("it only waits")).collect()
+        counted
+            .map(|rows| rows.expect("the thread only waits for valgrind and does not panic"))
+            .collect()
     });
     Ok(match all? {
         None => "Instructions were not counted: install valgrind for that.\n".to_owned(),

@@ -1,4 +1,4 @@
-//! Growth cases beyond plain text: marks, lists, trees, counters and nested maps.
+//! Scaling benchmarks beyond plain text: rich-text formatting, lists, trees, counters and nested maps.
 
 use super::LIMIT;
 use crate::measure::{timed, Cap};
@@ -34,7 +34,7 @@ fn formatted(pieces: usize) -> f64 {
     let ops: Vec<DeltaOp> = (0..pieces).map(piece).collect();
     let mut doc = doc();
     let (ms, done) = timed(|| doc.edit(0).text("t").apply_delta(Unit::Chars, &ops));
-    done.expect("they only insert");
+    done.expect("insert operations are always valid");
     assert_eq!(doc.text("t").segments().len(), pieces);
     ms
 }
@@ -48,7 +48,7 @@ fn each(
     let all: Vec<usize> = (0..times).collect();
     let (ms, done) = timed(|| {
         Cap::of(LIMIT).each(&all, |&at| {
-            write(&mut doc.edit(0), at).expect("it is there");
+            write(&mut doc.edit(0), at).expect("the edited or requested item exists");
         })
     });
     (done == times).then_some(ms)

@@ -1,4 +1,4 @@
-//! How each row of a history is measured.
+//! The functions that measure an editing history, one for each row of the result table.
 
 #![expect(
     clippy::unnecessary_wraps,
@@ -91,7 +91,7 @@ fn into_empty<O: Op>(
     let mut empty = case
         .contender
         .new_replica(9)
-        .expect("only replicas have updates");
+        .expect("only CRDT contenders produce updates");
     let (ms, shown) = timed(|| work(&mut *empty));
     case.check_end(&shown)?;
     Ok(Sample::Took(ms))
@@ -219,7 +219,7 @@ pub(super) fn load_and_go_on<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
     let kept = case.kept();
     let (ms, (_loaded, shown)) = timed(|| {
         let loaded = contender.load_replica(8, &kept.saved);
-        let mut loaded = loaded.expect("plain structures are none");
+        let mut loaded = loaded.expect("this measurement runs only on CRDT contenders");
         loaded.merge(&kept.extra);
         loaded.apply(&history.extra[1]);
         let shown = loaded.read();
