@@ -1,8 +1,8 @@
-//! The shared memory budget of document builds.
+//! The shared memory budget for merging whole documents in memory.
 //!
-//! A *build* merges a document's log in memory, for a checkpoint, an HTTP request, a write near a limit or a
-//! request for tombstones. It first reserves four times the log's decoded size. Builds that do not fit wait
-//! in order of arrival, and a document that can never fit is refused. Every function here blocks.
+//! A *build* merges a document's stored deltas (its log) in memory, for a checkpoint, an HTTP request, a write near a
+//! size limit or a request for tombstones. It first reserves four times the log's decoded size. Builds that do not fit
+//! wait in order of arrival, and a document that can never fit is refused. Every function here blocks.
 
 pub(crate) mod set_aside;
 
@@ -17,16 +17,17 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::set_aside::SetAside;
 
-/// A build's peak memory as a multiple of the decoded size. `crdt/tests/bounds.rs` checks it.
+/// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds.rs` checks this factor.
 const BUILD_FACTOR: u64 = 4;
 
-/// A log is decoded to measure it if the upper bound on its memory exceeds this.
+/// If the worst-case memory estimate for merging a document exceeds this, its deltas are decoded to measure the real size.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 
-/// A merge of at least this many uncompressed bytes has a set-aside record while it runs, to detect a crash.
+/// A merge of at least this many uncompressed bytes is recorded on disk while it runs. If the merge crashes the
+/// process, the next process finds the record and skips the document.
 const RECORDED_BYTES_MIN: u64 = 256 << 10;
 
-/// The bytes of one permit.
+/// The number of bytes that one semaphore permit stands for.
 const UNIT: u64 = 1 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -44,39 +45,41 @@ pub(crate) struct Builds {
     budget: u64,
     /// The limit on the decoded size of a document that clients write to.
     decoded_max: u64,
-    /// Serializes checkpoints and trial merges, which share one set-aside record per document.
+    /// Serializes checkpoints and trial merges, because both write the same crash-detection record for a document (see
+    /// `set_aside`).
     maintenance: Mutex<()>,
     pub(crate) set_aside: SetAside,
 }
 
-/// A part of the budget. Dropping it returns the memory.
+/// Memory reserved from the merge budget. Dropping the reservation releases it.
 pub(crate) struct Reservation(OwnedSemaphorePermit);
 
-/// A document's log, with the memory to merge it.
+/// A document's stored deltas, together with the memory reserved for merging them.
 pub(crate) struct Build {
     pub(crate) log: Vec<Arc<[u8]>>,
-    /// An upper bound unless [`Needs::exact`] was set.
+    /// The decoded size of `log`. It may be only an upper bound, unless [`Needs::exact`] was set.
     pub(crate) size: DecodedSize,
     pub(crate) reservation: Reservation,
 }
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct DecodedSize {
-    /// The sum over the log's records.
+    /// The sum of the decoded sizes of all stored deltas.
     pub(crate) log: u64,
-    /// The peak decoded size during a merge. It is lower than `log` if a full state repeats earlier records.
+    /// The peak decoded size during a merge. It is lower than the sum over all deltas if a full-state delta repeats
+    /// earlier ones.
     pub(crate) merged: u64,
 }
 
-/// What a build needs besides its document.
+/// The memory requirements of a merge, in addition to those of the stored document.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Needs<'a> {
-    /// A delta that is merged after the log.
+    /// An additional delta that will be merged after the stored ones.
     pub(crate) delta: Option<&'a [u8]>,
     pub(crate) extra_bytes: u64,
     /// The minimum number of bytes that stay reserved.
     pub(crate) bytes_min: u64,
-    /// Whether to measure even a small log.
+    /// Whether to always measure the decoded size, instead of using an upper bound for a small document.
     pub(crate) exact: bool,
 }
 
@@ -116,7 +119,7 @@ impl Builds {
         self.budget
     }
 
-    /// The largest decoded size that a build can hold.
+    /// The largest decoded size of a document that can be merged within the memory budget.
     pub(crate) fn merged_max(&self) -> u64 {
         self.budget / BUILD_FACTOR
     }
@@ -125,7 +128,7 @@ impl Builds {
         self.decoded_max
     }
 
-    /// Keeps enough reserved for a document of the largest size that clients can write.
+    /// Returns requirements that reserve enough memory to merge the largest document that clients can write.
     pub(crate) fn needs_for_any_document(&self) -> Needs<'static> {
         Needs {
             bytes_min: self.decoded_max * BUILD_FACTOR,
@@ -138,14 +141,15 @@ impl Builds {
         self.budget - self.permits.available_permits() as u64 * UNIT
     }
 
-    /// Waits for `bytes`, or for the whole budget if that is less. The caller must hold no other reservation.
+    /// Reserves `bytes`, capped at the whole budget, and waits until they are free. The caller must hold no other
+    /// reservation.
     pub(crate) fn reserve(&self, bytes: u64) -> Reservation {
         let count = permits(bytes.min(self.budget));
         let permit = block_on(Arc::clone(&self.permits).acquire_many_owned(count));
         Reservation(permit.expect("the semaphore is never closed"))
     }
 
-    /// Reserves the memory to merge a small log, unless that means waiting.
+    /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.
     pub(crate) fn try_reserve(&self, log: &[Arc<[u8]>]) -> Option<Reservation> {
         self.try_take(upper_bound(uncompressed_bytes(log.iter().map(|it| &**it))))
     }
@@ -196,7 +200,8 @@ impl Builds {
             let bound = upper_bound(uncompressed);
             wanted = wanted.max(bound.min(room) + needs.extra_bytes);
             if let Some(missing) = wanted.min(self.budget).checked_sub(reservation.bytes()) {
-                // Waiting with a reservation could deadlock, so the log is read again after the wait.
+                // Waiting for more memory while holding a reservation could deadlock. Release it, wait for the full
+                // amount, and read the log again.
                 let Some(more) = self.try_take(missing) else {
                     continue;
                 };
@@ -222,7 +227,8 @@ impl Builds {
         }
     }
 
-    /// The decoded size of a document's log. For a document that is set aside, it is only a lower bound.
+    /// Returns the decoded size of a document's stored deltas. It is only a lower bound if the document is too large to
+    /// merge, or if an earlier merge of it was interrupted.
     pub(crate) fn decoded_size(
         &self,
         store: &dyn Store,
@@ -242,8 +248,9 @@ impl Builds {
         }
     }
 
-    /// Runs a merge that the relay starts by itself, and that would therefore repeat after a crash. A document
-    /// that is too large, or whose merge the process did not survive, is set aside.
+    /// Runs a background merge, such as a checkpoint, which the relay would start again after a crash. To prevent a
+    /// crash loop, a document is set aside (skipped by later background merges) if it is too large or the process died
+    /// while merging it.
     pub(crate) fn maintain<T>(
         &self,
         store: &dyn Store,
@@ -261,7 +268,8 @@ impl Builds {
         let needs = Needs {
             delta,
             exact: delta.is_some(),
-            // `merge` reads the log again, and clients may have filled the document by then.
+            // Reserve enough for the largest allowed document, because `merge` reads the log again and it may have
+            // grown by then.
             ..self.needs_for_any_document()
         };
         let mut attempt = self.set_aside.attempt(name, self.budget);
@@ -281,7 +289,7 @@ impl Builds {
         Ok(merge(size)?)
     }
 
-    /// Runs [`Store::tidy`], which copies whole segments and documents.
+    /// Runs [`Store::tidy`] under a memory reservation, because it copies whole log segments and documents.
     pub(crate) fn tidy(&self, store: &dyn Store) {
         let _reservation = store
             .is_untidy()
@@ -292,7 +300,8 @@ impl Builds {
     }
 }
 
-/// Decodes one record at a time. Returns `None` as soon as a merge would hold more than `max`.
+/// Measures the decoded size of `log` and `delta`, one record at a time. Returns `None` as soon as merging them would
+/// exceed `max`.
 fn measure(log: &[Arc<[u8]>], delta: Option<&[u8]>, max: u64) -> Option<DecodedSize> {
     let (mut size, mut version) = (DecodedSize::default(), VersionVector::new());
     let records = log.iter().map(|it| (&**it, true));
@@ -301,13 +310,14 @@ fn measure(log: &[Arc<[u8]>], delta: Option<&[u8]>, max: u64) -> Option<DecodedS
             Ok(decoded) => {
                 let (delta, bytes) = decoded?;
                 if delta.from().is_empty() && delta.to().includes(&version) {
-                    // A full state repeats the earlier content, which stays in memory but is not decoded or encoded again.
+                    // This full-state delta repeats the earlier content. That content stays in memory but is not
+                    // decoded or encoded again, so it no longer counts `BUILD_FACTOR` times.
                     size.merged /= BUILD_FACTOR;
                 }
                 version.merge(delta.to());
                 bytes
             }
-            // The merge reports a corrupt record.
+            // A corrupt record counts with its encoded length here. The merge itself reports the error.
             Err(_) => record.len(),
         } as u64;
         size.log += if is_stored { bytes } else { 0 };

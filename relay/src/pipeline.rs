@@ -1,5 +1,5 @@
-//! The path of a change: one event loop owns the protocol state, and the committer's threads own the store.
-//! On a shared database, `database` takes the committer's place.
+//! The write path. One event loop owns the protocol state, and the threads in `committer` own the store. With a shared
+//! PostgreSQL database, the `database` module replaces `committer`.
 
 pub(crate) mod committer;
 pub(crate) mod database;

@@ -1,4 +1,5 @@
-//! The documents that the relay does not merge automatically, because the merge needs too much memory or killed a process.
+//! Tracks the documents that are *set aside*: the relay does not merge them automatically, because the merge needs too
+//! much memory or has crashed a process.
 //!
 //! A record is written before each large merge and removed after it, so a record that remains shows that the process
 //! died. Records are kept in `set-aside.json` in a data folder, or in a table of a shared database. They hold the
@@ -27,7 +28,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 /// A merge that has not finished after this long is reported as interrupted.
 const MERGE_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// How long a relay trusts its copy of a shared database's records.
+/// How long the in-memory copy of the records is used before they are read from the shared database again.
 const COPY_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Records by the hexadecimal hash of the document's name.
@@ -39,7 +40,7 @@ pub(crate) struct Record {
     /// The merges that were started and did not finish.
     attempts: u32,
     since_ms: u64,
-    /// The build budget of the relay that wrote the record.
+    /// The merge memory budget, in bytes, of the relay that wrote the record.
     budget: u64,
 }
 
@@ -62,7 +63,7 @@ impl Record {
         Duration::from_millis(clock::system().as_millis().saturating_sub(self.since_ms))
     }
 
-    /// Whether a relay with this budget must leave the document alone.
+    /// Whether this record prevents a relay with this memory budget from merging the document.
     fn blocks(&self, budget: u64) -> bool {
         match self.state {
             State::TooLarge => budget <= self.budget,
@@ -138,7 +139,8 @@ fn read_file(path: &Path) -> anyhow::Result<Records> {
     Ok(documents)
 }
 
-/// Replaces the file without an fsync. It must survive a process crash, but a power cut is not caused by a document.
+/// Replaces the file without an fsync. The records only have to survive a process crash, because a merge cannot cause a
+/// power failure.
 fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
     let (path, new) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
     if documents.is_empty() {
@@ -149,7 +151,8 @@ fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
     Ok(fs::rename(new, path)?)
 }
 
-/// A relay's copy of the records. A failure to store them is logged, and does not stop a merge.
+/// The in-memory list of documents that are excluded from background merges. A failure to persist the list is logged,
+/// and does not stop a merge.
 pub(crate) struct SetAside {
     place: Place,
     copy: Mutex<(Records, Instant)>,
@@ -165,7 +168,7 @@ impl SetAside {
             Records::new()
         });
         if let Place::Folder(folder) = &place {
-            // No other process uses this folder, so no merge is running.
+            // No other process uses this folder, so a merge that is recorded as running was interrupted.
             for record in records.values_mut().filter(|it| it.state == State::Merging) {
                 record.state = State::Interrupted;
             }
@@ -192,7 +195,7 @@ impl SetAside {
         self.copy.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The number of documents that are set aside. Does not block.
+    /// The number of documents that are excluded from background merges. Does not block.
     pub(crate) fn count(&self) -> usize {
         let copy = self.copy();
         copy.0.values().filter(|it| !it.is_recent_merge()).count()
@@ -237,7 +240,7 @@ impl SetAside {
         record.is_some_and(|it| it.state != State::TooLarge && !it.is_recent_merge())
     }
 
-    /// The documents whose checkpoint may be tried again with this budget. Blocks.
+    /// Returns the set-aside documents whose checkpoint may now be retried with this memory budget. Blocks.
     pub(crate) fn due_again(&self, store: &dyn Store, budget: u64) -> Vec<DocumentName> {
         let is_due = |record: &Record| !record.blocks(budget) && !record.is_recent_merge();
         let records = self.copy().0.clone();
@@ -301,7 +304,7 @@ fn log_failure(result: anyhow::Result<()>) {
     }
 }
 
-/// One merge of a document. Dropping it removes the document's record.
+/// A guard for one merge of a document. Dropping it removes the record that marks the merge as running.
 pub(super) struct Attempt<'a> {
     set_aside: &'a SetAside,
     name: &'a DocumentName,
@@ -355,7 +358,7 @@ impl Drop for Attempt<'_> {
                 self.set_aside.set(PurgeId::of(self.name), None);
             }
         } else if !self.is_recorded && matches!(self.set_aside.place, Place::Folder(_)) {
-            // A panic in a store thread ends the process, even for a small document.
+            // A small merge is not recorded in advance. Record it now, because a panic in a store thread ends the process.
             self.write(State::Interrupted);
         }
     }

@@ -13,7 +13,7 @@ fn builds(budget: u64, place: Place) -> Builds {
     Builds::new(budget, budget / 5, SetAside::open(place))
 }
 
-/// A store with one document of blank frames. Each adds half a megabyte to its decoded size.
+/// Returns a store with one document of `frames` zero-filled binary values. Each adds half a megabyte to the decoded size.
 fn store(frames: usize) -> anyhow::Result<(MemoryStore, DocumentName)> {
     let (store, name) = (MemoryStore::new(), DocumentName::new("frames")?);
     let mut doc = Doc::new(ReplicaId::new(1));
@@ -28,7 +28,7 @@ fn store(frames: usize) -> anyhow::Result<(MemoryStore, DocumentName)> {
 }
 
 #[test]
-fn concurrent_builds_stay_within_the_budget() -> anyhow::Result<()> {
+fn concurrent_merges_stay_within_the_memory_budget() -> anyhow::Result<()> {
     let (store, name) = store(8)?;
     let builds = builds(40 * MIB, Place::Memory);
     let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
@@ -50,7 +50,7 @@ fn concurrent_builds_stay_within_the_budget() -> anyhow::Result<()> {
 }
 
 #[test]
-fn a_document_stays_set_aside_until_the_budget_grows() -> anyhow::Result<()> {
+fn oversized_document_is_not_checkpointed_until_the_memory_budget_grows() -> anyhow::Result<()> {
     let (store, name) = store(8)?;
     let folder = tempfile::tempdir()?;
     let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
@@ -77,7 +77,7 @@ fn an_interrupted_merge_is_retried_once() -> anyhow::Result<()> {
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("set-aside.json");
     let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
-    // Leaves the folder as it is during a merge, with its record dated `since_ms`.
+    // Simulates a crash during a merge by restoring the merge's in-progress record, dated `since_ms`.
     let die_in_merge = |since_ms: Option<u64>| -> anyhow::Result<()> {
         let during =
             start(20 * MIB).maintain(&store, &name, None, |_| Ok(std::fs::read(&file)?))?;

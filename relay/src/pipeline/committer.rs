@@ -1,8 +1,8 @@
-//! Group commit: all deltas that arrive during one fsync are appended together and share the next.
+//! Group commit: all deltas that arrive during one fsync are appended together and share the next fsync.
 //!
-//! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs and
-//! run trial merges. A read is answered only after the group that it may have seen is durable. Otherwise readers could hold
-//! changes that the relay loses in a power failure.
+//! The store blocks, so separate threads append, load, find tombstones, write checkpoints, purge, measure logs and run
+//! trial merges. A read is answered only after every write that it may have seen is durable. Otherwise readers could
+//! hold changes that the relay loses in a power failure.
 
 mod append;
 mod groups;
@@ -54,14 +54,15 @@ pub(crate) enum Task {
     Mark { mark: Mark },
     /// Erase these documents.
     Purge { ids: Vec<MarkId> },
-    /// Measure a write against everything appended so far.
+    /// Measure how much a write near a size limit would grow its document, after all earlier appends.
     Try(Box<Trial>),
     /// Read whole documents for a workspace download.
     Fetch {
         link: LinkId,
         documents: Vec<DocumentName>,
     },
-    /// Report the stored sizes of documents, and hand back the trial that waits for them.
+    /// Report the stored sizes of `documents`. `trial` is a size check of a write that needs those sizes; it is
+    /// returned with the answer.
     Sizes {
         documents: Vec<DocumentName>,
         trial: Option<Box<Trial>>,
@@ -71,15 +72,15 @@ pub(crate) enum Task {
         link: LinkId,
         document: DocumentName,
         since: VersionVector,
-        /// See [`driftwood_sync::Output::Load`].
+        /// The garbage-collected tombstones that the peer needs again. See [`driftwood_sync::Output::Load`].
         anchors: Vec<Dot>,
     },
 }
 
 /// A result from the store.
 pub(crate) enum Done {
-    /// These versions are durable. `bytes` have left the queue, including refused deltas. `taken` has
-    /// the arrival times of the stored ones.
+    /// These document versions are now durable. `bytes` is the size of the processed deltas, including refused ones.
+    /// `taken` holds the arrival times of the stored deltas.
     Flushed {
         versions: Vec<(DocumentName, VersionVector)>,
         bytes: usize,
@@ -100,7 +101,7 @@ pub(crate) enum Done {
         document: DocumentName,
         deltas: Vec<Arc<[u8]>>,
     },
-    /// The document of a [`Task::Load`] cannot be built within the budget. An empty [`Done::Loaded`] follows.
+    /// The document of a [`Task::Load`] is too large to merge within the memory budget. An empty [`Done::Loaded`] follows.
     LoadTooLarge {
         link: LinkId,
         document: DocumentName,
@@ -129,12 +130,12 @@ pub(crate) enum Done {
 
 type Body = Box<dyn FnOnce(&dyn Store, &Results) + Send>;
 
-/// Hands the IDs of a purge to the next thread.
+/// A callback that forwards the IDs of purged documents to the next store thread.
 type PassOn = Box<dyn Fn(Vec<MarkId>) + Send>;
 
 type Results = mpsc::UnboundedSender<Done>;
 
-/// The threads around a store.
+/// The threads that perform all blocking operations on a store.
 pub(crate) struct Committer {
     tasks: Option<blocking::Sender<Task>>,
     threads: Vec<JoinHandle<()>>,
@@ -185,7 +186,7 @@ impl Committer {
         spawn(
             "store-append",
             Box::new(move |store, done| {
-                // Wakes the waiting readers on any exit.
+                // This guard wakes the threads that wait for a commit, even if this thread fails or panics.
                 let groups = Ending(&groups);
                 let ended = append(
                     (store, &recent),
@@ -269,7 +270,8 @@ impl Committer {
     }
 }
 
-/// The result for a failed read or write.
+/// Returns the result to report for a failed read or write: `Lost` if the store resets the corrupt document, and
+/// otherwise `Failed`.
 fn failed(store: &dyn Store, recent: &Recent, document: DocumentName, code: ErrorCode) -> Done {
     if code == ErrorCode::StoreCorrupt && store.begins_anew() {
         recent.forget();

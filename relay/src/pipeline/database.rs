@@ -1,7 +1,7 @@
-//! Executes the node's requests on a PostgreSQL database that several relays share.
+//! Executes the sync node's storage requests on a PostgreSQL database that several relays share.
 //!
-//! The node hands out exchanges only when a lane is free, so whatever arrives in the meantime shares the
-//! next statement. A failure is never fatal: the node offers the same work again.
+//! Writes and reads are batched separately (see `Lane`). Requests that arrive while a batch is running share the next
+//! SQL statement. A failure is never fatal: the node issues the same requests again.
 
 mod checkpoints;
 mod health;
@@ -27,22 +27,22 @@ use super::purge_status::{Lift, PurgeStatus};
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
 
-/// The pause before a failed request is offered again.
+/// The pause before a failed database request is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// The pause before a document with corrupt rows is retried.
 const CORRUPT_PAUSE: Duration = Duration::from_secs(10);
 
-/// The least time between two listings.
+/// The minimum time between two queries that list documents.
 const LISTING_PAUSE: Duration = Duration::from_millis(20);
 
-/// How often the database is compared with its recorded identity.
+/// How often to check whether the database was rolled back by a restore or a failover.
 const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Concurrent loads. They leave connections of the pool to the exchanges.
+/// The maximum number of concurrent document loads, so that pool connections remain for the batched reads and writes.
 const LOADS_MAX: usize = 3;
 
-/// The bytes read for one load. The node requests the rest when the link has room.
+/// The maximum bytes read for one load. The rest is requested once the peer's connection can take more.
 const LOAD_BYTES: usize = 256 << 10;
 
 /// The warning for a database that is reached over a network without a certificate check.
@@ -53,7 +53,7 @@ pub(crate) const UNVERIFIED: &str =
 /// Deletes the attachments of purged documents. Blocks.
 pub(crate) type PurgeAttachments = Arc<dyn Fn(&[PurgeId]) -> std::io::Result<()> + Send + Sync>;
 
-/// Writes and reads have separate lanes, so that a read never waits for a flush.
+/// A queue of batched database requests. Writes and reads have separate queues, so that a read never waits for a flush.
 #[derive(Clone, Copy)]
 pub(crate) enum Lane {
     Writes,
@@ -62,21 +62,22 @@ pub(crate) enum Lane {
 
 /// A result for the event loop.
 pub(crate) enum Answer {
-    /// The outcomes of exchanges, with `None` for a failed one. If a lane is given, one of its batches has finished.
+    /// The outcome of each document's request, or `None` if it failed. If a `Lane` (writes or reads) is given, one of
+    /// its batches has finished.
     Exchanged(Option<Lane>, Vec<(DocumentName, Option<Outcome>)>),
-    /// The lane may start another batch.
+    /// The minimum interval between batches has passed, so this `Lane` (writes or reads) may start another batch.
     Rested(Lane),
     Listed(Option<Vec<(DocumentName, Summary)>>),
     /// A rollback of the database was detected at this time.
     RolledBack(Time),
-    /// This relay has purged a document or lifted its purge. `existed` if content was deleted.
+    /// This relay has purged a document or lifted its purge. `existed` is true if any content was deleted.
     Purged {
         document: DocumentName,
         existed: bool,
     },
 }
 
-/// The connections of one relay, checked and ready.
+/// A relay's open connections to the shared database and its notification bus.
 pub(crate) struct Connections {
     pub(crate) database: Database,
     pub(crate) store: Arc<PostgresStore>,
@@ -102,7 +103,7 @@ impl Connections {
         if !settings.replicated_storage && !database.has_synchronous_standby().await? {
             tracing::info!("the database has no synchronous standby, so the level `replicated` is refused; if its storage is replicated, pass --database-replicated-storage");
         }
-        // The periodic check repeats these requests, and reports their failure.
+        // Errors are ignored here, because the periodic rollback check repeats these queries and reports failures.
         let _ = database.track_identity().await;
         Ok(Self {
             rollback: database.detect_rollback().await.ok().flatten(),
@@ -114,7 +115,7 @@ impl Connections {
     }
 }
 
-/// Starts a task for each request. Cheap to clone.
+/// Runs each database request in its own Tokio task. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Executor(Arc<Inner>);
 
@@ -125,7 +126,7 @@ struct Inner {
     metrics: Arc<Metrics>,
     purge_attachments: PurgeAttachments,
     loads: Semaphore,
-    /// Slow work has its own permits, so that it does not delay ordinary loads and writes.
+    /// Each kind of slow work has its own semaphore, so that it does not delay ordinary loads and writes.
     tombstones: Semaphore,
     measurements: Semaphore,
     trials: Semaphore,
@@ -197,7 +198,8 @@ impl Executor {
         }
     }
 
-    /// Executes a batch, and reports after `interval` that the lane may start another.
+    /// Executes a batch of per-document requests. After `interval`, notifies the event loop that `lane` may start its
+    /// next batch.
     pub(crate) fn exchange(&self, lane: Lane, batch: Vec<Exchange>, interval: Duration) {
         let (this, timer) = (self.clone(), self.clone());
         tokio::spawn(async move {
@@ -263,7 +265,7 @@ impl Executor {
         });
     }
 
-    /// Reads the deltas that a subscriber lacks, from `since` to `upto`. After a failure the node asks again.
+    /// Reads the deltas that a subscriber lacks, from `since` to `upto`. After a failure, the `Node` repeats the request.
     pub(crate) fn load(
         &self,
         (link, document): (LinkId, DocumentName),
@@ -299,7 +301,8 @@ impl Executor {
         });
     }
 
-    /// Reads whole documents for a workspace. The client opens those that are left out.
+    /// Reads whole documents for a workspace download. The client opens individually any document that is missing from
+    /// the result.
     pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>) {
         let this = self.clone();
         tokio::spawn(async move {
@@ -315,7 +318,8 @@ impl Executor {
         });
     }
 
-    /// Compacts the trial's document and those under `prefix`, and measures its delta.
+    /// Measures how much the write in `trial` would grow its document. If that needs a merge, first compacts the
+    /// document and those under `prefix`.
     pub(crate) fn measure(&self, mut trial: Box<Trial>, prefix: Option<Box<str>>) {
         let this = self.clone();
         tokio::spawn(async move {
@@ -345,7 +349,8 @@ impl Executor {
         });
     }
 
-    /// Applies an optional purge or lift, and answers with the status. A failure drops `answer`.
+    /// Purges the document or lifts its purge if `what` is set, then sends the purge status to `answer`. A failure
+    /// drops `answer`.
     pub(crate) fn purge(
         &self,
         document: DocumentName,
@@ -382,7 +387,7 @@ impl Executor {
             Err(error) => error,
         };
         self.0.metrics.database.errors.inc();
-        // An outage has been logged once already.
+        // Do not log each failure during an outage: the health check has already logged it.
         if self.connections().health.is_available() {
             tracing::warn!(%error, "a database request failed");
         }
@@ -400,7 +405,7 @@ impl Executor {
     }
 }
 
-/// The broadcast for a purge or a lift.
+/// Returns the notification that makes relays reread a document after it was purged or its purge was lifted.
 pub(crate) fn purged(document: &DocumentName) -> Broadcast {
     Broadcast::Changed {
         document: document.clone(),

@@ -1,5 +1,5 @@
-//! The task that owns the node. It passes in one event at a time and executes the outputs before the
-//! next.
+//! The task that owns the sync state machine (`Node`). It feeds the node one event at a time, and executes the
+//! resulting outputs before the next event.
 
 mod access;
 mod shared;
@@ -52,7 +52,8 @@ impl Storage {
         }
     }
 
-    /// Waits until the store's threads have exited, or tells the other relays about the last commits.
+    /// Closes the storage. With a local store, waits for its threads to exit. With a shared database, notifies the
+    /// other relays of the last commits.
     pub(crate) async fn close(self) {
         match self {
             Self::Own(committer) => {
@@ -75,7 +76,7 @@ impl Storage {
     }
 }
 
-/// The relay's memory budgets outside the node.
+/// The memory budgets that the sync state machine (`Node`) does not enforce itself.
 pub(crate) struct Budgets {
     pub(crate) builds: Arc<Builds>,
     pub(crate) buffers: BufferBudget,
@@ -83,7 +84,7 @@ pub(crate) struct Budgets {
     pub(crate) unstored_bytes: usize,
 }
 
-/// A node with its links and its store.
+/// The sync state machine (`Node`) with its connections and its store.
 pub(crate) struct EventLoop {
     node: Node,
     links: Outboxes,
@@ -100,7 +101,7 @@ pub(crate) struct EventLoop {
     changed: Option<Arc<Changed>>,
     peer_states: PeerStates,
     unstored_bytes: usize,
-    /// A reused buffer.
+    /// A buffer for the node's outputs, reused between events.
     outputs: Vec<Output>,
 }
 
@@ -195,7 +196,8 @@ impl EventLoop {
         }
     }
 
-    /// Handles the store's remaining results until its threads exit, or a database has every accepted delta.
+    /// Handles the remaining storage results at shutdown, until the store's threads exit or the shared database has
+    /// committed every accepted delta.
     pub(crate) async fn settle(
         &mut self,
         done: &mut mpsc::UnboundedReceiver<Done>,
@@ -224,7 +226,7 @@ impl EventLoop {
         self.unstored_bytes + self.node.queued_bytes()
     }
 
-    /// Passes a task to the store. A node on a shared database only causes reads and trials.
+    /// Passes a task to the store. With a shared database, the only tasks are reads and size checks of writes (`Task::Try`).
     fn ask(&mut self, task: Task) {
         match (&mut self.storage, task) {
             (Storage::Own(committer), task) => committer.ask(task),
@@ -252,7 +254,7 @@ impl EventLoop {
                     Waiting::Trial(trial),
                 );
             }
-            (Storage::Shared(_), _) => unreachable!("the node writes through exchanges"),
+            (Storage::Shared(_), _) => unreachable!("writes to a shared database do not use Task"),
         }
     }
 
@@ -417,7 +419,7 @@ impl EventLoop {
             for output in outputs.drain(..) {
                 inputs.extend(self.execute(output));
             }
-            // A refused login adds outputs of its own.
+            // Refusing a login queues further outputs, so process those first.
             if !self.outputs.is_empty() {
                 continue;
             }
@@ -478,7 +480,7 @@ impl EventLoop {
         self.ask(Task::Sizes { documents, trial });
     }
 
-    /// Applies an optional purge or lift, and returns the document's purge status.
+    /// Purges the document or lifts its purge if `what` is set, and returns the document's purge status.
     fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<PurgeStatus> {
         if let Some(Lift(lift)) = what {
             tracing::info!(document = document.as_str(), lift, "purge requested");

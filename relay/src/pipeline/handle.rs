@@ -13,7 +13,7 @@ use crate::telemetry::metrics::Report;
 
 const QUEUE_CAPACITY: usize = 1024;
 
-/// An event loop that takes longer to report counts as not ready.
+/// The relay counts as not ready if the event loop takes longer than this to answer a status request.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The longest wait for a request that depends on a shared database.
@@ -81,8 +81,8 @@ impl Handle {
         timeout(self.time_limit, call).await.ok()?
     }
 
-    /// Like [`with_node`](Self::with_node), once the node knows the document's current size, quotas and
-    /// purge state.
+    /// Like [`with_node`](Self::with_node), but first waits until the document's current size, quotas and purge state
+    /// are loaded.
     pub(crate) async fn with_document<T: Send + 'static>(
         &self,
         document: DocumentName,
@@ -113,7 +113,7 @@ impl Handle {
         self.call(|answer| Request::Commit { commit, answer }).await
     }
 
-    /// The current gauges; also `None` if the event loop does not answer in time.
+    /// Returns the event loop's current metrics, or `None` if it has stopped or does not answer in time.
     pub(crate) async fn report(&self) -> Option<Report> {
         timeout(
             REPORT_TIMEOUT,

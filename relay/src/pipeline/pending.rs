@@ -1,4 +1,4 @@
-//! The relay's own writes that are waiting to become durable.
+//! Writes from the HTTP API that are waiting to become durable.
 
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, MarkId, ProtocolError, Reporter};
@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 /// The reply channel of a write.
 pub(crate) type Answer = oneshot::Sender<Result<(), ProtocolError>>;
 
-/// A local error with this code and no limit value.
+/// Returns a `ProtocolError` with this code, attributed to this relay rather than to a peer.
 pub(crate) fn refusal<T>(code: ErrorCode) -> Result<T, ProtocolError> {
     Err(ProtocolError {
         code,

@@ -56,7 +56,7 @@ impl PeerStates {
 }
 
 impl PurgeStatus {
-    /// The status on a running relay.
+    /// Returns the purge status as seen by a running relay.
     pub(crate) fn of(
         node: &Node,
         mark: &PurgeRecord,
@@ -79,13 +79,13 @@ impl PurgeStatus {
         Self::new(mark, &places, unreached)
     }
 
-    /// The status in a stopped relay's folder.
+    /// Returns the purge status as recorded in a stopped relay's data folder.
     pub(crate) fn offline(mark: &PurgeRecord, own: RelayId, peers: &[String]) -> Self {
         let places = BTreeMap::from([(own, "this folder".to_owned())]);
         Self::new(mark, &places, peers.to_vec())
     }
 
-    /// The status in a shared database, where no relay has to confirm.
+    /// Returns the purge status for a shared database, where no relay has to confirm.
     pub(crate) fn in_database(mark: &PurgeRecord) -> Self {
         Self::new(mark, &BTreeMap::new(), Vec::new())
     }

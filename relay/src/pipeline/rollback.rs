@@ -1,12 +1,12 @@
-//! Tells the node and the operator that the store was rolled back.
+//! Detects that the store was rolled back to an earlier state, and reports it to the sync node and the operator.
 
 use std::path::Path;
 
 use driftwood_net::clock;
 use driftwood_sync::{Node, Output, Time, RECOVERY_PERIOD};
 
-/// Returns when the data folder was last detected to be a copy. A failure is only logged, so that a relay
-/// starts on a full disk.
+/// Checks whether the data folder was copied or restored, and returns the time of the latest such detection. A failure
+/// is only logged, so that a relay can start on a full disk.
 pub(crate) fn check_folder(folder: &Path) -> Option<Time> {
     let detected = driftwood_store::detect_rollback(folder, clock::now());
     detected.unwrap_or_else(|error| {
@@ -15,7 +15,8 @@ pub(crate) fn check_folder(folder: &Path) -> Option<Time> {
     })
 }
 
-/// Starts the recovery period of a rollback, or continues it after a restart.
+/// Starts the period after a rollback in which clients may upload each other's lost changes, or resumes that period
+/// after a restart.
 pub(crate) fn report(node: &mut Node, detected: Time) -> impl Iterator<Item = Output> + '_ {
     let now = clock::now();
     let remaining = (detected + RECOVERY_PERIOD).since(now);

@@ -1,4 +1,4 @@
-//! The thread that appends and syncs.
+//! The thread that appends deltas to the store and fsyncs them in group commits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{mpsc as blocking, Arc};
@@ -15,13 +15,13 @@ use super::{failed, Done, Results, Task, Trial};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
-/// The most tasks in one group.
+/// The maximum number of tasks in one group commit.
 const GROUP_MAX: usize = 4096;
 
 /// The least time between fsyncs. A write after an idle period does not wait.
 const SYNC_PERIOD: Duration = Duration::from_millis(5);
 
-/// Commits groups until the queue closes or the store fails.
+/// Runs group commits until the task queue closes or the store fails.
 pub(super) fn append(
     (store, recent): (&dyn Store, &Recent),
     tasks: &blocking::Receiver<Task>,
@@ -64,7 +64,8 @@ pub(super) fn append(
                     replica,
                     principal,
                 } => {
-                    // A record of lost changes has no accompanying delta, so it must trigger the flush itself.
+                    // Force a flush. `Bind` also stores evidence that the store has lost changes, and no delta follows
+                    // that would trigger one.
                     marked = true;
                     let bound = store.bind(&document, replica, &principal);
                     (document, bound.map(|()| None))
@@ -79,7 +80,7 @@ pub(super) fn append(
                     deleted.extend(purge(store, ids)?);
                     recent.forget();
                     versions.retain(|document, _| !ids.contains(&MarkId::of(document)));
-                    // The purge completes after the earlier reads.
+                    // Queue the purge behind the pending reads, so that it is reported as complete only after them.
                     reads.push(task);
                     continue;
                 }
@@ -113,7 +114,7 @@ pub(super) fn append(
         }
         groups.change(|counts| counts.synced = counts.begun);
         if !deleted.is_empty() {
-            // Report this before any later write under the same names.
+            // Report the deletion before `Done::Flushed`, which may include later writes to documents with the same names.
             let _ = done.send(Done::Deleted { documents: deleted });
         }
         if bytes > 0 {
@@ -132,7 +133,8 @@ pub(super) fn append(
     Ok(())
 }
 
-/// The queues of the threads that read. Slow work has its own, so that it does not delay ordinary loads and writes.
+/// The task queues of the reading threads. Each kind of slow work has its own queue, so that it does not delay ordinary
+/// loads and writes.
 pub(super) struct ReadQueues {
     pub(super) loads: blocking::Sender<Task>,
     pub(super) tombstones: blocking::Sender<Task>,
@@ -182,7 +184,7 @@ fn purge(store: &dyn Store, ids: &[MarkId]) -> Result<Vec<DocumentName>, StoreEr
     Ok(names)
 }
 
-/// Records the metrics and traces of a committed group.
+/// Records the metrics and traces of a group commit.
 fn synced(
     metrics: &Metrics,
     started: Instant,
@@ -204,7 +206,8 @@ fn synced(
     }
 }
 
-/// Appends a delta unless an earlier failure left a gap. The node then requests both deltas again.
+/// Appends a delta. Returns `false` instead if an earlier failed append left a gap before it; the relay then requests
+/// both deltas again.
 fn keep(
     store: &dyn Store,
     recent: &Recent,
@@ -214,7 +217,7 @@ fn keep(
     to: &VersionVector,
 ) -> Result<bool, StoreError> {
     let held = match store.version(document) {
-        // A delta from the empty version may restart a corrupt document.
+        // If the store resets corrupt documents, a delta that starts at the empty version can replace the corrupt content.
         Err(StoreError::Corrupt { .. }) if store.begins_anew() && from.is_empty() => None,
         held => held?,
     };

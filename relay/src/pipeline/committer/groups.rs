@@ -1,4 +1,4 @@
-//! Tracks the durable commit groups, so that a read can wait for the data that it saw.
+//! Counts the started and the durable group commits, so that a read can wait until the data that it saw is durable.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
@@ -21,7 +21,7 @@ impl Groups {
         self.moved.notify_all();
     }
 
-    /// Waits until every group begun so far is durable; `false` if the append thread exited first.
+    /// Waits until every group commit started so far is durable. Returns `false` if the append thread exited first.
     pub(super) fn wait(&self) -> bool {
         let mut counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
         let begun = counts.begun;

@@ -13,13 +13,13 @@ use super::recent::Recent;
 use super::{failed, Done, PassOn, Results, Task};
 use crate::builds::{BuildError, Builds};
 
-/// The bytes read for one load. The node requests the rest when the link has room.
+/// The maximum bytes read for one load task. The rest is requested once the peer's connection can take more.
 const LOAD_BYTES: usize = 128 << 10;
 
 /// The retry delay when file descriptors run out.
 const READ_AGAIN: Duration = Duration::from_millis(100);
 
-/// The most bytes read before waiting for the running commit.
+/// The maximum bytes read in one batch of loads. The thread then waits for the running commit and sends the results.
 const LOADS_BYTES: usize = 4 << 20;
 
 pub(super) fn load(
@@ -71,7 +71,7 @@ fn read(
         return Ok(0);
     }
     if let Task::Fetch { link, documents } = task {
-        // The client opens a document that is left out, and that load reports the error.
+        // Unreadable documents are left out. The client then opens each of them individually, which reports the error.
         let documents: Vec<_> = documents
             .into_iter()
             .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?)))
@@ -129,15 +129,15 @@ fn read(
     Ok(bytes)
 }
 
-/// The missing changes as one delta, with the tombstones that the peer has collected. Builds the whole
-/// document, and returns `None` if it is too large for that.
+/// Returns the changes after `since` as one delta, including the tombstones in `anchors` that the peer has
+/// garbage-collected. This merges the whole document in memory; returns `None` if it is too large for that.
 pub(crate) fn with_anchors(
     (store, builds): (&dyn Store, &Builds),
     document: &DocumentName,
     since: &VersionVector,
     anchors: &[Dot],
 ) -> Result<Option<Vec<Arc<[u8]>>>, StoreError> {
-    // The store reads the log again, and clients may have filled the document by then.
+    // Reserve enough for the largest allowed document, because the store reads the log again and it may have grown by then.
     let _reservation = match builds.load(store, document, builds.needs_for_any_document()) {
         Ok(build) => build.reservation,
         Err(BuildError::Store(error)) => return Err(error),
@@ -147,7 +147,8 @@ pub(crate) fn with_anchors(
     Ok(Some(vec![delta.encode().into()]))
 }
 
-/// Merges a long log, so that the client stores few records. `None` if it cannot be merged now.
+/// Merges a long list of deltas into one, so that the client stores fewer records. Returns `None` if the merge fails or
+/// no memory is free.
 pub(crate) fn shorten(builds: &Builds, (name, mut deltas): DocumentLog) -> Option<DocumentLog> {
     if deltas.len() > FETCH_DELTAS_MAX {
         let _reservation = builds.try_reserve(&deltas)?;

@@ -15,17 +15,17 @@ use crate::builds::{BuildError, Builds};
 /// The retry delay for a purge on a full disk.
 const SCRUB_AGAIN: Duration = Duration::from_secs(10);
 
-/// The delay before a document's next checkpoint, as a multiple of the last one's duration. Every erasure
-/// requests a checkpoint, so they must be rate limited.
+/// The delay before a document's next checkpoint, as a multiple of the previous checkpoint's duration. Checkpoints need
+/// a rate limit, because every delta that erases content requests one.
 const REST: u32 = 20;
 
-/// The longest wait, because the duration may include contention.
+/// The maximum delay between a document's checkpoints. The measured duration may be inflated by lock contention.
 const REST_MAX: Duration = Duration::from_secs(30);
 
-/// How often documents that are set aside are checked for a retry.
+/// How often to check whether a document whose merge was too large or was interrupted can be retried.
 const SET_ASIDE_CHECK: Duration = Duration::from_secs(60);
 
-/// The shortest wait after a failure.
+/// The minimum delay after a failed checkpoint.
 const REST_FAILED: Duration = Duration::from_secs(1);
 
 pub(super) fn checkpoint(
@@ -67,7 +67,7 @@ pub(super) fn checkpoint(
     }
 }
 
-/// The delay before a document's next checkpoint, given the duration of its last.
+/// Returns the delay before a document's next checkpoint, given how long the previous checkpoint took.
 pub(crate) fn rest_after(duration: Duration) -> Duration {
     (duration * REST).min(REST_MAX)
 }
@@ -88,7 +88,7 @@ fn make(
             return rest;
         }
         Err(BuildError::Store(error)) => error,
-        // Setting a document aside has logged the reason.
+        // No warning here: the reason was logged when the document was excluded from background merges.
         Err(BuildError::TooLarge(_) | BuildError::SetAside) => return rest,
     };
     if !had_failed {

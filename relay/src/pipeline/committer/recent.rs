@@ -12,7 +12,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// The overhead of one entry, in bytes.
 const COST: usize = 256;
 
-/// The newest deltas of the log, of all documents together.
+/// The most recently appended deltas of all documents, within one shared size limit.
 #[derive(Default)]
 pub(super) struct Recent(Mutex<Tails>);
 
@@ -32,7 +32,8 @@ struct Tail {
 }
 
 impl Recent {
-    /// Caches a delta that was appended at version `held`. An erasure evicts the document's deltas instead.
+    /// Caches a delta that was appended at version `held`. If the delta erases content, the document's cached deltas
+    /// are evicted instead.
     pub(super) fn note(
         &self,
         document: &DocumentName,
@@ -96,9 +97,18 @@ impl Tails {
     }
 
     fn drop_oldest(&mut self) {
-        let document = self.order.pop_front().expect("bytes are of deltas");
-        let tail = self.of.get_mut(&document).expect("it has deltas");
-        let (to, delta) = tail.deltas.pop_front().expect("as many as are counted");
+        let document = self
+            .order
+            .pop_front()
+            .expect("a cache with a nonzero size has a delta");
+        let tail = self
+            .of
+            .get_mut(&document)
+            .expect("every document in `order` is cached");
+        let (to, delta) = tail
+            .deltas
+            .pop_front()
+            .expect("`order` has one entry per cached delta");
         tail.base.merge(&to);
         self.bytes -= delta.len() + COST;
         if tail.deltas.is_empty() {

@@ -12,7 +12,7 @@ fn builds() -> Builds {
     Builds::new(100 << 20, 20 << 20, SetAside::open(Place::Memory))
 }
 
-/// Blocks the threads that call `pass` while it is shut.
+/// A gate that blocks every thread calling `pass` while it is shut.
 #[derive(Default)]
 struct Gate {
     shut: Mutex<bool>,
@@ -98,7 +98,7 @@ impl Store for Gated {
 }
 
 #[test]
-fn load_is_answered_only_after_its_data_is_flushed() {
+fn load_returns_deltas_only_after_they_are_flushed() {
     let gated = Arc::new(Gated::default());
     let store: Arc<dyn Store> = Arc::clone(&gated) as Arc<dyn Store>;
     let (committer, mut results) =

@@ -1,7 +1,7 @@
-//! The threads that decide whether a write near a limit fits.
+//! The threads that run *trials*, which decide whether a write fits within a size limit or quota.
 //!
-//! If only the node's estimate of the decoded size exceeds a limit, the log is measured, which is quick. Otherwise
-//! it is compacted, and the write is merged into a copy.
+//! If only the estimate of the document's decoded size exceeds a limit, the stored deltas are measured, which is quick.
+//! Otherwise the document is compacted, and the write is merged into a copy to measure the real growth.
 
 use std::sync::{mpsc as blocking, Arc};
 use std::thread;
@@ -20,21 +20,21 @@ use crate::pipeline::pending::Answer;
 /// at a limit cannot keep the disk busy.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A write that does not fit at its full size.
+/// A write that would exceed a size limit if its whole delta were counted, so its real effect on the size must be measured.
 pub(crate) struct Trial {
     pub(crate) document: DocumentName,
     pub(crate) delta: Arc<[u8]>,
-    /// Whether to compact and merge, instead of only measuring the log.
+    /// Whether to compact the document and merge the write into a copy, instead of only measuring the stored deltas.
     pub(crate) merges: bool,
     /// The documents to compact first.
     pub(crate) compact: Vec<DocumentName>,
-    /// How much the write adds. The delta's full size until it has been merged.
+    /// How much the write grows the document. Until the trial merge has run, this is the delta's full size.
     pub(crate) growth: Growth,
     /// The decoded size of the log, once it has been measured.
     pub(crate) decoded_bytes: Option<u64>,
     /// See [`driftwood_sync::Node::decoded_counter`].
     pub(crate) decoded_counter: u64,
-    /// The HTTP request that waits; `None` if the node holds a client's delta.
+    /// The HTTP write that waits for this result; `None` if the delta came from a sync client.
     pub(crate) request: Option<(Commit, Answer)>,
 }
 
@@ -49,7 +49,7 @@ pub(super) fn run_trials(
     }
 }
 
-/// Runs one trial and sends its result. Blocks.
+/// Measures how much one write would grow its document, and sends the result to `done`. Blocks.
 pub(crate) fn run_trial(
     (store, builds): (&dyn Store, &Builds),
     mut trial: Box<Trial>,
@@ -74,11 +74,13 @@ pub(crate) fn run_trial(
     }
 }
 
-/// The log's decoded size and the write's real growth. `None` if they cannot be merged within the budget.
+/// Merges the write into a copy of the document. Returns the decoded size before the write, and the growth that the
+/// write causes; `None` if the merge fails or exceeds the memory budget.
 fn merge(store: &dyn Store, builds: &Builds, trial: &Trial) -> Option<(u64, Growth)> {
     let (name, delta) = (&trial.document, &*trial.delta);
     let merged = builds.maintain(store, name, Some(delta), |size| {
-        // Until its next checkpoint the log holds the delta in full, and deletions may add another eighth.
+        // Give up if the stored deltas plus this one decode to more than the limit, because the log keeps the whole
+        // delta until the next checkpoint. An extra eighth is allowed for deletions.
         if size.merged > builds.decoded_max() + builds.decoded_max() / 8 {
             return Ok(None);
         }

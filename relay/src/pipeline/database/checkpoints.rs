@@ -19,7 +19,7 @@ use crate::pipeline::committer::rest_after;
 /// How often the database is searched for erased content that still awaits its checkpoint.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The wait after a log could not be merged.
+/// The delay before retrying the checkpoint of a document whose deltas could not be merged.
 const REST_CORRUPT: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -38,7 +38,8 @@ impl Checkpoints {
         self.due.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Never returns. A request that is skipped or fails comes again with the next append or sweep.
+    /// Writes due checkpoints, and never returns. A skipped or failed checkpoint is requested again by the next append
+    /// or periodic scan.
     pub(super) async fn run(&self, connections: &Connections, builds: &Arc<Builds>) {
         let database = &connections.database;
         let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
@@ -48,7 +49,7 @@ impl Checkpoints {
             let now = Instant::now();
             if now >= next_sweep {
                 next_sweep = now + SWEEP_INTERVAL;
-                // The health check reports an outage.
+                // An error is ignored here, because the health check reports database outages.
                 let erased = database.with_erased_content().await.unwrap_or_default();
                 self.due().extend(erased);
                 if builds.set_aside.count() > 0 {
@@ -72,7 +73,7 @@ impl Checkpoints {
     }
 }
 
-/// Returns the delay before the document's next checkpoint.
+/// Writes a document's checkpoint, and returns the delay before its next one.
 async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentName) -> Duration {
     let (begun, document) = (Instant::now(), name.as_str());
     let (store, database) = (Arc::clone(&connections.store), connections.database.clone());
@@ -83,7 +84,7 @@ async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentN
     });
     match written.await {
         Ok(Ok(won)) => tracing::debug!(document, won, "checkpoint written"),
-        // Setting a document aside has logged the reason.
+        // No warning here: the reason was logged when the document was excluded from background merges.
         Ok(Err(BuildError::TooLarge(_) | BuildError::SetAside)) => return SWEEP_INTERVAL,
         Ok(Err(BuildError::Store(error))) => {
             tracing::warn!(document, %error, "checkpoint failed");

@@ -10,7 +10,8 @@ use tokio::time::sleep;
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The bits of the failing checks. A probe alone would miss a full disk, and an idle relay has no writes.
+/// Bit flags for the health checks that are failing. Both checks are needed: the periodic probe misses a full disk, and
+/// an idle relay has no writes that could fail.
 const PROBE: u8 = 1;
 const WRITES: u8 = 2;
 

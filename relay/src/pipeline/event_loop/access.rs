@@ -1,4 +1,4 @@
-//! Passes logins to the access policy, and its decisions to the node.
+//! Passes logins to the access policy, and the policy's decisions to the sync state machine (`Node`).
 
 use driftwood_net::random;
 use driftwood_sync::{Input, LinkId, Node, Token};
@@ -8,7 +8,7 @@ use crate::access::{Effect, Resource, Sessions};
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
 impl EventLoop {
-    /// Returns the input that admits the link, or queues the outputs that refuse it.
+    /// Verifies a connection's token. Returns the `Input` that admits the connection, or queues the outputs that refuse it.
     pub(super) fn login(&mut self, link: LinkId, token: &Token) -> Option<Input> {
         let Some(sessions) = &mut self.sessions else {
             return Some(Input::Denied { link });

@@ -1,5 +1,5 @@
-//! The event loop's part in sharing a database: pacing the exchanges, and requests that first need a
-//! document's current state.
+//! The event loop's code for a shared database. It paces the batches of reads and writes, and holds requests that must
+//! first read a document's current state.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -19,17 +19,18 @@ use crate::pipeline::rollback;
 use crate::telemetry::metrics::DatabaseReport;
 use crate::webhook::ChangeKind;
 
-/// The least time between two batches of a lane. A request after an idle period does not wait.
+/// The minimum time between two write batches, or between two read batches. A request after an idle period does not wait.
 const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The most batches that a lane runs at once, so that one slow statement does not hold up all documents.
+/// The maximum number of concurrent write batches, and of read batches. More than one, so that a slow statement does
+/// not hold up all documents.
 const BATCHES_MAX: usize = 2;
 
-/// A relay's use of a shared database.
+/// The event loop's state for a shared database.
 pub(crate) struct Shared {
     pub(super) executor: Executor,
     heard: mpsc::Receiver<Vec<BusEvent>>,
-    /// Indexed by [`Lane`].
+    /// The state of the write batches and of the read batches, indexed by [`Lane`].
     lanes: [LaneState; 2],
     waiting: BTreeMap<u64, Waiting>,
     tickets: u64,
@@ -41,13 +42,14 @@ struct LaneState {
     is_resting: bool,
 }
 
-/// A request that continues once the node has read its document.
+/// A request that is on hold until its document's current state has been read from the database.
 pub(super) enum Waiting {
     Call(Box<dyn FnOnce(&mut Node) + Send>),
     Commit(Commit, Answer),
-    /// The document's queued deltas are committed first, because the measured one may depend on them.
+    /// A write whose size is to be measured. The document's queued deltas are committed first, because the write may
+    /// depend on them.
     Trial(Box<Trial>),
-    /// The node needs the sizes after compaction.
+    /// A write that has been measured, and waits for the document sizes after compaction.
     Tried(Box<Trial>),
 }
 
@@ -77,7 +79,7 @@ impl Shared {
         }
     }
 
-    /// Starts the requests that the node has for the database, as far as the lanes allow.
+    /// Sends the node's pending requests to the database, within the limits on batch frequency and concurrency.
     pub(super) fn pump(&mut self, node: &mut Node) {
         let takes: [fn(&mut Node) -> Vec<Exchange>; 2] = [Node::take_writes, Node::take_reads];
         for (lane, take) in [Lane::Writes, Lane::Reads].into_iter().zip(takes) {

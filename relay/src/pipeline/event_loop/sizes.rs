@@ -13,7 +13,7 @@ use driftwood_sync::{DocumentName, Node};
 pub(super) struct SizeQueries(BTreeMap<DocumentName, Vec<u64>>);
 
 impl SizeQueries {
-    /// Remembers the node's size of the document at the time of a query.
+    /// Records the document's size as tracked by `node` at the moment when a size query is sent to the store.
     pub(super) fn asked(&mut self, node: &Node, document: &DocumentName) {
         self.0
             .entry(document.clone())

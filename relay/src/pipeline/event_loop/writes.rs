@@ -1,4 +1,4 @@
-//! Writes from the HTTP API, and the trials that decide on any write near a limit.
+//! Handles writes from the HTTP API, and the size checks (`Trial`) of any write that is near a limit.
 
 use std::sync::Arc;
 
@@ -50,7 +50,8 @@ impl EventLoop {
         self.ask(Task::Try(trial));
     }
 
-    /// Brings the node's sizes up to date after a trial's compactions, and then finishes the trial.
+    /// Refreshes the tracked document sizes after the compactions of a write's size check (`Trial`), and then finishes
+    /// that check.
     pub(super) fn update_sizes(&mut self, mut trial: Box<Trial>) {
         if let Some(shared) = self.storage.shared() {
             let document = trial.document.clone();
@@ -113,7 +114,8 @@ impl EventLoop {
         }
     }
 
-    /// Stores an HTTP write, and answers once it is durable or refused. `measured` is the result of its trial.
+    /// Stores an HTTP write, and answers once it is durable or refused. `measured` is the document's growth, if a trial
+    /// merge has already measured it.
     pub(super) fn commit(&mut self, commit: Commit, answer: Answer, measured: Option<Growth>) {
         let (document, bytes) = (commit.document.clone(), Arc::clone(&commit.delta));
         let (delta, full) = match self.decode_commit(&commit) {
