@@ -33,10 +33,11 @@ use crate::auth::{Fingerprint, Keys, TokenError};
 /// How often a shared database is asked for new revocations.
 const REVOCATION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often the whole list is compared with a shared database, which a restore or a failover can roll back.
+/// How often the whole denylist is compared with the shared database, because a restore or a failover can roll the
+/// database back.
 const REVOCATION_AUDIT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Each poll reaches this much further back than the last, to cover slow commits.
+/// Consecutive polls for revocations overlap by this much, so that a slowly committed revocation is not missed.
 const REVOCATION_POLL_OVERLAP: Duration = Duration::from_secs(60);
 
 /// A user with an accepted token.
@@ -60,15 +61,16 @@ pub(crate) struct Access {
     rules: Vec<Rule>,
     denylist: Mutex<Denylist>,
     requests: Requests,
-    /// The denylist's revision on disk. The lock keeps an older denylist from being written over a newer one.
+    /// The revision of the denylist that was last saved. The lock keeps an older denylist from overwriting a newer one.
     saved: Mutex<u64>,
-    /// Holds the denylist instead of the data folder.
+    /// The shared database, if there is one. The denylist is then stored there instead of in the data folder.
     database: OnceLock<Database>,
     updates: mpsc::UnboundedSender<Update>,
 }
 
 impl Access {
-    /// Creates the policy and its sessions. Revocations persist in `data`, if that is given.
+    /// Creates the access policy and its per-connection state (`Sessions`). Revocations are stored in the folder
+    /// `data`, if given.
     pub(crate) fn start(
         keys: Keys,
         rules: Vec<Rule>,
@@ -175,15 +177,16 @@ impl Access {
         Ok(())
     }
 
-    /// Applies the revocations that other relays save in a shared database, and saves those that it has lost.
-    /// Without a database, it returns.
+    /// Polls the shared database and applies the revocations that other relays have saved there. Also saves again any
+    /// revocations that the database has lost. Returns at once if there is no database.
     pub(crate) async fn follow_database(self: Arc<Self>) {
         let (mut polled, mut audited) = (Instant::now(), Instant::now());
         while let Some(database) = self.database.get() {
             tokio::time::sleep(REVOCATION_POLL_INTERVAL).await;
             let (now, age) = (Instant::now(), polled.elapsed() + REVOCATION_POLL_OVERLAP);
             let is_audit = audited.elapsed() >= REVOCATION_AUDIT_INTERVAL;
-            // The health check reports an outage, and the next poll covers it.
+            // A failed poll is skipped: the health check reports the outage, and the next poll fetches the missed
+            // revocations.
             let Ok(entries) = database
                 .revocations((!is_audit).then_some(age.as_secs()))
                 .await
@@ -210,7 +213,7 @@ impl Access {
         }
     }
 
-    /// The unexpired revocations that this relay knows and `stored` lacks.
+    /// Returns this relay's unexpired revocations that are not in `stored`.
     fn missing_from(&self, stored: &[RevocationEntry]) -> Vec<RevocationEntry> {
         let stored: HashMap<_, _> = stored.iter().map(|it| (&it.subject, it.value)).collect();
         let (mut entries, now) = (self.denylist().entries(), clock::system());

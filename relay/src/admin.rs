@@ -1,5 +1,5 @@
-//! Maintenance requests. A running relay executes them behind its admin socket; otherwise the command opens the
-//! data folder itself.
+//! Maintenance requests. A running relay receives them on its admin socket and executes them. If no relay is running,
+//! the command opens the data folder itself.
 
 pub(crate) mod attachments;
 pub(crate) mod backup;
@@ -23,7 +23,7 @@ use crate::builds::Builds;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Everything that the relay stores, as a backup.
+    /// Write a backup of everything that the relay stores.
     Backup,
     /// Check all documents and attachments.
     Verify,
@@ -38,7 +38,7 @@ pub(crate) enum Request {
         #[serde(default)]
         has_index: bool,
     },
-    /// Purge a document or lift its purge, and wait up to `wait` seconds for other relays.
+    /// Purge (permanently delete) a document or lift its purge, and wait up to `wait` seconds for other relays to confirm.
     Purge {
         document: String,
         lift: bool,
@@ -81,7 +81,7 @@ fn names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool> {
 #[cfg(unix)]
 pub(crate) use self::socket::{ask, AdminSocket};
 
-/// This platform has no admin socket.
+/// A stub for platforms without Unix sockets, where a relay has no admin socket.
 #[cfg(not(unix))]
 pub(crate) fn ask(
     _: &std::path::Path,

@@ -8,11 +8,11 @@ use std::ffi::c_int;
 use std::time::Duration;
 use std::{io, thread};
 
-/// The parameter numbers of `mallopt(3)`. Setting either stops glibc from raising both by itself.
+/// The parameter numbers of `mallopt(3)`. Setting either threshold disables glibc's dynamic adjustment of both.
 const M_TRIM_THRESHOLD: c_int = -1;
 const M_MMAP_THRESHOLD: c_int = -3;
 
-/// Above the largest message, so that ordinary traffic causes no system calls.
+/// The value of both thresholds. It exceeds the largest message, so that ordinary traffic causes no system calls.
 const THRESHOLD_BYTES: c_int = 2 << 20;
 
 const TRIM_PERIOD: Duration = Duration::from_secs(5);
@@ -28,8 +28,8 @@ unsafe extern "C" {
     safe fn malloc_trim(pad: usize) -> c_int;
 }
 
-/// Releases large blocks when they are freed, and free pages between small blocks periodically.
-/// Call it before other threads start.
+/// Makes glibc return large blocks to the operating system as soon as they are freed, and other unused memory pages
+/// periodically. Call it before other threads start.
 pub(crate) fn release_freed_memory() -> io::Result<()> {
     mallopt(M_MMAP_THRESHOLD, THRESHOLD_BYTES);
     mallopt(M_TRIM_THRESHOLD, THRESHOLD_BYTES);

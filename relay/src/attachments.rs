@@ -48,10 +48,11 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(10 * 60);
 pub(crate) const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 const BUCKET_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Concurrent assemblies of multi-part files. Each buffers about 10 MiB.
+/// The maximum number of files that are assembled from their uploaded parts at the same time. Each assembly buffers
+/// about 10 MiB.
 const ASSEMBLIES_MAX: u64 = 4;
 
-/// A relay with little memory runs one assembly for this much of its limit on uploads.
+/// One concurrent file assembly is allowed per this many bytes of the upload memory limit, up to `ASSEMBLIES_MAX`.
 const UPLOAD_BYTES_PER_ASSEMBLY: u64 = 16 << 20;
 
 /// The state of an attachment on one relay.
@@ -80,7 +81,7 @@ pub(crate) struct Attachments {
 }
 
 impl Attachments {
-    /// Cleans up after the previous process, and charges the stored attachments to the node's quotas.
+    /// Deletes the previous process's leftover files, and counts the stored attachments towards the storage quotas.
     pub(crate) async fn start(
         store: AttachmentStore,
         max_bytes: u64,
@@ -96,7 +97,8 @@ impl Attachments {
         }
         for document in catalog.documents() {
             if node.is_purged(&document) {
-                // A relay without attachment support may have confirmed this purge.
+                // The document may have been purged by a relay version without attachment support, which left its files
+                // behind.
                 store.remove_document(PurgeId::of(&document))?;
                 catalog.remove_document(PurgeId::of(&document));
             } else {
@@ -135,7 +137,8 @@ impl Attachments {
     pub(crate) async fn status(&self, document: &DocumentName, sha256: Sha256) -> Result<Status> {
         self.check_document(document).await?;
         let size = self.store.size(document, sha256).await?;
-        // A file becomes visible just before its directory is synced, and enters the catalog just after.
+        // In a folder, only the catalog shows that a file is durable: the file becomes visible before its directory is
+        // synced, and enters the catalog afterwards.
         let replicated = if self.store.is_bucket() {
             Some(true)
         } else {
@@ -193,7 +196,7 @@ impl Attachments {
             }
             this.admit(&upload, false).await?;
             let offset = this.store.staged_bytes(&upload).await?;
-            // The parts and the assembled file briefly exist together.
+            // The uploaded parts and the assembled file briefly exist together, so the disk needs room for both.
             let size = upload.file.size;
             this.store.check_space(size.saturating_add(size - offset))?;
             Ok(Status {
@@ -215,7 +218,8 @@ impl Attachments {
             .attachments
             .received_bytes
             .inc_by(part.len() as u64);
-        // All waiting happens before the step starts, so that a dropped request frees its part.
+        // Acquire all locks and permits before the write task is spawned, so that a request dropped while waiting frees
+        // its buffer.
         let step = self.steps.next(upload, offset == 0).await?;
         let assembles = offset > 0 && offset == upload.file.last_part();
         let permit = Arc::clone(&self.assemblies)
@@ -286,7 +290,8 @@ impl Attachments {
         })
     }
 
-    /// Publishes the staged parts followed by `last`. The document's other uploads and its purge do not wait for the copy.
+    /// Concatenates the uploaded parts and `last` into the final file. The document's lock is released during the copy,
+    /// so that other uploads and a purge do not have to wait.
     async fn assemble(
         &self,
         upload: &Upload,
@@ -300,7 +305,7 @@ impl Attachments {
             .await;
         *lock = Some(self.lock(upload).await);
         let checked = self.check_document(&upload.file.document).await;
-        // A purge that was lifted meanwhile has deleted the upload too.
+        // If the document was purged during the copy and the purge was lifted again, the upload no longer exists.
         let is_staged = self.catalog().last_write(upload).is_some();
         let sent = if is_staged {
             sent
@@ -310,7 +315,7 @@ impl Attachments {
         multipart.finish(checked.and(sent)).await
     }
 
-    /// Ends an upload whose file another upload has stored.
+    /// Ends this upload early if another upload has already stored the same file.
     async fn already_stored(self: &Arc<Self>, upload: &Upload) -> Result<Option<Status>> {
         let status = self
             .status(&upload.file.document, upload.file.sha256)
@@ -330,8 +335,8 @@ impl Attachments {
         Ok(Some(status))
     }
 
-    /// Checks the size limit and quotas, and optionally reserves the file's whole size. Peers are exempt from both
-    /// checks, because another relay has already acknowledged the file.
+    /// Checks the size limit and quotas, and optionally reserves the file's whole size. Uploads from other relays are
+    /// exempt from both checks, because the file has already been acknowledged to its client.
     async fn admit(self: &Arc<Self>, upload: &Upload, reserve: bool) -> Result<()> {
         if !upload.is_from_peer() && upload.file.size > self.max_bytes {
             return Err(AttachmentError::TooLarge {
@@ -392,7 +397,8 @@ impl Attachments {
         Ok(())
     }
 
-    /// Deletes what was written during another relay's purge, and then fails. The caller holds the document's lock.
+    /// If another relay has purged the document during a write, deletes the document's attachments and returns an
+    /// error. The caller holds the document's lock.
     async fn remove_if_purged(self: &Arc<Self>, document: &DocumentName) -> Result<()> {
         let checked = self.check_document(document).await;
         if matches!(checked, Err(AttachmentError::Purged)) {
@@ -471,7 +477,8 @@ impl Attachments {
         .await;
     }
 
-    /// Locks the upload's document. A step owns the guard, so that a dropped request cannot release it during a write.
+    /// Locks the upload's document. The guard is moved into the write task, so that a dropped request cannot release
+    /// the lock during a write.
     async fn lock(&self, upload: &Upload) -> OwnedMutexGuard<()> {
         self.locks.lock(PurgeId::of(&upload.file.document)).await
     }

@@ -88,9 +88,9 @@ pub(crate) struct Keys {
     /// The keys of each file in `paths`.
     from_files: RwLock<Vec<Vec<Key>>>,
     published: Option<KeySet>,
-    /// This relay's name in the claim `aud`.
+    /// The value that a token's `aud` claim must contain.
     audience: Option<String>,
-    /// Whether a token may omit `aud` although there is an audience.
+    /// Whether a token may omit `aud` even though `audience` is set.
     is_audience_optional: bool,
 }
 
@@ -193,7 +193,8 @@ impl Keys {
         let ours = Claims::from_json(&claims)?;
         let (issued_s, rights) = (ours.iat.map(|time| time.0), ours.rights(now)?);
         if claims["aud"].is_null() && self.audience.is_some() && !self.is_audience_optional {
-            // One peer token serves all of a relay's peers, whose audiences may differ.
+            // A peer token signed with a local key may omit `aud`, because a relay presents the same token to all its
+            // peers, and their audiences may differ.
             let is_own_peer = rights.relay && self.local_fingerprints().contains(&key);
             if !is_own_peer {
                 return Err(TokenError::NoAudience);
@@ -241,6 +242,8 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
+    /// Reads the first signing key in a file.
+    ///
     /// # Errors
     /// When the file cannot be used, or has only public keys.
     pub(crate) fn read(path: &Path) -> Result<Self, KeyError> {

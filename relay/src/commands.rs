@@ -66,7 +66,7 @@ impl Command {
     /// [`run`](Self::run) with further settings.
     ///
     /// # Errors
-    /// As [`run`](Self::run).
+    /// If the command cannot run. The message is meant for the user.
     pub fn run_with_options(
         self,
         config: &Config,

@@ -357,7 +357,7 @@ impl Args {
     /// The configuration, and the command if there is one.
     ///
     /// # Errors
-    /// As [`into_config`](Self::into_config).
+    /// In the same cases as [`into_config`](Self::into_config).
     pub fn split(self) -> Result<(Config, Option<Command>), ConfigError> {
         Ok((self.settings.into_config()?, self.command))
     }
@@ -368,7 +368,7 @@ impl Args {
     /// When the file cannot be read or has an unknown key, or `PORT` is not a port number.
     pub fn into_parts(self) -> Result<(Config, Options, Option<Command>), ConfigError> {
         let port = std::env::var("PORT").ok().filter(|port| !port.is_empty());
-        // `migrate` names its stores itself.
+        // `migrate` gets its stores from `--from` and `--to`, and `token` needs none.
         let uses_store = !matches!(
             self.command,
             Some(Command::Migrate { .. } | Command::Token(_))
@@ -497,7 +497,8 @@ impl Settings {
                 .trim()
                 .parse()
                 .map_err(|_| invalid("PORT", format!("`{port}` is not a port number")))?;
-            // Hosting platforms connect from outside the container.
+            // Listen on all interfaces if authentication is on or waived, because hosting platforms connect from
+            // outside the container.
             let public = !config.auth_keys.is_empty()
                 || config.auth_keys_url.is_some()
                 || options.auth_issuer.is_some()
@@ -567,7 +568,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_stray_characters_from_pasted_text() {
+    fn toml_error_identifies_invisible_characters_and_paste_artefacts() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         for (text, expected) in [
@@ -593,7 +594,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_key_is_an_error_that_names_it() {
+    fn unknown_config_key_is_reported_by_name() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         std::fs::write(&path, "lisen = 'typo'\n").expect("file");

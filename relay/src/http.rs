@@ -46,8 +46,8 @@ use crate::telemetry::traces::{Operation, Parent, Timing};
 /// The timeout for a TLS handshake, and again for a request's headers.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The lifetime of a plain HTTP connection. Its last response gets the same time again, because an unread response
-/// holds memory.
+/// The time after which a plain HTTP connection is closed gracefully. Its last response must be read within the same
+/// time again, because an unread response holds memory.
 const USE_TIME: Duration = Duration::from_secs(120);
 
 /// How long a trusted proxy's connection may stay idle. The proxy must be the one to close it, or a
@@ -79,18 +79,18 @@ pub(crate) struct HttpState {
     pub(crate) handle: Handle,
     pub(crate) origins: Arc<Origins>,
     pub(crate) proxies: Arc<TrustedProxies>,
-    /// `--insecure-allow-anyone`.
+    /// Whether `--insecure-allow-anyone` is set.
     pub(crate) allow_anyone: bool,
     pub(crate) access: Option<Arc<Access>>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) api: Arc<Api>,
-    /// `None` without a data folder or a bucket.
+    /// The state of the attachment routes; `None` if the relay has neither a data folder nor a bucket.
     pub(crate) attachments: Option<Arc<AttachmentApi>>,
-    /// `None` without TLS.
+    /// The TLS acceptor; `None` without TLS.
     pub(crate) acceptor: Option<Acceptor>,
     /// Becomes true when the relay shuts down.
     pub(crate) ending: watch::Receiver<bool>,
-    /// Interrupts requests that lose access. Each connection has its own.
+    /// Aborts a running request when its user's access is revoked. Each connection has its own interrupter.
     pub(crate) interrupter: Arc<Interrupter>,
 }
 
@@ -121,7 +121,8 @@ impl HttpState {
             permits.descriptor,
             Arc::downgrade(&self.interrupter),
         );
-        // A proxy keeps idle connections for minutes, and limits them itself.
+        // A trusted proxy's connections need no permit: the proxy keeps idle connections open for minutes, and limits
+        // their number itself.
         let _http = match (!self.proxies.contains(address)).then_some(permits.http) {
             Some(permit) => tokio::select! {
                 permits = permit.for_address(address) => Some(permits),
@@ -216,14 +217,15 @@ impl HttpState {
     }
 }
 
-/// Attaches the [`Remote`] to a request. Without authentication, only local clients get further.
+/// Attaches the client's address ([`Remote`]) to a request. If authentication is off, refuses proxied requests by default.
 async fn identify(
     State((state, peer)): State<(HttpState, IpAddr)>,
     mut request: Request<Body>,
     next: Next,
 ) -> Response<Body> {
     let remote = state.proxies.remote(peer, request.headers());
-    // A refused preflight would hide the error from the page.
+    // Health checks and CORS preflights are never refused. After a refused preflight, the browser would hide the real
+    // error from the web app.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz")
         || (request.method() == Method::OPTIONS
             && request.uri().path().starts_with("/api/attachments"));
@@ -236,7 +238,8 @@ async fn identify(
     next.run(request).await
 }
 
-/// Records a span for each request except probes. It uses the route, because paths contain document names.
+/// Records a tracing span for each request except health checks. The span has the route pattern instead of the path,
+/// because paths contain document names.
 async fn trace_request(
     State(metrics): State<Arc<Metrics>>,
     request: Request<Body>,
@@ -281,7 +284,7 @@ async fn trace_request(
     response
 }
 
-/// Ready means that the data folder exists and the event loop responds.
+/// Handles `/readyz`. The relay is ready if the data folder exists and the event loop responds.
 async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> {
     if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
@@ -316,7 +319,7 @@ async fn metrics(
     response
 }
 
-/// A 401 with its reason, unless the request's token has `admin` on every document.
+/// Returns a 401 response with the reason, unless the request's token has `admin` on every document.
 fn refuse_unless_admin(
     access: &Access,
     remote: Remote,
@@ -345,8 +348,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
     scheme.eq_ignore_ascii_case(b"Bearer ").then_some(token)
 }
 
-/// Checks a WebSocket handshake (RFC 6455 §4.2.1), answers it and runs the link in a task of its
-/// own.
+/// Checks a WebSocket handshake (RFC 6455 §4.2.1), answers it, and runs the sync connection in its own task.
 async fn sync(
     State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
@@ -404,7 +406,8 @@ async fn sync(
     response
 }
 
-/// Completes the upgrade and runs the link in a new, smaller task, which saves memory on idle connections.
+/// Completes the WebSocket upgrade and runs the sync connection in a new, smaller task, which saves memory on idle
+/// connections.
 async fn link(
     links: Links,
     mut ending: watch::Receiver<bool>,
@@ -426,8 +429,8 @@ async fn link(
     tokio::spawn(links.accept(upgraded, address, stop).await);
 }
 
-/// A JSON error that a page of any origin may read. Browsers hide the status of a failed WebSocket
-/// upgrade, so the client repeats the request as a plain GET to learn the cause.
+/// A JSON error that a web page of any origin may read. Browsers hide the status of a failed WebSocket upgrade, so the
+/// client repeats the request as a plain GET to learn the cause.
 fn public_error(status: StatusCode, code: &str, message: &str) -> Response<Body> {
     let body = serde_json::json!({ "code": code, "error": message });
     let mut response = refuse(status, format!("{body}\n"));

@@ -104,13 +104,14 @@ fn outlives_terminal() -> bool {
     ignored.is_none_or(|mask| mask & 1 == 1)
 }
 
-/// Node resets an ignored SIGHUP, so the npm launcher passes the effect of `nohup` on in a variable.
+/// Whether the npm launcher was started under `nohup`. Node.js resets an ignored SIGHUP, so the launcher sets an
+/// environment variable instead.
 #[cfg(unix)]
 fn launcher_outlives_terminal() -> bool {
     std::env::var_os("DRIFTWOOD_IGNORE_SIGHUP").is_some_and(|value| value == "1")
 }
 
-/// Tokio never removes a signal's handler, so SIGHUP stays without effect after this runtime has ended.
+/// Ignores SIGHUP by installing a Tokio handler. Tokio never removes a signal handler, so it outlives the temporary runtime.
 #[cfg(unix)]
 fn ignore_hangup() -> std::io::Result<()> {
     use tokio::signal::unix::{signal, SignalKind};

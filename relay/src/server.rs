@@ -63,7 +63,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between warnings about the connection limit.
 const FULL_AGAIN: Duration = Duration::from_secs(60);
 
-/// After a start, connections wait this long for the provider's keys instead of being refused.
+/// After start-up, connections wait up to this long for the identity provider's keys instead of being refused.
 const KEY_SET_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// A relay with bound sockets. It handles connections once [`serve`](Server::serve) is awaited.
@@ -119,7 +119,7 @@ impl Server {
     /// [`bind_with`](Self::bind_with). Otherwise [`Options::database_url`], if set, replaces the data folder.
     ///
     /// # Errors
-    /// As [`bind`](Self::bind), and when an option is invalid.
+    /// In the same cases as [`bind`](Self::bind), and when an option is invalid.
     pub async fn bind_with_options(
         config: &Config,
         options: &Options,
@@ -228,7 +228,8 @@ impl Server {
             node.defer_opens();
         }
         let access = sessions.as_ref().map(|it| Arc::clone(&it.access));
-        // Unboxed, the database's futures would take an embedding program past rustc's recursion limit.
+        // The future is boxed. Otherwise its deeply nested type would exceed rustc's recursion limit in programs that
+        // embed the relay.
         let opened = Box::pin(place.open(options, &mut node, access.as_deref())).await?;
         let budgets = opened.budgets(data, &memory, buffers).await?;
         let api = Arc::new(Api::new(opened.store(), document_bytes, &budgets));
@@ -368,7 +369,8 @@ impl Server {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
         }
         if let Some(folder) = self.folder.filter(|_| served.is_ok()) {
-            // Renews the folder's identity, so that a copy made while the relay ran is detected as a rollback.
+            // Renew the folder's `identity` file, so that a copy made while the relay was running is detected as a
+            // rollback when it is restored.
             rollback::check_folder(&folder);
         }
         // Closing the store blocks, so a committer thread must hold the last reference.
@@ -455,7 +457,7 @@ async fn accept(listener: TcpListener, permits: Permits, state: HttpState) {
 }
 
 fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
-    // A deleted folder is the root cause of any other error.
+    // If the data folder was deleted, report that instead: it is the root cause of any other store error.
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error

@@ -79,7 +79,7 @@ pub struct Config {
 impl Config {
     /// Formats the settings as a `--config` file.
     pub fn to_toml(&self) -> String {
-        toml::to_string(self).expect("settings are texts, numbers and lists")
+        toml::to_string(self).expect("settings are strings, numbers and lists")
     }
 }
 

@@ -1,8 +1,8 @@
 //! Notifies an HTTP endpoint of changed and purged documents.
 //!
-//! Names are batched for a second, signed, and retried until the endpoint accepts them. Pending names form a set,
-//! so a long outage costs one entry per document. They are lost on a restart; the receiver can catch up from the
-//! document listing. A batch that the endpoint finds too large returns to the set, and is sent in smaller ones.
+//! Names are batched for a second, signed, and retried until the endpoint accepts them. Pending names form a set, so a
+//! long outage costs one entry per document. They are lost on a restart; the receiver can catch up from the document
+//! listing. A batch that the endpoint rejects as too large is requeued and sent in smaller batches.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -119,7 +119,7 @@ pub(crate) struct Webhook {
     url: Endpoint,
     key_file: PathBuf,
     key_stamp: Option<crate::util::file_watch::FileStamp>,
-    /// Never empty.
+    /// The keys that sign each request. Never empty.
     signers: Vec<Signer>,
 }
 
@@ -210,7 +210,7 @@ impl Webhook {
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(bytes, document = name.as_str(), "webhook delivery failed with 413 for a single name; raise the endpoint's body limit");
                 }
-                // The name is retried after all others, so that it cannot block them.
+                // Retry this document after all others, so that it cannot block their notifications.
                 last = Some(name);
                 wait = wait.max(backoff.next_delay());
             }
@@ -219,7 +219,7 @@ impl Webhook {
         }
     }
 
-    /// Sends one batch until the endpoint accepts it or finds it too large.
+    /// Retries one batch until the endpoint accepts it or rejects it as too large.
     async fn deliver(
         &mut self,
         batch: &[(DocumentName, ChangeKind)],
@@ -305,7 +305,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_deduplicated_and_batches_are_bounded() {
+    fn document_names_are_deduplicated_and_batch_size_is_limited() {
         let changed = Changed::default();
         for number in (0..2_500).chain(0..2_500) {
             let name = DocumentName::new(&format!("{number:04}")).expect("a name");
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn the_size_of_a_batch_counts_escaped_names() {
+    fn batch_size_limit_accounts_for_json_escaping() {
         let changed = Changed::default();
         for number in 0..1_000 {
             let name =
@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn a_returned_batch_does_not_hide_a_later_purge() {
+    fn requeued_batch_does_not_overwrite_a_newer_purge_event() {
         let (changed, name) = (
             Changed::default(),
             DocumentName::new("trip").expect("a name"),

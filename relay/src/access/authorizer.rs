@@ -1,8 +1,8 @@
 //! Asks the app's endpoint (`--authorize-url`) for a user's right, and caches the answers.
 //!
-//! Answers are keyed by token, because two tokens of one user may carry different claims. Limits apply to the
-//! user, who can get any number of tokens. Concurrent lookups share one request. An answer requested before a
-//! revocation is never cached after it.
+//! Answers are keyed by token, because two tokens of one user may carry different claims. Limits apply to the user, who
+//! can get any number of tokens. Concurrent lookups share one request. An answer is not cached if a revocation arrived
+//! while its request was in flight.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 const REQUESTS_MAX: usize = 64;
 
-/// Leaves request slots for other users while one user opens many documents.
+/// Limits one user's concurrent requests, so that a user who opens many documents cannot take all request slots.
 const REQUESTS_PER_USER_MAX: usize = 16;
 
 const ANSWERS_PER_USER_MAX: usize = 16_384;
@@ -101,7 +101,7 @@ impl Answers {
             .find(Answer::is_fresh)
     }
 
-    /// Drops expired and abandoned entries; returns whether any are left.
+    /// Drops the cached answers that have expired or whose request was abandoned. Returns whether any entries are left.
     fn sweep(&mut self) -> bool {
         self.prefixes.retain(|_, cached| {
             cached.retain(|_, answer| answer.is_fresh());
@@ -144,11 +144,12 @@ impl Authorizer {
         }
     }
 
-    /// The user's right, from the cache or the endpoint. Waits in a queue when many requests run.
+    /// Returns the user's right to `target`, from the cache or the authorization endpoint. Waits if too many requests
+    /// are running.
     pub(crate) async fn ask(&self, login: &Login, target: &Target) -> Answer {
         let cache = self.cache_of(login);
         let cell = lock(&cache.answers).cell(login.token, target);
-        // Boxed, because the task of each open document would otherwise keep room for a request.
+        // The future is boxed. Otherwise the task of every open document would be large enough to hold an HTTP request.
         *cell
             .get_or_init(|| Box::pin(self.resolve(&cache, login, target)))
             .await
@@ -196,7 +197,7 @@ impl Authorizer {
             return answer;
         }
         let _own_turn = cache.requests.acquire().await;
-        // A request ahead in the queue may have answered for the whole prefix.
+        // While this lookup waited, an earlier request may have cached an answer for a prefix that covers the target.
         if let Some(answer) = by_prefix() {
             return answer;
         }
@@ -284,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tokens_of_a_user_share_a_limit_but_no_answers() {
+    fn answers_are_cached_per_token_within_a_per_user_size_limit() {
         let token = |number: usize| Fingerprint::of(&number.to_le_bytes());
         let target = Target::Document("notes/trip".into());
         let answer = Answer {

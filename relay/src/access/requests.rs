@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::{lock, Access, Login, Revocation, Target};
 use crate::auth::TokenError;
 
-/// Why a request must end.
+/// The reason why a running HTTP request must be aborted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Interruption {
     #[error("{0}")]
@@ -23,7 +23,7 @@ pub(crate) enum Interruption {
     Unavailable,
 }
 
-/// One HTTP request, from its head until the last byte of its response is written.
+/// One HTTP request, from the arrival of its headers until the last byte of its response is written.
 #[derive(Default)]
 pub(crate) struct RunningRequest {
     login: OnceLock<Login>,
@@ -59,7 +59,7 @@ impl RunningRequest {
         }
     }
 
-    /// Whether a revocation selects this request.
+    /// Whether `revocation` applies to this request.
     pub(super) fn matches(&self, revocation: &Revocation) -> bool {
         let rights = &self.login().rights;
         revocation.covers_user(&rights.principal)
@@ -88,11 +88,13 @@ impl RunningRequest {
                 Target::Document(name) => DocumentName::new(name).ok(),
                 Target::Prefix(_) => None,
             };
-            // What the token and the rules grant does not depend on the endpoint.
+            // A right that the token or an `--auth-rule` grants does not depend on the authorization endpoint, so it
+            // needs no recheck.
             if granted.and_then(|name| self.login().rights.to(&name)) >= Some(right) {
                 continue;
             }
-            // The task must not keep a finished request alive, or it could close the connection during a later request.
+            // The task holds only a weak reference. If it kept a finished request alive, it could close the connection
+            // during a later request.
             let (request, login, access) = (
                 Arc::downgrade(self),
                 self.login().clone(),

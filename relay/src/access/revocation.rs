@@ -72,14 +72,14 @@ impl Revocation {
                 .is_none_or(|ours| name.starts_with(ours))
     }
 
-    /// Whether it covers any document whose name starts with `prefix`.
+    /// Whether this revocation covers any document whose name starts with `prefix`.
     pub(super) fn overlaps(&self, prefix: &str) -> bool {
         let mut names = self.document.iter().chain(&self.prefix);
         self.covers_document(prefix) || names.any(|name| name.starts_with(prefix))
     }
 }
 
-/// What linked relays tell each other, as JSON.
+/// A JSON message about a revocation or a key change, which a relay sends to its linked relays.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Notice {
@@ -93,7 +93,7 @@ pub(super) enum Notice {
         removed: bool,
         time_ms: u64,
     },
-    /// The provider no longer publishes a key.
+    /// The identity provider has removed a key from its key set.
     KeySetChanged,
 }
 
@@ -119,14 +119,14 @@ impl Subject {
     }
 }
 
-/// Tokens that are refused although they verify.
+/// The tokens that are refused although their signatures are valid.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Denylist {
-    /// For each revoked user, the last second whose tokens are refused.
+    /// For each revoked user, the Unix time in seconds up to which issued tokens are refused.
     users: BTreeMap<String, u64>,
     /// Tokens that were in use at a revocation, as (expiry in milliseconds, fingerprint).
     tokens: BTreeSet<(u64, Fingerprint)>,
-    /// The latest change of each key on any relay: its time, and whether it was a removal.
+    /// For each signing key, the time when any relay last added or removed it, and whether that change was a removal.
     #[serde(skip)]
     keys: BTreeMap<Fingerprint, (u64, bool)>,
     #[serde(skip)]
@@ -209,7 +209,7 @@ impl Denylist {
         if predates || self.tokens.contains(&entry(login)) {
             return Err(TokenError::Revoked);
         }
-        // Peer links are exempt, so that the notice of a restored key can still arrive.
+        // Logins of other relays are exempt, so that they can still deliver the notice that a removed key was restored.
         if !login.rights.relay && matches!(self.keys.get(&login.key), Some((_, true))) {
             return Err(TokenError::KeyRemoved);
         }
@@ -225,7 +225,8 @@ impl Denylist {
         Subject::User(user.to_owned()).entry(time_s)
     }
 
-    /// Denies one token. This covers tokens without `iat`, and those of an issuer whose clock is ahead.
+    /// Denies one specific token. Revoking a user by issue time misses tokens without `iat`, and tokens from an issuer
+    /// whose clock is ahead.
     pub(super) fn add_token(&mut self, login: &Login) -> RevocationEntry {
         let (expires_ms, token) = entry(login);
         self.revision += u64::from(self.tokens.insert((expires_ms, token)));

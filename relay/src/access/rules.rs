@@ -8,7 +8,7 @@ use std::str::FromStr;
 use driftwood_sync::{Grant, Right, Scope};
 use serde_json::Value;
 
-/// Bounds the combinations of several list claims in one rule.
+/// The maximum number of grants from one rule. A rule with several list-valued claims yields one grant per combination.
 const GRANTS_MAX: usize = 1_024;
 
 /// One `--auth-rule`.
@@ -90,7 +90,8 @@ impl Rule {
     }
 }
 
-/// The usable values of the claim `name`. Dots select nested claims, unless a claim has that very name.
+/// Returns the usable values of the claim `name`. A name such as `org.id` selects a nested claim, unless a top-level
+/// claim has exactly that name.
 fn values(claims: &Value, name: &str) -> Vec<String> {
     let nested = || name.split('.').fold(claims, |value, key| &value[key]);
     let values = match claims.get(name).unwrap_or_else(nested) {
@@ -112,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_fills_only_its_own_segment() {
+    fn claim_value_substitutes_only_one_path_segment() {
         let claims = serde_json::json!({
             "sub": "auth0|7", "star": "*", "o": {"id": 4}, "https://a.example/org": "acme",
             "cognito:groups": ["red", "", "red/private", "{sub}", null],

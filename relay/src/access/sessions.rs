@@ -22,10 +22,12 @@ use super::revocation::Notice;
 use super::{Access, Action, Interruption, Login, Revocation, Target};
 use crate::auth::{Fingerprint, TokenError};
 
-/// Access is suspended when a routine check, queueing included, takes longer than this.
+/// Access to a document is suspended if a routine request to the authorization endpoint, queueing included, takes
+/// longer than this.
 const CHECK_GRACE: Duration = Duration::from_secs(10);
 
-/// The grace period of a recheck, which must take effect within two seconds.
+/// How long a recheck waits for the authorization endpoint before access is suspended. A recheck must take effect
+/// within two seconds.
 const RECHECK_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What background tasks report to [`Sessions`].
@@ -37,16 +39,16 @@ pub(crate) enum Update {
     /// The keys were reloaded.
     Keys,
     Revoke(Revocation, oneshot::Sender<usize>),
-    /// The recent revocations in a shared database, whose notices may have been lost.
+    /// Recent revocations read from the shared database, in case the notifications about them were lost.
     Stored(Vec<RevocationEntry>),
 }
 
-/// What the event loop must tell the node.
+/// An action that the event loop must apply to the sync state machine (`Node`).
 pub(crate) enum Effect {
     Access(LinkId, Resource, Decision),
     Deny(LinkId, Denial),
     Publish(Vec<u8>),
-    /// Revocations that linked relays must learn, however late they connect.
+    /// Revocations to replicate to all linked relays, including those that connect later.
     Replicate(Vec<RevocationEntry>),
 }
 
@@ -97,7 +99,7 @@ pub(crate) struct Sessions {
     updates: mpsc::UnboundedReceiver<Update>,
     links: BTreeMap<LinkId, Session>,
     checks_started: u64,
-    /// The value of `checks_started` at which the checks of closed documents are dropped.
+    /// When `checks_started` reaches this value, the authorization checks of closed documents are dropped.
     prune_at: u64,
     started_ms: u64,
     local_keys: BTreeSet<Fingerprint>,
@@ -142,14 +144,15 @@ impl Sessions {
             "logged in"
         );
         session.login = Some(Arc::new(login));
-        // The node's clock is monotonic and may be ahead of the system clock.
+        // Convert the expiry to the sync node's clock, which is monotonic and may be ahead of the system clock.
         rights.expires = rights
             .expires
             .map(|at| driftwood_net::clock::now() + (at - clock::system()));
         Ok(rights)
     }
 
-    /// Starts the check for an Open or a subscription that the node has deferred.
+    /// Starts the authorization check for an `Open` message or a workspace subscription. The `Node` has put it on hold
+    /// until the decision.
     pub(crate) fn opened(&mut self, node: &Node, link: LinkId, resource: Resource) {
         if self.checks_started >= self.prune_at {
             self.prune(node);
@@ -157,8 +160,8 @@ impl Sessions {
         self.check(link, resource, CHECK_GRACE);
     }
 
-    /// Drops the checks of closed documents, in amortised constant time. It covers every link, because a link that
-    /// has closed its documents may never open another.
+    /// Drops the authorization checks of closed documents, in amortised constant time. It visits every connection,
+    /// because a connection that has closed its documents may never open another.
     fn prune(&mut self, node: &Node) {
         self.prune_at = self.checks_started;
         for (&link, session) in &mut self.links {
@@ -175,11 +178,12 @@ impl Sessions {
     pub(crate) fn apply(&mut self, node: &Node, update: Update) -> Vec<Effect> {
         match update {
             Update::Decided(id, decision) if self.keep_check(node, &id) => {
-                // What the token and the rules grant does not depend on the endpoint.
+                // If the token or an `--auth-rule` grants access, an outage of the authorization endpoint must not
+                // suspend it.
                 let login = self.links[&id.link].login.as_ref();
                 let granted = match &id.resource {
                     Resource::Document(name) => login.and_then(|login| login.rights.to(name)),
-                    // The node compares a prefix with the token itself.
+                    // For a workspace, the `Node` itself compares the prefix with the token's grants.
                     Resource::Workspace(_) => None,
                 };
                 let decision = decision.or(granted.map(|_| None).ok_or(Unavailable));
@@ -203,13 +207,13 @@ impl Sessions {
         }
     }
 
-    /// Applies a notice from a linked relay.
+    /// Applies a linked relay's message about a revocation or a key change.
     pub(crate) fn notice(&mut self, node: &Node, payload: &[u8]) -> Vec<Effect> {
         match serde_json::from_slice(payload) {
             Ok(Notice::Revocation { revocation, time_s }) => {
                 return self.revoke_remote(node, &revocation, time_s);
             }
-            // The key files that this relay started with are newer than a replayed notice.
+            // Ignore a key change from before this relay started: the key files that it read at start-up are more recent.
             Ok(Notice::Key { time_ms, .. }) if time_ms < self.started_ms => {}
             Ok(Notice::Key {
                 key,
@@ -257,7 +261,7 @@ impl Sessions {
         let requests = self.access.requests.running();
         let logins = self.logins().map(|(_, login)| login);
         let logins = logins.chain(requests.iter().map(|request| request.login()));
-        // A revocation may arrive after the user has signed in again.
+        // A revocation may arrive after the user has signed in again. Those newer logins stay valid.
         let earlier = logins
             .filter(|login| revoked_s.get(&*login.rights.principal) >= Some(&login.logged_in_s));
         let mut denylist = self.access.denylist();
@@ -269,7 +273,7 @@ impl Sessions {
         tokio::task::spawn_blocking(move || access.save_denylist());
     }
 
-    /// Applies another relay's revocation, and saves the tokens that it finds in use here.
+    /// Applies another relay's revocation. If that denies tokens in use on this relay, the denylist is saved.
     fn revoke_remote(&mut self, node: &Node, revocation: &Revocation, time_s: u64) -> Vec<Effect> {
         let (_, effects) = self.revoke(node, revocation, time_s);
         if revocation.action == Action::Revoke {
@@ -303,7 +307,7 @@ impl Sessions {
         checks.insert(resource, Check { number, task });
     }
 
-    /// Whether `id` is the current check of an open document. Drops the check of a closed one.
+    /// Whether `id` is the current authorization check of an open document. If the document was closed, its check is dropped.
     fn keep_check(&mut self, node: &Node, id: &CheckId) -> bool {
         let Some(session) = self.links.get_mut(&id.link) else {
             return false;
@@ -396,8 +400,8 @@ impl Sessions {
         (links.len(), effects)
     }
 
-    /// Announces key changes and ends invalid logins. Notices go out first, because a peer link may itself
-    /// depend on a removed key.
+    /// Announces key changes to linked relays, and ends the logins that are now invalid. The announcements are sent
+    /// first, because a linked relay's own login may depend on a removed key.
     fn keys_reloaded(&mut self) -> Vec<Effect> {
         let keys = &self.access.keys;
         let (local, published) = (keys.local_fingerprints(), keys.published_fingerprints());

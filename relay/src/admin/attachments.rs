@@ -49,7 +49,7 @@ pub(crate) fn verify(
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         match block_on(attachments.verify(&file)) {
             Ok(()) => verified.intact.push(file),
-            // Purged since the listing.
+            // The attachment's document was purged after the attachments were listed.
             Err(AttachmentError::Missing) => {}
             Err(error) => {
                 let (name, id) = (
@@ -113,7 +113,7 @@ pub(crate) fn copy(
 ) -> Result<Verified> {
     let verified = verify(store, from, &AtomicBool::new(false))?;
     for file in &verified.intact {
-        // Source and target can be the same bucket.
+        // Skip a file that the target already has, because source and target can be the same bucket.
         if block_on(to.size(&file.document, file.sha256))? != Some(file.size) {
             block_on(to.write(file, from.read(file, 0..file.size)))?;
         }

@@ -45,7 +45,7 @@ const ATTACHMENT: u8 = 3;
 const OWNER: u8 = 4;
 const REVOCATION: u8 = 5;
 
-/// The bytes restored between two syncs.
+/// A restore flushes the store each time it has written this many bytes.
 const FLUSH_BYTES: usize = 16 << 20;
 
 /// The totals of a backup, copy or verification.
@@ -53,7 +53,7 @@ const FLUSH_BYTES: usize = 16 << 20;
 pub(crate) struct Summary {
     pub(crate) documents: u64,
     pub(crate) deltas: u64,
-    /// Documents that are damaged in the store and not in the backup.
+    /// The number of documents that were left out of the backup because they are damaged in the store.
     pub(crate) skipped: u64,
     /// Documents that were too large to merge, so that only their checksums were checked.
     pub(crate) unmerged: u64,
@@ -108,7 +108,8 @@ pub(crate) fn write(
             frame(out, &body.into_vec())?;
         }
     }
-    // Attachments and owners are listed after the documents, to include all that the documents refer to.
+    // Attachments and replica owners are listed after the documents are read, so that the backup includes every
+    // attachment and owner that those documents refer to.
     let verified = attachments::verify(store, files, stop)?;
     summary.add_attachments(&verified);
     for file in verified.intact {
@@ -166,7 +167,7 @@ pub(crate) fn write(
 }
 
 fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
-    // A document's full state may exceed the size limit for a delta on the wire.
+    // The length is not checked against the protocol's delta size limit, because a document's full state may exceed it.
     let length = u32::try_from(body.len()).map_err(std::io::Error::other)?;
     out.write_all(&length.to_le_bytes())?;
     out.write_all(&crc32fast::hash(body).to_le_bytes())?;
@@ -306,7 +307,7 @@ pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summa
         let Some((doc, room)) = &mut open else {
             return Ok(());
         };
-        // The merge reports a delta that does not decode.
+        // A delta that fails to decode counts as size 0 here. The merge below reports the error.
         let size = Delta::decode_within(bytes, *room).map(|it| it.map(|(_, size)| size));
         let Some(size) = size.unwrap_or(Some(0)) else {
             open = None;
@@ -465,7 +466,7 @@ mod tests {
         }
     }
 
-    /// A backup of a store whose folder has one revoked user.
+    /// Returns a backup of `store`, with one revoked user in its data folder.
     fn backup(
         store: &dyn Store,
         (folder, files): &(tempfile::TempDir, AttachmentStore),
@@ -514,7 +515,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_keeps_the_revocations_of_its_target() {
+    fn restore_keeps_revocations_already_in_the_target_folder() {
         let bytes = backup(&store(), &files(&[]));
         let (folder, files) = files(&[]);
         let revocations = RevocationStore::Folder(folder.path());
@@ -527,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_above_the_decoded_limit_are_counted_and_not_merged() {
+    fn verify_counts_oversized_documents_without_merging_them() {
         let bytes = backup(&store(), &files(&[]));
         let summary = verify(&bytes[..], 100).expect("intact");
         assert_eq!((summary.documents, summary.unmerged), (2, 2));

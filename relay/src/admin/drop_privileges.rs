@@ -44,7 +44,8 @@ mod thread {
             owner.before = Some(getegid());
             set_thread_res_gid(None, Gid::from_raw(group), None)?;
             set_thread_res_uid(None, Uid::from_raw(user), None)?;
-            // Only root may be able to traverse the folder's ancestors, as with a container's volume.
+            // Keep the capability to traverse directories: the folder's ancestors may be accessible only to root, as
+            // with a container volume.
             let mut sets = capabilities(None)?;
             sets.effective |= sets.permitted & CapabilitySet::DAC_READ_SEARCH;
             set_capabilities(None, sets)?;
@@ -62,8 +63,8 @@ mod thread {
         }
     }
 
-    /// As root, gives `new` the owner of the store in `like`. The folder must be missing, or empty and owned by
-    /// root.
+    /// If the process runs as root, creates the folder `new` with the same owner as the store in `like`. An existing
+    /// folder changes owner only if it is empty and owned by root.
     ///
     /// # Errors
     /// If it cannot be created or its owner cannot be changed.
@@ -106,7 +107,8 @@ mod thread {
 #[cfg(not(target_os = "linux"))]
 pub(crate) use self::process::{create_with_owner_of, AsOwner};
 
-/// Other systems have no per-thread user ID. Test builds on Linux include this module, so that CI compiles it.
+/// The fallback for systems other than Linux, which have no per-thread user ID. Test builds on Linux include this
+/// module, so that CI compiles it.
 #[cfg(any(not(target_os = "linux"), test))]
 #[cfg_attr(target_os = "linux", allow(dead_code))]
 mod process {

@@ -64,7 +64,8 @@ fn all(store: &dyn Store, out: &mut dyn Write) -> Result<bool> {
     Ok(documents.iter().all(|stored| state(stored).is_empty()))
 }
 
-/// The label of a damaged or healing document.
+/// Returns the label for a document that is damaged or is being recovered from other replicas. It is empty for any
+/// other document.
 fn state(stored: &Stored) -> &'static str {
     match stored {
         Stored { damaged: true, .. } => "  DAMAGED",

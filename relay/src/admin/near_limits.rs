@@ -1,4 +1,4 @@
-//! Lists what is near a limit, for `doctor`.
+//! Lists the documents that are close to a limit, for the `doctor` command.
 
 use std::io::Write;
 
@@ -8,10 +8,11 @@ use driftwood_sync::{is_near_limit, Node};
 use crate::builds::Builds;
 use crate::util::limit_warnings;
 
-/// A document is measured only if it could be near the decoded limit at this ratio to its stored size.
+/// The assumed maximum ratio of a document's decoded size to its stored size. A document that would stay well below the
+/// decoded size limit even at this ratio is not measured.
 const EXPANSION_MAX: u64 = 512;
 
-/// The first users are refused when the index is 75% full.
+/// Warn when the in-memory document index is this full. From 75%, the relay refuses users who create many documents.
 const INDEX_WARNING_PERCENT: u64 = 70;
 
 pub(super) fn run(
@@ -30,7 +31,8 @@ pub(super) fn run(
             writeln!(out, "`{}` {message}", stored.name.as_str().escape_debug())?;
         }
     }
-    // The index and the builds get the same part of `--memory`.
+    // The document index gets the same share of `--memory` as in-memory merges do, so the merge budget is also the
+    // index's limit.
     let percent = index * 100 / builds.budget();
     if has_index && percent >= INDEX_WARNING_PERCENT {
         writeln!(

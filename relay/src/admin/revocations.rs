@@ -10,7 +10,8 @@ use tokio::runtime::Runtime;
 
 use crate::access::Denylist;
 
-/// Where a relay keeps its revocations. It stores each one before it responds, so this is current while it runs.
+/// Where a relay keeps its revocations. A relay saves each revocation before confirming it, so the stored list is
+/// current even while the relay runs.
 #[derive(Clone, Copy)]
 pub(crate) enum RevocationStore<'a> {
     Folder(&'a Path),

@@ -11,7 +11,7 @@ use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Catalog {
     documents: BTreeMap<PurgeId, Document>,
-    /// Every file by sequence number. Peers follow this order.
+    /// Every file, keyed by a sequence number in order of arrival. Other relays replicate the files in this order.
     feed: BTreeMap<u64, Attachment>,
     last_sequence: u64,
     metrics: Arc<Metrics>,
@@ -109,12 +109,12 @@ impl Catalog {
         gauges.unreplicated.inc_by(u64::from(!replicated));
     }
 
-    /// `None` if the file is unknown.
+    /// Whether the file also has a copy outside this relay; `None` if the file is unknown.
     pub(super) fn is_replicated(&self, document: &DocumentName, sha256: Sha256) -> Option<bool> {
         Some(self.get(document)?.files.get(&sha256)?.replicated)
     }
 
-    /// Returns the previous state, or `None` if the file is unknown.
+    /// Marks the file as replicated. Returns whether it already was, or `None` if the file is unknown.
     pub(super) fn set_replicated(&mut self, file: &Attachment) -> Option<bool> {
         let document = self.documents.get_mut(&PurgeId::of(&file.document))?;
         let before = std::mem::replace(&mut document.files.get_mut(&file.sha256)?.replicated, true);
@@ -166,7 +166,7 @@ impl Catalog {
         }
     }
 
-    /// Returns the document's name if it had attachments.
+    /// Removes a document's files and uploads from the catalog. Returns the document's name if it had any.
     pub(super) fn remove_document(&mut self, id: PurgeId) -> Option<DocumentName> {
         let document = self.documents.remove(&id)?;
         let gauges = &self.metrics.attachments;

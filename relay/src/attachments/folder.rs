@@ -10,7 +10,8 @@ use driftwood_store::{make_folder, sync_folder};
 
 use super::{AttachmentError, Result};
 
-/// Twice the document store's reserve, so that edits continue when attachments have filled the disk.
+/// The disk space that attachments must leave free. It is twice the document store's reserve, so that documents stay
+/// writable when attachments have filled the disk.
 const FREE_BYTES_MIN: u64 = 128 << 20;
 
 #[derive(Clone)]

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::AttachmentError;
 
-/// The unit of resumption. It equals nginx's default limit for a request body.
+/// The size of an upload part. An interrupted upload resumes at a part boundary. The value equals nginx's default limit
+/// for a request body.
 pub(crate) const PART_BYTES: u64 = 1 << 20;
 
 /// The minimum quota charge of a file, so that a quota also bounds the number of files.
@@ -65,7 +66,7 @@ impl Attachment {
         self.size.saturating_sub(1) / PART_BYTES * PART_BYTES
     }
 
-    /// Compares the hash of the file's content with its name.
+    /// Checks that the hash of the content equals the SHA-256 that identifies the attachment.
     pub(super) fn check_hash(&self, content: Context) -> Result<(), AttachmentError> {
         (self.sha256 == content.finish().into())
             .then_some(())
@@ -116,7 +117,7 @@ impl Upload {
         Self { file, uploader }
     }
 
-    /// A copy from a relay that has the file.
+    /// Creates an upload that copies `file` from another relay.
     pub(crate) fn by_peer(file: Attachment) -> Self {
         Self {
             file,

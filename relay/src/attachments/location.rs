@@ -1,4 +1,4 @@
-//! Chooses between the data folder and a bucket. All synchronous functions block.
+//! Chooses whether attachments are stored in the data folder or in an S3 bucket. All synchronous functions block.
 //!
 //! A data folder or database records the bucket that it uses. Otherwise a forgotten `--attachments` would hide every file from
 //! clients, backups and purges.
@@ -48,7 +48,8 @@ pub(crate) fn open_for_writing(data: &Path, options: &Options) -> Result<Attachm
     Ok(store)
 }
 
-/// Opens the source of a migration, where `--attachments` names the target.
+/// Opens the attachment store that the data folder has recorded. Ignores `--attachments`, which names the target during
+/// a migration.
 pub(crate) fn open_recorded(data: &Path, options: &Options) -> Result<AttachmentStore> {
     match recorded_url(data)? {
         Some(url) => open_bucket(&url, options),
@@ -72,7 +73,7 @@ pub(crate) fn open_bucket(url: &str, options: &Options) -> Result<AttachmentStor
     Ok(AttachmentStore::in_bucket(bucket))
 }
 
-/// The bucket of a relay on a database, or a stand-in without files.
+/// Opens the bucket in `--attachments` for a relay that uses a shared database. Without that flag, returns an empty store.
 pub(crate) fn open_bucket_or_empty(options: &Options) -> Result<AttachmentStore> {
     let url = options.attachments.as_deref();
     url.map_or_else(
@@ -81,8 +82,8 @@ pub(crate) fn open_bucket_or_empty(options: &Options) -> Result<AttachmentStore>
     )
 }
 
-/// Checks that `--attachments` names the bucket that a database has recorded. With `record`, the first bucket is
-/// recorded.
+/// Checks that `--attachments` names the bucket that the database has recorded. If it has recorded none and `record` is
+/// set, records this bucket.
 pub(crate) async fn check_database(
     database: &Database,
     options: &Options,

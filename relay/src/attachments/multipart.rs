@@ -10,14 +10,15 @@ use ring::digest::{Context, SHA256};
 
 use super::{Attachment, Result};
 
-/// The size of every part but the last. S3 accepts no smaller parts, and Cloudflare R2 only equal ones.
+/// The size of every part but the last. S3 accepts no smaller parts, and Cloudflare R2 requires parts of equal size.
 pub(super) const MULTIPART_BYTES: usize = 5 << 20;
 
 #[must_use = "an upload that is not finished keeps its parts in the store"]
 pub(super) struct Multipart(pub(super) Box<dyn MultipartUpload>);
 
 impl Multipart {
-    /// Sends `chunks` and checks their hash. It reads one part while it sends the previous one, so it holds two.
+    /// Sends `chunks` and checks their hash. Two parts are in memory at a time, because the next is read while the
+    /// current one is sent.
     pub(super) async fn send(
         &mut self,
         file: &Attachment,
@@ -42,7 +43,8 @@ impl Multipart {
                 }
                 Result::<_>::Ok(part)
             };
-            // A failed read does not cancel the request, because a part in flight could outlast the abort.
+            // Wait for the part being sent even if the read fails. Otherwise that part could arrive after the upload is
+            // aborted.
             let (sent, part) = join(OptionFuture::from(sending), reading).await;
             sent.transpose()?;
             let part = part?;

@@ -1,9 +1,10 @@
 //! Replicates attachments between linked relays, over HTTP.
 //!
-//! Only the relay that dialled knows an address, so it drives both directions. It follows the peer's feed and pulls
-//! the files that it lacks. It also offers its own feed and pushes the files that the peer lacks. A copied file joins
-//! the receiver's feed, so it reaches every relay of a connected mesh. Feed positions are valid for one process,
-//! identified by an *epoch*; after a restart, the relays compare their whole lists.
+//! Each relay has a *feed*: the list of its files in order of arrival. Only the relay that opened the link has the
+//! other's address, so it drives both directions. It reads the peer's feed and pulls the files that it lacks. It also
+//! offers its own feed and pushes the files that the peer lacks. A copied file is added to the receiver's feed, so it
+//! reaches every relay of a connected mesh. Feed positions are valid for one process, identified by an *epoch*; after a
+//! restart, the relays compare their whole lists.
 
 mod peer;
 mod session;
@@ -24,7 +25,7 @@ use crate::access::Access;
 pub(crate) const PEER_HEADER: &str = "sec-driftwood-peer";
 pub(crate) const OFFSET_HEADER: &str = "upload-offset";
 
-/// With the longest escaped names, a page of this many files stays under 1 MiB.
+/// The maximum number of files listed in one message. Even with the longest escaped names, the message stays under 1 MiB.
 const PAGE_FILES: usize = 500;
 
 /// The body of `POST /api/attachments/exchange`.
@@ -33,18 +34,19 @@ pub(crate) struct Request {
     epoch: u64,
     /// Files that the caller has.
     offer: Vec<Attachment>,
-    /// Long-polls the feed after this sequence number.
+    /// If set, the responder lists the files that it stored after this sequence number, and long-polls if there are none yet.
     after: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Reply {
     epoch: u64,
-    /// Authenticates the responder, as on a sync link.
+    /// The responding relay's peer token, which authenticates it to the caller.
     token: Option<String>,
     /// The offered files that the responder lacks.
     missing: Vec<Attachment>,
-    /// Whether the responder also dials the caller and will pull the missing files, so a push would duplicate them.
+    /// Whether the responder also connects to the caller and will download the missing files itself. The caller then
+    /// need not upload them.
     pulling: bool,
     feed: Page,
 }
@@ -55,13 +57,13 @@ struct Page {
     next: u64,
 }
 
-/// This relay's side of all exchanges.
+/// This relay's attachment replication state, shared by all peers.
 pub(crate) struct Replicator {
     pub(crate) attachments: Arc<Attachments>,
     epoch: u64,
     access: Option<Arc<Access>>,
     token_file: Option<PathBuf>,
-    /// The time of the latest successful pull from each peer epoch.
+    /// The time of the latest successful download from each peer, keyed by the ID of the peer's process (its epoch).
     pulls: Mutex<BTreeMap<u64, Instant>>,
 }
 
@@ -98,7 +100,7 @@ impl Replicator {
         }
     }
 
-    /// Long-polls the local feed.
+    /// Returns the next batch of files stored after sequence number `after`. Long-polls if there are none yet.
     async fn page(&self, after: u64) -> Page {
         self.attachments
             .poll(|catalog| catalog.after(after).next().is_some())
@@ -114,7 +116,8 @@ impl Replicator {
         page
     }
 
-    /// Reads the peer token on each use, because the file can be replaced. Its watcher logs read errors.
+    /// Reads the peer token on each use, because the file can be replaced. Read errors are ignored here: the file
+    /// watcher logs them.
     fn token(&self) -> Option<String> {
         secret::read(self.token_file.as_ref()?).ok()
     }

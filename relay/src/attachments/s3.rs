@@ -19,7 +19,7 @@ use self::transport::Transport;
 use crate::settings::Options;
 use crate::util::http_client::Outbound;
 
-/// Drives the requests of blocking callers. It exists once a bucket has been opened.
+/// The Tokio runtime that runs S3 requests for blocking callers. It is created when the first bucket is opened.
 pub(super) static RUNTIME: OnceLock<Runtime> = OnceLock::new();
 
 /// Opens `s3://BUCKET[/PREFIX]` with the settings in the `AWS_*` variables.

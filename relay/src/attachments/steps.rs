@@ -19,7 +19,7 @@ const FAILURE_LIFETIME: Duration = Duration::from_secs(5 * 60);
 #[derive(Default)]
 pub(super) struct Steps {
     locks: KeyedLock<Upload>,
-    /// The failures that no request has received, oldest first.
+    /// Upload failures that have not been reported to any request yet, oldest first.
     failures: Mutex<VecDeque<(Upload, Instant, AttachmentError)>>,
 }
 
@@ -31,7 +31,8 @@ pub(super) struct Step {
 }
 
 impl Steps {
-    /// Waits for the upload's running step. Fails with an unreported failure, unless the upload starts over.
+    /// Waits until the upload's current step has finished, and locks the upload for the next one. If an earlier step's
+    /// error was never reported, returns that error, unless `starts_over` is set.
     pub(super) async fn next(self: &Arc<Self>, upload: &Upload, starts_over: bool) -> Result<Step> {
         let lock = self.locks.lock(upload.clone()).await;
         let mut failures = self.failures();
@@ -68,7 +69,8 @@ impl Step {
         receiver.await.unwrap_or(Err(AttachmentError::Unavailable))
     }
 
-    /// Saves a failure for the next request, if that request would not encounter it again.
+    /// Saves the error of a dropped request for the upload's next request. Errors that the next request would hit by
+    /// itself are not saved.
     fn keep(&self, error: AttachmentError) {
         match &error {
             AttachmentError::HashMismatch => {}

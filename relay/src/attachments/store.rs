@@ -7,7 +7,7 @@
 //! ```
 //!
 //! `DOCUMENT` is the name hash that purge records use, so no path contains user text. Objects are written whole and
-//! atomically, and a file is published only after the very bytes written to it matched its hash.
+//! atomically, and a file is published only after the bytes written to it have been checked against its hash.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -32,7 +32,8 @@ use super::{Attachment, AttachmentError, Result, Sha256, Upload, PART_BYTES};
 const NAME: &str = "name";
 const READ_BYTES: u64 = 256 << 10;
 
-/// Assembly reads this many staged parts at once. They fill one part of the multipart upload.
+/// The number of uploaded parts that are read concurrently to assemble a file. Together they fill one part of the S3
+/// multipart upload.
 const PARALLEL_READS: usize = MULTIPART_BYTES / PART_BYTES as usize;
 
 /// Runs a store operation from blocking code. Without a runtime or a bucket, file operations run on the calling thread.
@@ -54,7 +55,7 @@ pub(crate) struct Inventory {
 #[derive(Clone)]
 pub(crate) struct AttachmentStore {
     objects: Arc<dyn ObjectStore>,
-    /// `None` for a bucket.
+    /// The local attachments folder; `None` if the files are in a bucket.
     pub(super) folder: Option<Folder>,
 }
 
@@ -80,7 +81,7 @@ impl AttachmentStore {
         Self::in_bucket(object_store::memory::InMemory::new())
     }
 
-    /// Whether other relays may write to this store too.
+    /// Whether the files are in a bucket, which other relays may write to as well.
     pub(super) fn is_bucket(&self) -> bool {
         self.folder.is_none()
     }
@@ -193,7 +194,7 @@ impl AttachmentStore {
         Ok(())
     }
 
-    /// Streams the staged parts followed by `last`, which is never staged.
+    /// Streams an upload's stored parts, followed by `last`. The last part is never stored separately.
     pub(super) fn read_staged<'a>(
         &'a self,
         upload: &'a Upload,
@@ -211,7 +212,7 @@ impl AttachmentStore {
             .boxed()
     }
 
-    /// The offset of the first part that is not staged.
+    /// Returns the offset of the upload's first part that has not been stored yet.
     pub(super) async fn staged_bytes(&self, upload: &Upload) -> Result<u64> {
         let parts = self.list(&upload_path(upload)).await?;
         let offsets: BTreeSet<u64> = parts
@@ -225,7 +226,7 @@ impl AttachmentStore {
             .unwrap_or(last))
     }
 
-    /// Accepts the first part, or one whose predecessor is staged.
+    /// Checks that a part may be written at `offset`: it must be the first part, or the previous part must already be stored.
     pub(super) async fn check_offset(&self, upload: &Upload, offset: u64) -> Result<()> {
         let follows = match offset.checked_sub(PART_BYTES) {
             Some(previous) => {
@@ -242,7 +243,8 @@ impl AttachmentStore {
     /// Deletes an upload's parts, and the document's name if nothing else is left. Blocks.
     pub(super) fn remove_upload(&self, upload: &Upload) -> io::Result<()> {
         self.remove(&upload_path(upload))?;
-        // In a bucket, another relay may be about to store a file that needs the name.
+        // In a bucket, keep the object that holds the document's name: another relay may be about to store a file for
+        // this document.
         let Some(folder) = &self.folder else {
             return Ok(());
         };

@@ -30,10 +30,11 @@ pub(crate) struct Claims {
         skip_serializing_if = "Option::is_none"
     )]
     pub(crate) iat: Option<Seconds>,
-    /// The audience, which has already been checked.
+    /// The audience. It is set only when issuing a token; in a received token it is checked before the claims are
+    /// deserialized.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub(crate) aud: Option<String>,
-    /// `relay`, for another relay. Any other value belongs to the issuer and is ignored.
+    /// The value `relay` marks the token of another relay. Any other value is assumed to be the issuer's own, and is ignored.
     #[serde(
         default,
         deserialize_with = "lenient",
@@ -45,7 +46,7 @@ pub(crate) struct Claims {
     pub(crate) docs: Vec<DocClaim>,
 }
 
-/// Treats a value of another type as absent.
+/// Deserializes an optional claim. A value of the wrong type becomes `None` instead of an error.
 fn lenient<'de, D, T>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     D: serde::Deserializer<'de>,
@@ -95,7 +96,7 @@ enum RightClaim {
 
 impl Claims {
     pub(super) fn from_json(claims: &serde_json::Value) -> Result<Self, TokenError> {
-        // serde's own message could quote the token.
+        // Replace serde's error message, which could quote the token.
         Self::deserialize(claims).map_err(|_| {
             TokenError::Claims(if !claims["sub"].is_string() {
                 "`sub` must be a string"

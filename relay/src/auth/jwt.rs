@@ -52,7 +52,7 @@ impl<'a> Jwt<'a> {
         })
     }
 
-    /// Whether `key` has the token's algorithm, and its `kid` if both have one.
+    /// Whether `key` supports the token's algorithm. If both the key and the token have a `kid`, they must also be equal.
     pub(super) fn fits(&self, key: &Key) -> bool {
         let ids = self.key_id.as_ref().zip(key.id.as_ref());
         key.supports(self.algorithm) && ids.is_none_or(|(wanted, id)| wanted == id)

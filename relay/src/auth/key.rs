@@ -136,7 +136,7 @@ pub(crate) fn read(path: &Path) -> Result<Vec<Key>, KeyError> {
     Ok(keys)
 }
 
-/// Like [`read`], but accepts a set whose last key was removed.
+/// Like [`read`], but accepts an empty key set.
 pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
     let wrong = |problem: String| KeyError {
         path: path.to_owned(),
@@ -159,7 +159,7 @@ pub(super) fn read_set(path: &Path) -> Result<Vec<Key>, KeyError> {
     keys.collect()
 }
 
-/// Says why a text is neither a key nor a key set, without quoting it.
+/// Explains why `text` is neither a key nor a key set, without quoting it.
 fn diagnose(text: &str) -> String {
     let create = "create a key with `driftwood-relay token --new-key eddsa FILE`";
     let Ok(json) = serde_json::from_str::<serde_json::Value>(text.trim()) else {
@@ -201,13 +201,13 @@ fn invalid_member(key: &serde_json::Value) -> Option<String> {
     Some(format!("`{name}` must be a string"))
 }
 
-/// The supported public keys of a key set. Published secrets are ignored.
+/// Parses the supported public keys of a provider's key set. Any symmetric secrets in the set are ignored.
 pub(super) fn public_set(text: &[u8]) -> Result<Vec<Key>, &'static str> {
     #[derive(Deserialize)]
     struct Set {
         keys: Vec<serde_json::Value>,
     }
-    // serde's own message could quote the response.
+    // Replace serde's error message, which could quote the response.
     let set: Set =
         serde_json::from_slice(text).map_err(|_| "response is not a JSON Web Key Set")?;
     let jwks = set.keys.into_iter().filter_map(|key| {
@@ -255,7 +255,7 @@ pub(crate) fn public_key(path: &Path) -> Result<String, KeyError> {
         problem: "has no Ed25519 key pair; create one with --new-key eddsa".into(),
     })?;
     let jsonwebtoken::DecodingKeyKind::SecretOrDer(bytes) = public.checks.kind() else {
-        unreachable!("it was made from bytes");
+        unreachable!("an Ed25519 key is stored as bytes");
     };
     let jwk = Jwk::Pair {
         kid: public.id.clone(),
@@ -263,7 +263,7 @@ pub(crate) fn public_key(path: &Path) -> Result<String, KeyError> {
         x: URL_SAFE_NO_PAD.encode(bytes),
         d: None,
     };
-    Ok(serde_json::to_string(&jwk).expect("texts are JSON"))
+    Ok(serde_json::to_string(&jwk).expect("a key of strings serializes to JSON"))
 }
 
 fn write(path: &Path, jwk: &Jwk) -> std::io::Result<()> {

@@ -86,12 +86,12 @@ impl KeySet {
         self.issuer.as_deref()
     }
 
-    /// Asks for a fetch, subject to the cooldown.
+    /// Requests a refetch of the key set. It is delayed until `COOLDOWN` has passed since the last fetch.
     pub(super) fn want(&self) {
         self.wanted.notify_one();
     }
 
-    /// Asks for a fetch at once.
+    /// Requests an immediate refetch of the key set.
     pub(crate) fn refresh(&self) {
         self.forced.notify_one();
     }
@@ -176,7 +176,7 @@ impl KeySet {
     }
 }
 
-/// Ignores a trailing slash: both spellings lead to the same discovery document.
+/// Compares two issuer URLs. A trailing slash is ignored, because both spellings lead to the same discovery document.
 pub(super) fn same_issuer(one: &str, other: &str) -> bool {
     one.trim_end_matches('/') == other.trim_end_matches('/')
 }

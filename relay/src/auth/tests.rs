@@ -311,7 +311,7 @@ fn token_for_another_audience_is_refused() {
 }
 
 #[test]
-fn highest_matching_grant_applies() {
+fn highest_right_wins_when_several_grants_match() {
     let docs = json!([
         {"prefix": "notes/", "right": "read"},
         {"name": "notes/mine", "right": "admin"},
@@ -364,7 +364,7 @@ fn doc_claim_parses_from_name_and_right() {
 }
 
 #[test]
-fn invalid_key_errors_name_the_problem_without_key_material() {
+fn invalid_key_error_explains_the_problem_without_leaking_the_key() {
     let ring = Ring::new();
     let short = "{\"kty\":\"oct\",\"alg\":\"HS256\",\"k\":\"c2VzYW1l\"}";
     for (text, wanted) in [
@@ -420,7 +420,7 @@ fn invalid_key_errors_name_the_problem_without_key_material() {
 }
 
 #[test]
-fn published_set_yields_only_supported_public_keys() {
+fn key_set_parsing_keeps_only_supported_public_keys() {
     let ring = Ring::new();
     let public = public_key(&ring.key(KeyKind::Eddsa, "a")).expect("a pair");
     let secret = std::fs::read_to_string(ring.key(KeyKind::Hs256, "b")).expect("a secret");

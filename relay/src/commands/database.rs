@@ -35,8 +35,8 @@ impl OpenDatabase {
         })
     }
 
-    /// Opens a database that relays have used, without upgrading it. A mistyped name must not produce an
-    /// empty backup.
+    /// Opens an already initialized database without upgrading its schema. Fails on an uninitialized one, so that a
+    /// mistyped database name cannot produce an empty backup.
     pub(super) fn existing(url: &str, options: &Options) -> anyhow::Result<Self> {
         let this = Self::connect(url, options)?;
         this.runtime.block_on(this.database.check_schema())?;
@@ -80,12 +80,12 @@ impl OpenDatabase {
         Ok(filled)
     }
 
-    /// Tells the relays that the database may lack changes which clients have.
+    /// Marks the database as restored, so that relays expect clients to have changes that the database lacks.
     pub(super) fn mark_restored(&self) -> anyhow::Result<()> {
         Ok(self.runtime.block_on(self.database.mark_restored())?)
     }
 
-    /// Purges a document or lifts its purge, and tells the running relays.
+    /// Purges a document or lifts its purge, and notifies the running relays.
     pub(super) fn purge(
         &self,
         options: &Options,

@@ -43,7 +43,7 @@ impl Findings<'_> {
         print_line(self.out, &format!("ok     {what}"))
     }
 
-    /// Needs attention, but does not change the exit code.
+    /// Prints a warning, which does not change the exit code.
     fn warn(&mut self, what: &str) -> anyhow::Result<()> {
         print_line(self.out, &format!("warn   {what}"))
     }
@@ -140,7 +140,7 @@ fn near_limits(
     options: &Options,
     findings: &mut Findings<'_>,
 ) -> anyhow::Result<()> {
-    // An invalid limit is reported with the other settings.
+    // Skip this check if the size limit is invalid. The check of the settings reports that error.
     let Ok(document_bytes) = capacity::document_bytes(options.max_document_bytes.as_deref()) else {
         return Ok(());
     };
@@ -213,7 +213,8 @@ fn peer_token(
         Ok(_) => return findings.wrong(&format!("{flag} is not a peer token; {remedy}")),
         Err(error) => return findings.wrong(&format!("{flag}: {error}; {remedy}")),
     }
-    // Peers may have other keys and another audience than this relay.
+    // A mismatch is only a warning, because the peers that verify this token may use other keys or another audience
+    // than this relay.
     match keys.map(|keys| keys.verify(&token, now)) {
         Some(Ok(_)) => findings.good(&format!("{flag} is valid")),
         None | Some(Err(TokenError::Unknown | TokenError::Audience | TokenError::NoAudience)) => findings.warn(&format!("{flag} does not match this relay's keys or audience; only a login at a --peer can verify it")),

@@ -161,7 +161,8 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
     text
 }
 
-/// The budget for merges in the command's own process, which has no set-aside records to keep.
+/// Creates the memory budget for merges that the command itself runs. Unlike a relay, it does not persist which merges
+/// failed.
 fn builds(options: &Options) -> anyhow::Result<Builds> {
     let memory = setup::memory(options)?;
     Ok(Builds::new(

@@ -91,7 +91,7 @@ pub(super) fn run(
     Ok(done)
 }
 
-/// Purges in a stopped relay's folder. Peers learn of it when the relay starts.
+/// Purges a document in the data folder of a stopped relay. The purge reaches the peers when the relay next starts.
 fn offline(
     store: &dyn Store,
     attachments: &AttachmentStore,
@@ -112,7 +112,7 @@ fn offline(
             count: PurgeRecord::count_after(count, time),
             time,
             by: own,
-            // Every relay in the earlier record must confirm again.
+            // Every relay listed in the document's previous purge record must confirm again.
             relays: known.map_or_else(Default::default, |mark| {
                 mark.relays
                     .into_keys()

@@ -1,7 +1,7 @@
 //! The HTTP API for backends and scripts: list, read, change and purge documents as JSON.
 //!
-//! Each request loads its document from the store. Changes use a replica ID drawn per process and document, so a
-//! dot is never reused after data loss or a purge. A change is answered once it is durable.
+//! Each request loads its document from the store. Changes use a random replica ID per process and document, so a dot
+//! is never reused after data loss or a purge. A change is answered once it is durable.
 
 pub(crate) mod attachments;
 mod caller;
@@ -56,10 +56,10 @@ const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 const READERS_MAX: usize = 4;
 const USER_TURNS: usize = 2;
 
-/// The longest wait for a lock or a reader before the response is 503.
+/// How long a request waits for a document lock or a store access slot before it fails with 503.
 const TURN_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The wait for other relays to confirm a purge.
+/// How long a purge request waits for other relays to confirm.
 const PURGE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The default page size of a listing.
@@ -67,8 +67,8 @@ const PAGE: usize = 1_000;
 
 const PAGE_MAX: usize = 10_000;
 
-/// [`LastWrites`] holds one document for this much of the build budget. That is more documents than the index admits,
-/// so only a relay on a shared database forgets any.
+/// The [`LastWrites`] cache holds one document per this many bytes of the merge memory budget. That is more documents
+/// than a relay with its own store can hold, so only a relay on a shared database evicts any.
 const BUDGET_PER_LAST_WRITE: u64 = 512;
 
 type Answer = Response<Body>;
@@ -87,12 +87,12 @@ pub(crate) struct Api {
     meters: std::sync::Mutex<RateLimiter>,
 }
 
-/// `/api/documents`
+/// The routes of `/api/documents`.
 pub(crate) fn list_route() -> MethodRouter<(HttpState, IpAddr)> {
     get(list).fallback(async || Problem::Method.answer())
 }
 
-/// `/api/documents/NAME`
+/// The routes of `/api/documents/NAME`.
 pub(crate) fn document_route() -> MethodRouter<(HttpState, IpAddr)> {
     get(read)
         .post(write)
@@ -357,7 +357,8 @@ async fn apply_changes(
         .await?;
     let changed = delta.is_some();
     if let Some(delta) = delta {
-        // A change that fails may already have been forwarded. The next one then needs a new replica ID.
+        // Forget the replica ID until the commit succeeds. A failed change may already have been forwarded to peers, so
+        // the next change must not reuse its dots.
         api.last.set(id, None);
         let commit = Commit {
             document: name.clone(),
@@ -374,7 +375,7 @@ async fn apply_changes(
         {
             Ok(()) => api.last.set(id, Some(last)),
             Err(error) if error.code == ErrorCode::Gap => {
-                // The change was not forwarded.
+                // The change was not forwarded to any peer, so its replica ID can be reused.
                 api.last.set(id, before);
                 return Err(Problem::Changed);
             }
@@ -441,7 +442,7 @@ impl Api {
         turn.map_err(|_| Problem::Busy)
     }
 
-    /// Charges a request that buffers `bytes` to its caller. Other relays have no limit.
+    /// Counts `bytes` of buffers towards the caller's memory limit. Requests from other relays are exempt.
     fn charge(&self, caller: &Caller, bytes: u64) -> Result<Charge, Problem> {
         let mut charge = self.buffers.charge(caller.principal());
         if !caller.0.as_ref().is_some_and(|login| login.rights.relay) {
@@ -458,7 +459,8 @@ impl Api {
     ) -> Result<R, Problem> {
         let turns = async {
             let own = (0..USER_TURNS).map(|turn| Box::pin(self.turns.lock((user.clone(), turn))));
-            // The other futures are dropped at once, or they would acquire the user's other slot.
+            // Take the first of the user's slots that becomes free. The remaining futures are dropped at once, so that
+            // they do not acquire a second slot.
             let own = futures_util::future::select_all(own).await.0;
             (own, Arc::clone(&self.readers).acquire_owned().await)
         };
@@ -477,7 +479,7 @@ fn document(name: &str) -> Result<DocumentName, Problem> {
     DocumentName::new(name).map_err(|error| Problem::Bad(error.to_string()))
 }
 
-/// A document in memory, with its part of the build budget.
+/// A document merged in memory, with the memory reservation that covers it.
 struct Built {
     /// `None` if the document is unknown.
     doc: Option<Doc>,
@@ -485,7 +487,7 @@ struct Built {
     _reservation: Reservation,
 }
 
-/// Merges a stored document in memory, and reserves `extra_bytes` of the build budget in addition.
+/// Merges a stored document in memory. Reserves the memory for the merge, plus `extra_bytes`.
 fn open(
     store: &dyn Store,
     builds: &Builds,
@@ -514,7 +516,7 @@ fn digest(digest: u64) -> String {
 
 fn tag(version: &VersionVector) -> HeaderValue {
     let tag = format!("\"{}\"", digest(version.digest()));
-    HeaderValue::from_str(&tag).expect("digits and quotes")
+    HeaderValue::from_str(&tag).expect("an ETag is a valid header value")
 }
 
 fn json_response(body: &serde_json::Value, tag: Option<HeaderValue>) -> Answer {

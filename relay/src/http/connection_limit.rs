@@ -49,7 +49,8 @@ async fn take(permits: &Arc<Semaphore>) -> OwnedSemaphorePermit {
 }
 
 impl HttpPermit {
-    /// Adds a permit of the address. A connection that must wait for it holds none of the shared permits meanwhile.
+    /// Also acquires a permit from the per-address limit. While it waits for that, the connection releases its global
+    /// HTTP permit.
     pub(super) async fn for_address(self, address: IpAddr) -> [OwnedSemaphorePermit; 2] {
         let own = self.source.of_address(address);
         if let Ok(permit) = Arc::clone(&own).try_acquire_owned() {
@@ -76,7 +77,7 @@ impl HttpPermits {
         }
         if addresses.len() == addresses.capacity() {
             addresses.retain(|_, permits| permits.strong_count() > 0);
-            // The spare room makes the cost of the next sweep constant for each connection.
+            // Reserve spare capacity, so that removing unused entries takes amortised constant time per connection.
             let remaining = addresses.len();
             addresses.reserve(remaining);
         }
@@ -125,7 +126,7 @@ impl Permits {
 fn raise_limit() -> usize {
     use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
     let limit = getrlimit(Resource::Nofile);
-    // macOS refuses its own hard limit.
+    // macOS refuses to raise the soft limit to the hard limit that it reports, so fall back to 10,240.
     for current in [limit.maximum, Some(10_240)] {
         let raised = Rlimit { current, ..limit };
         let more = current.is_none_or(|new| limit.current.is_some_and(|old| old < new));

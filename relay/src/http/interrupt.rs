@@ -1,7 +1,8 @@
 //! Ends a running request when its caller loses access.
 //!
-//! A request without a response gets an error response. Once the response has begun, the connection is reset instead: the
-//! server does not poll a body whose reader has stalled, and a normal close would still deliver the socket's buffer.
+//! If the response has not begun, the request gets an error response. Once the response has begun, the connection is
+//! reset instead: the server does not poll a body whose reader has stalled, and a normal close would still deliver the
+//! socket's buffer.
 
 use std::pin::{pin, Pin};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -71,7 +72,8 @@ pub(super) async fn supervise(
             if is_repeatable || Arc::strong_count(&receiving) > 1 {
                 return refusal(reason);
             }
-            // A change whose body has arrived may be stored already, so an error response could be wrong.
+            // Let the handler finish. The request's body has arrived, so its change may already be stored and an error
+            // response could be wrong.
             handler.await
         }
         response = &mut handler => response,
@@ -115,7 +117,8 @@ fn refusal(reason: Interruption) -> Response<Body> {
 struct Holding<T> {
     body: Body,
     held: Arc<T>,
-    /// Whether its chunks hold the value too. The server drops a body while the last chunk still waits for the socket.
+    /// Whether each chunk of the body also keeps `held` alive. The server drops a body before its last chunk is written
+    /// to the socket.
     by_chunks: bool,
 }
 

@@ -6,9 +6,9 @@ use driftwood_net::is_loopback;
 /// The allowed origins. Requests without an `Origin` header are not checked against it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Origins {
-    /// Pages served from this machine.
+    /// Only web pages served from this machine.
     Loopback,
-    /// Any page.
+    /// Web pages of any origin.
     Any,
     /// Only the listed origins, such as `https://app.example`.
     Listed(Vec<String>),
@@ -31,7 +31,7 @@ impl Origins {
             return Ok(Self::Any);
         }
         let tidy = |given: &String| {
-            // Electron sends this for a page loaded from a file.
+            // Electron sends `file://` as the origin of a page that was loaded from a file.
             if given.eq_ignore_ascii_case("file://") {
                 return Ok("file://".to_owned());
             }
@@ -43,7 +43,7 @@ impl Origins {
         listed.map(Self::Listed)
     }
 
-    /// Whether a page of this origin may connect.
+    /// Whether a web page of this origin may connect.
     pub(crate) fn allow(&self, origin: &str) -> bool {
         match self {
             Self::Any => true,
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loopback_pages_may_connect_by_default() {
+    fn only_loopback_origins_are_allowed_by_default() {
         let origins = Origins::new(&[]).expect("the default");
         for good in [
             "http://localhost:5173",
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_replaces_the_default() {
+    fn configured_origin_list_replaces_the_loopback_default() {
         let origins = Origins::new(&["https://App.example/".into()]).expect("an origin");
         assert!(origins.allow("https://app.example"));
         assert!(!origins.allow("https://app.example:8443"));

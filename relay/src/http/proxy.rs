@@ -77,7 +77,7 @@ impl TrustedProxies {
     }
 }
 
-/// Some load balancers append the client's port.
+/// Parses one `X-Forwarded-For` entry. It may include a port, which some load balancers append.
 fn parse_hop(hop: &[u8]) -> Option<IpAddr> {
     let hop = std::str::from_utf8(hop).ok()?.trim();
     let with_port = hop.parse().map(|socket: SocketAddr| socket.ip());

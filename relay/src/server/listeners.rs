@@ -13,7 +13,7 @@ use super::tcp::listen;
 use super::ServeError;
 use crate::settings::{Config, QUIC_OFF};
 
-/// With port 0, the free TCP port may be taken for UDP. This limits the retries.
+/// The maximum number of ports tried for port 0. The free TCP port that the system picks may already be in use for UDP.
 const PORTS_TRIED_MAX: usize = 16;
 
 pub(crate) struct Listeners {

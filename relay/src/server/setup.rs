@@ -45,7 +45,7 @@ pub(crate) fn check_shared(config: &Config) -> Result<(), ServeError> {
     Err(invalid("--peer", problem))
 }
 
-/// Connects to the shared database, and loads what every relay keeps in memory.
+/// Connects to the shared database, and loads the state that each relay caches in memory.
 pub(super) async fn database(
     url: &str,
     options: &Options,
@@ -106,7 +106,7 @@ pub(crate) fn attachment_limit(options: &Options) -> Result<u64, ServeError> {
         .map_err(|error| invalid("--max-attachment-bytes", error))
 }
 
-/// `None` without a data folder or a bucket.
+/// Starts the attachment service. Returns `None` if the relay has neither a data folder nor a bucket.
 pub(super) async fn attachments(
     options: &Options,
     data: Option<&Path>,
@@ -133,7 +133,7 @@ pub(super) async fn attachments(
         .map_err(|error| ServeError::Attachments(error.to_string()))
 }
 
-/// `None` when authentication is off.
+/// Creates the access policy and its login state. Returns `None` when authentication is off.
 pub(crate) fn sessions(
     config: &Config,
     options: &Options,
@@ -163,7 +163,8 @@ fn authorizer(options: &Options, outbound: &Outbound) -> Result<Option<Authorize
     let Some(url) = &options.authorize_url else {
         return Ok(None);
     };
-    // The Authorization header carries the user's token, so it has no room for a password.
+    // Refuse a URL with a password: Basic authentication needs the `Authorization` header, which already carries the
+    // user's token.
     let endpoint = outbound
         .endpoint(reqwest::Method::POST, url)
         .filter(|it| !it.has_credentials());
@@ -211,8 +212,8 @@ fn keys(
     Ok(keys.map(|keys| keys.named(config.auth_audience.clone(), options.is_audience_optional())))
 }
 
-/// Platforms inject `OTEL_*` variables meant for other programs, so an unusable value stops the
-/// start only if `--otlp-endpoint` asked for the export.
+/// Configures the OTLP collector. An invalid `OTEL_*` variable is fatal only if `--otlp-endpoint` is set, because
+/// hosting platforms inject such variables for other programs.
 pub(super) fn collector(
     config: &Config,
     options: &Options,

@@ -32,7 +32,7 @@ pub(super) enum Place<'a> {
     Database(&'a str),
 }
 
-/// A store or database whose state the node has loaded.
+/// An opened store or database, whose metadata has been loaded into the sync node.
 pub(super) enum Opened {
     /// A store, with the tasks that the previous process left unfinished.
     Store(Arc<dyn Store>, Vec<Task>),
@@ -88,7 +88,8 @@ impl Opened {
         }
     }
 
-    /// Creates the memory budgets, with the documents that earlier processes have set aside.
+    /// Creates the memory budgets, and loads the list of documents that earlier processes have excluded from background
+    /// merges.
     pub(super) async fn budgets(
         &self,
         folder: Option<&Path>,
@@ -132,7 +133,8 @@ impl Opened {
                 Ok((Writer::Store(committer), done))
             }
             Self::Database(connections) => {
-                // The bucket has been opened by now, so a mistyped one is never recorded.
+                // Record the bucket in the database only now that it has been opened, so that a mistyped bucket is
+                // never recorded.
                 let checked = location::check_database(&connections.database, options, true).await;
                 checked.map_err(|error| ServeError::Attachments(format!("{error:#}")))?;
                 let (executor, done) = Executor::new(

@@ -57,7 +57,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn backlog_holds_a_burst_of_connections() {
+    async fn listen_backlog_queues_a_burst_of_connections() {
         let listener = listen("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("a local address");
         let crowd = 512.min(system_max());

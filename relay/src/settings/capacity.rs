@@ -74,7 +74,7 @@ pub(crate) fn quota(text: &str) -> Result<Quota, String> {
     let invalid =
         || format!("`{text}` is not a quota such as `users/*/:bytes=100MiB,documents=500`");
     let (prefix, limits) = text.trim().rsplit_once(':').ok_or_else(invalid)?;
-    // Grants write a prefix as `users/*` or `users/{sub}/`, which would mean something else here.
+    // Refuse the prefix syntax of access rules (`users/*`, `users/{sub}/`), which would mean something else in a quota.
     if prefix
         .split_inclusive('/')
         .any(|segment| segment != "*/" && segment.contains(['*', '{']))
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_decimal_and_binary_units() {
+    fn sizes_parse_with_decimal_and_binary_units() {
         assert_eq!(
             ["7", "2kB", " 3 MiB"].map(size),
             [7, 2_000, 3 << 20].map(Ok)

@@ -17,11 +17,13 @@ const DECODED_PER_STORED_BYTE: u64 = 8;
 /// The memory that a plain HTTP connection may take.
 pub(crate) const HTTP_CONNECTION_BYTES: u64 = 64 << 10;
 
-/// Threads for builds and file operations. One more is allowed for each [`BYTES_PER_STREAM`], up to Tokio's default.
+/// The minimum number of blocking threads, for document merges and file operations. One more is allowed per
+/// [`BYTES_PER_STREAM`] of memory, up to Tokio's default.
 const BLOCKING_THREADS_MIN: u64 = 16;
 const BLOCKING_THREADS_MAX: u64 = 512;
 
-/// A streamed response occupies a thread. The limit on buffers admits at most one for this much of `--memory`.
+/// The buffer limit allows at most one streamed response per this many bytes of `--memory`. Each such response occupies
+/// a thread.
 const BYTES_PER_STREAM: u64 = 16 << 20;
 
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +48,7 @@ impl Memory {
         self.total / 4
     }
 
-    /// Without authentication there are no users, so only the total applies.
+    /// Returns the memory budget for buffers. Without authentication there are no users, so only the total limit applies.
     pub(crate) fn buffers(&self, has_users: bool) -> BufferBudget {
         let total = self.total / 4;
         let user = if has_users {
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_tightest_control_group_sets_the_default() {
+    fn lowest_cgroup_memory_limit_becomes_the_default() {
         assert_eq!(limit(&[]), Some(8 << 30));
         let service = [
             ("/proc/self/cgroup", "0::/system.slice/relay.service\n"),

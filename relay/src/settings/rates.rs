@@ -3,7 +3,8 @@
 use driftwood_sync::{Limits, Rate, RateLimit};
 use serde::Serialize;
 
-/// The smallest burst. A login costs 100 changes, so a much smaller burst would refuse every login.
+/// The minimum burst allowance, in changes. A login counts as 100 changes, so a much smaller allowance would refuse
+/// every login.
 const BURST_CHANGES_MIN: u64 = 500;
 
 /// Rate limits per second; 0 disables a limit. A burst may use five seconds' allowance, and at least 500 changes.

@@ -12,7 +12,7 @@ use tracing_subscriber::{fmt, EnvFilter};
 /// An invalid log filter.
 #[derive(Debug, thiserror::Error)]
 pub enum LevelError {
-    /// A bare word that is not a level. As a module name, it would silence the log.
+    /// A bare word that is not a log level. Treating it as a module name would silence all other logging.
     #[error(
         "`{0}` is not a log level; expected error, warn, info, debug, trace, off, or a filter such as \
          driftwood_relay=debug"
@@ -55,7 +55,8 @@ pub fn start(filter: &str) -> Result<(), LevelError> {
 }
 
 /// Standard error, with DEL, the C1 controls and Unicode's line separators written as `\uXXXX`. JSON allows them
-/// unescaped, but terminals execute them and log collectors split lines at them. Users choose the names in a log.
+/// unescaped, but terminals execute them and log collectors split lines at them. Logged user and document names are
+/// untrusted input.
 struct EscapingStderr;
 
 impl io::Write for EscapingStderr {
@@ -87,7 +88,8 @@ pub(crate) fn parse(filter: &str) -> Result<EnvFilter, LevelError> {
     if let Some(word) = words.find(unknown) {
         return Err(LevelError::Unknown(word.to_owned()));
     }
-    // A level for the relay also covers its transport and store, unless they have their own.
+    // A level for `driftwood_relay` also applies to the network and store crates, unless the filter sets their levels
+    // explicitly.
     let levels = filter
         .split(',')
         .filter_map(|word| word.strip_prefix("driftwood_relay="));
@@ -101,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_level_for_the_relay_covers_its_crates() {
+    fn relay_log_level_also_applies_to_its_network_and_store_crates() {
         let filter = parse("driftwood_relay=debug").expect("a filter");
         tracing::subscriber::with_default(tracing_subscriber::registry().with(filter), || {
             assert!(tracing::enabled!(target: "driftwood_store::backend", tracing::Level::DEBUG));

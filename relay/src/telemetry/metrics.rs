@@ -74,7 +74,7 @@ pub(crate) struct Report {
     pub(crate) clients: usize,
     /// Links to other relays.
     pub(crate) relays: usize,
-    /// Links of either kind that run over QUIC.
+    /// Connections over QUIC, to clients and to other relays.
     pub(crate) over_quic: usize,
     /// Bytes queued for sending.
     pub(crate) backlog_bytes: usize,
@@ -84,12 +84,13 @@ pub(crate) struct Report {
     pub(crate) unstored_bytes: usize,
     /// The age of the oldest change that no other relay has acknowledged.
     pub(crate) gossip_lag: Duration,
-    /// Documents without checkpoints; see `builds::set_aside`.
+    /// Documents that get no checkpoints, because merging them needs too much memory or crashed the relay. See
+    /// `builds::set_aside`.
     pub(crate) set_aside: usize,
-    /// The memory that is reserved for builds, and charged for buffers.
+    /// The bytes reserved for in-memory document merges (`build_bytes`), and for buffers (`buffer_bytes`).
     pub(crate) build_bytes: u64,
     pub(crate) buffer_bytes: u64,
-    /// Set on a shared database.
+    /// The health of the shared database, if the relay uses one.
     pub(crate) database: Option<DatabaseReport>,
 }
 
@@ -305,7 +306,7 @@ fn gauges(key: &'static str, values: [(&'static str, usize); 2]) -> Data {
 /// Tracks durable changes that no other relay has acknowledged.
 #[derive(Default)]
 pub(crate) struct ReplicationLag {
-    /// A peer is configured or has sent an acknowledgement. A lone relay tracks nothing.
+    /// Whether a peer is configured or has sent an acknowledgement. If not, no lag is tracked.
     meshed: bool,
     documents: BTreeMap<DocumentName, (Instant, VersionVector)>,
 }
@@ -377,7 +378,7 @@ mod tests {
     use driftwood_crdt::ReplicaId;
 
     #[test]
-    fn lag_ends_when_all_changes_are_acknowledged() {
+    fn replication_lag_is_zero_once_all_changes_are_acknowledged() {
         let metrics = Metrics::default();
         let name = DocumentName::new("trip").expect("a name");
         let version = |pairs: &[(u64, u64)]| -> VersionVector {
@@ -432,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_counted_by_code() {
+    fn refused_requests_are_counted_by_error_code() {
         let metrics = Metrics::default();
         metrics.refused(ErrorCode::Forbidden);
         metrics.refused(ErrorCode::Forbidden);

@@ -61,7 +61,7 @@ pub enum OtlpError {
 struct ExportError {
     reason: String,
     retryable: bool,
-    /// From `Retry-After`.
+    /// The delay that the collector requested with `Retry-After`.
     wait: Duration,
 }
 
@@ -93,7 +93,7 @@ pub(crate) struct Exporter {
     due: Instant,
     /// The spans that are being sent or await a retry.
     sending: Vec<Span>,
-    /// Set while exports fail.
+    /// The retry backoff; `None` unless exports are failing.
     backoff: Option<Backoff>,
 }
 
@@ -173,7 +173,7 @@ impl Exporter {
 
     async fn send(&mut self, report: &Report) {
         let numbers = self.send_metrics(report).await;
-        // Some collectors accept only spans, so a permanent metrics error does not stop them.
+        // Some collectors accept only spans, so spans are still sent after a permanent error in the metrics export.
         let spans = match numbers {
             Err(ExportError {
                 retryable: true, ..
@@ -183,7 +183,7 @@ impl Exporter {
         self.note(numbers.and(spans));
     }
 
-    /// Metrics are cumulative, so a failed export needs no retry.
+    /// Exports the metrics. They are cumulative, so a failed export needs no retry.
     async fn send_metrics(&mut self, report: &Report) -> Result<(), ExportError> {
         let Some(destination) = &self.collector.metrics else {
             return Ok(());
@@ -243,7 +243,8 @@ impl Exporter {
         }
     }
 
-    /// Wraps metrics or spans in a request with one resource and one scope. Both signals use the same field numbers.
+    /// Wraps metrics or spans in an export request with one resource and one scope. The protobuf field numbers are the
+    /// same for both.
     fn wrap(&self, items: &[Message]) -> Message {
         let scope = Message::new().text(1, env!("CARGO_PKG_NAME"));
         let scoped = Message::new().message(1, &scope);

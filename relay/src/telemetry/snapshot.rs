@@ -18,7 +18,7 @@ pub(super) struct Snapshot(pub(super) Vec<Metric>);
 
 #[derive(Debug)]
 pub(super) struct Metric {
-    /// Without the `driftwood_` prefix and `_total` suffix. It ends with the unit, if there is one.
+    /// The metric's name, without the `driftwood_` prefix and `_total` suffix. It ends with the unit, if there is one.
     pub(super) name: &'static str,
     pub(super) help: &'static str,
     pub(super) data: Data,

@@ -24,7 +24,7 @@ pub(crate) const SPANS_MAX: usize = 2048;
 /// The threshold for a slow span.
 const SLOW: Duration = Duration::from_millis(100);
 
-/// Slow spans recorded per second and operation.
+/// The maximum number of slow spans recorded per second for each kind of operation.
 const SLOW_MAX: u32 = 50;
 
 /// The operation that a span covers.
@@ -68,7 +68,7 @@ impl Operation {
         }
     }
 
-    /// The sampling budget.
+    /// The maximum number of spans sampled per second for this operation, not counting slow ones.
     fn per_second(self) -> u32 {
         match self {
             // Continuous typing causes up to 200 commits per second.
@@ -136,7 +136,7 @@ pub(crate) struct Span {
     pub(crate) what: Operation,
     pub(crate) id: SpanId,
     pub(crate) parent: Option<u64>,
-    /// In nanoseconds since the Unix epoch.
+    /// The start time, in nanoseconds since the Unix epoch.
     pub(crate) start: u64,
     pub(crate) end: u64,
     pub(crate) failed: bool,
@@ -327,8 +327,8 @@ impl Shared {
         self.noted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a span's ID and its parent's. A connection's ID derives from its link, so its children
-    /// can be recorded first.
+    /// Returns the IDs of a new span and of its parent. A connection's span ID is derived from its `LinkId`, so its
+    /// child spans can be recorded before the connection ends.
     fn place(&self, what: Operation, within: Parent) -> (SpanId, Option<u64>) {
         if let (Operation::Connection, Parent::Link(link)) = (what, within) {
             return (self.of_link(link), None);
@@ -357,7 +357,8 @@ impl Shared {
         u128::from(self.seed) << 64 | u128::from(low)
     }
 
-    /// Derives a nonzero ID from the seed, the domain `place` and `number`, with `SplitMix64`.
+    /// Derives a nonzero ID from the seed and `number` with `SplitMix64`. Each value of `place` gives an independent
+    /// sequence of IDs.
     fn draw(&self, place: u64, number: u64) -> u64 {
         let seed = self.seed.wrapping_add(place << 60).wrapping_add(number);
         let mut z = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
@@ -380,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_and_fast_spans_have_separate_budgets_per_second() {
+    fn slow_and_fast_spans_have_separate_sampling_limits() {
         let mut noted = SpanBuffer::default();
         let mut count = |slow, second| {
             let tried = (0..1_000).filter(|_| noted.admits(Operation::Commit, slow, second));
@@ -392,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn full_buffer_drops_and_counts_spans() {
+    fn spans_are_dropped_and_counted_when_the_buffer_is_full() {
         let traces = Traces::enabled();
         let shared = traces.0.as_ref().expect("tracing is enabled");
         let mut noted = 0;
@@ -416,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn link_spans_are_children_of_the_connection_span() {
+    fn login_span_is_a_child_of_its_connection_span() {
         let traces = Traces::enabled();
         let link = Parent::Link(LinkId(3));
         let login = traces.record(Operation::Login, link, quick(), || []);

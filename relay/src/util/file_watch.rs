@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use driftwood_store::{Store, StoreError};
 use tokio::time::{interval, Interval, MissedTickBehavior};
 
-/// Polling is cheap and works on every file system.
+/// How often files are checked for changes. Polling is used because it is cheap and works on every file system.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
 
 /// A missing file counts as deleted after this many polls. Before that, it may be in the middle of a replacement.

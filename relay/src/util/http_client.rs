@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn retry_after_takes_seconds_or_a_date() {
+    fn retry_after_header_parses_as_seconds_or_a_date() {
         for (value, seconds) in [
             ("7", 7),
             ("soon", 0),

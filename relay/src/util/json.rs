@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn direct_serialization_matches_the_json_tree() -> anyhow::Result<()> {
+    fn streamed_json_equals_json_built_in_memory() -> anyhow::Result<()> {
         let mut doc = Doc::new(driftwood_crdt::ReplicaId::new(1));
         let mut edit = doc.edit(0);
         for kind in Kind::ALL {

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError, Weak};
 
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
-/// Takes memory only for keys that are locked or awaited.
+/// A set of mutexes, one per key. It uses memory only for keys that are locked or awaited.
 pub(crate) struct KeyedLock<K>(std::sync::Mutex<BTreeMap<K, Weak<Mutex<()>>>>);
 
 impl<K> Default for KeyedLock<K> {

@@ -51,7 +51,7 @@ fn warning(code: ErrorCode, used: u64, limit: u64, rest: &str) -> Option<Warning
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_replica_warning_starts_at_three_quarters() {
+    fn warning_starts_at_75_percent_of_the_replica_id_limit() {
         assert!(super::replicas(24_575).is_none());
         let warning = super::replicas(24_576).expect("a warning");
         assert!(warning.message.contains("24576 of 32768 replica IDs"));

@@ -42,7 +42,7 @@ pub(crate) fn json_problem(text: &str) -> Option<String> {
     })
 }
 
-/// Describes a stray character from pasted text, if the line of a TOML error has one before the error's end.
+/// Describes a copy-and-paste artefact, such as a typographic quote, that precedes the end of a TOML error on the same line.
 pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let before = text.get(..span.start)?;
@@ -59,7 +59,7 @@ pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String
         .find_map(|(_, it)| pasted(it, line))
 }
 
-/// Describes a character that web pages and word processors add.
+/// Describes `character` if it is typical of text pasted from a web page or a word processor.
 fn pasted(character: char, line: usize) -> Option<String> {
     let is_space = character.is_whitespace() && !character.is_ascii();
     match character {
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_errors_name_cause_and_line_without_quoting_the_text() {
+    fn json_error_reports_cause_and_line_without_quoting_the_input() {
         for (text, expected) in [
             ("", "the file is empty"),
             (" \r\n", "the file is empty"),

@@ -17,7 +17,7 @@ use crate::util::http_client::{body, FetchError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Covers a long poll, or one part and the assembly that it can trigger.
+/// Long enough for a long poll, or for uploading a file's last part and waiting for the peer to assemble the file.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Shorter than the 5 seconds after which a relay closes an idle connection.
@@ -50,7 +50,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    /// Uses the same certificates and proxy rules as the sync link.
+    /// Creates a client with the same certificates and proxy rules as the sync connection to this peer.
     pub(super) fn new(local: Arc<Replicator>, address: Address, trust: Option<Trust>) -> Self {
         let mut client = Client::builder()
             .use_preconfigured_tls(trust.unwrap_or_else(Trust::public).client_config())
@@ -68,7 +68,7 @@ impl Peer {
         }
     }
 
-    /// Sends an offer or polls the feed, and verifies the peer's token.
+    /// Offers files to the peer, or polls for the peer's new files. Verifies the peer's token in the reply.
     pub(super) async fn exchange(
         &self,
         offer: Vec<Attachment>,
@@ -79,7 +79,8 @@ impl Peer {
             offer,
             after,
         };
-        let body = serde_json::to_vec(&request).expect("strings and numbers");
+        let body = serde_json::to_vec(&request)
+            .expect("a request of strings and numbers serializes to JSON");
         let reply: Reply = match json(self.request(Method::POST, "exchange").body(body)).await {
             Err(PeerError::Refused(StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED)) => {
                 return Err(PeerError::Unsupported)

@@ -1,4 +1,4 @@
-//! The dialling relay's replication loop for one peer.
+//! The loop that replicates attachments with one peer. It runs on the relay that opened the connection.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::attachments::{Attachment, AttachmentError, Upload};
 /// Concurrent transfers per peer. Each buffers one part.
 const TRANSFERS_MAX: usize = 4;
 
-/// A feed is not read further while this many of its files await a transfer or a retry.
+/// No further files are listed while this many await a transfer or a retry.
 const PENDING_MAX: usize = 2_000;
 
 /// Sessions restart at this interval, to compare the full file lists again.
@@ -30,7 +30,7 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(60 * 60);
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(10 * 60);
 
-/// Replicates with a peer whenever `linked` says that its sync link is up.
+/// Replicates attachments with a peer while `linked` is true, that is, while the sync connection to the peer is up.
 pub(crate) async fn replicate(
     local: Arc<Replicator>,
     address: Address,
@@ -42,7 +42,7 @@ pub(crate) async fn replicate(
     let mut logged = String::new();
     while linked.wait_for(|linked| *linked).await.is_ok() {
         let session = async {
-            // An empty exchange authenticates the peer before it learns any name.
+            // Send an empty request first, so that the peer is authenticated before it receives any document name.
             let epoch = peer.exchange(Vec::new(), None).await?.epoch;
             backoff.reset();
             let session = Session {
@@ -51,7 +51,8 @@ pub(crate) async fn replicate(
                 transfers: Semaphore::new(TRANSFERS_MAX),
             };
             if epoch == peer.local.epoch {
-                // The dialer reports a relay that dials itself, and closes the link.
+                // The relay has connected to itself. Do nothing: the sync connection's dialer reports this and closes
+                // the link.
                 std::future::pending::<()>().await;
             }
             tokio::try_join!(session.run(Direction::Pull), session.run(Direction::Push))
@@ -79,7 +80,7 @@ enum Direction {
     Push,
 }
 
-/// Replication with one process of the peer.
+/// Attachment replication with one peer, which lasts at most until that peer restarts.
 struct Session<'a> {
     peer: &'a Peer,
     epoch: u64,
@@ -87,7 +88,8 @@ struct Session<'a> {
 }
 
 impl Session<'_> {
-    /// Follows one feed. Files are copied concurrently, so a large or failing one does not block the rest.
+    /// Copies all missing files in one direction. Files are copied concurrently, so a large or failing one does not
+    /// block the rest.
     async fn run(&self, direction: Direction) -> Result<Infallible, PeerError> {
         let mut pending = FuturesUnordered::new();
         let mut next_page = Box::pin(self.missing(direction, 0));
@@ -105,7 +107,7 @@ impl Session<'_> {
         }
     }
 
-    /// The next page of the sender's feed, reduced to the files that the receiver lacks.
+    /// Returns the sender's next batch of files after sequence number `after`, without those that the receiver already has.
     async fn missing(&self, direction: Direction, after: u64) -> Result<Page, PeerError> {
         let local = &self.peer.local;
         match direction {
@@ -169,7 +171,7 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// Returns `false` if the peer still lacks the file and is pulling it itself.
+    /// Uploads a file to the peer. Returns `false` if the peer still lacks the file but is downloading it itself.
     async fn push(&self, file: &Attachment) -> Result<bool, PeerError> {
         let attachments = &self.peer.local.attachments;
         attachments.check_document(&file.document).await?;

@@ -23,7 +23,8 @@ use crate::util::http_client::Outbound;
 const INSTANCE_METADATA: &str = "http://169.254.169.254";
 const ECS_AGENT: &str = "http://169.254.170.2";
 
-/// Checks the source's variables. No request is sent until the credentials are first used.
+/// Creates the credential provider for `source` and checks its environment variables. No request is sent until the
+/// credentials are first used.
 pub(super) fn provider(
     source: Option<&str>,
     region: &str,
@@ -57,7 +58,8 @@ fn from_environment() -> Result<AwsCredentialProvider> {
 
 /// A service that issues temporary credentials.
 struct Source {
-    /// `object_store` picks its provider by the settings that are present, and exposes it only through a store.
+    /// A store builder, used only to obtain the credential provider. `object_store` picks the provider from the
+    /// builder's settings, and exposes it only through a store.
     builder: AmazonS3Builder,
     endpoint: Url,
     client: ClientBuilder,
@@ -218,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn container_credentials_come_only_from_an_agent_or_over_tls() {
+    fn container_credentials_url_must_be_https_or_a_local_address() {
         let full = |url| container_url(None, Url::parse(url).ok());
         for url in [
             "http://169.254.170.23/v1/credentials",

@@ -15,14 +15,14 @@ use crate::util::http_client::FetchError;
 #[derive(Debug, Clone)]
 pub(super) struct Transport {
     pub(super) client: Client,
-    /// If set, it receives every request.
+    /// If set, every request is redirected to this container credentials service.
     pub(super) agent: Option<ContainerAgent>,
 }
 
 /// The service that issues a container's credentials.
 ///
-/// `object_store` sends a token only with one provider, which panics if the file ends with a newline. Its other
-/// provider knows only the host of ECS. The relay uses the latter, and supplies the URL and the token here.
+/// `object_store`'s EKS provider sends a token, but panics if the token file ends with a newline. Its ECS provider
+/// sends no token and has a fixed host. The relay uses the ECS provider, and sets the URL and the token here.
 #[derive(Debug, Clone)]
 pub(super) struct ContainerAgent {
     pub(super) url: Url,
@@ -66,7 +66,7 @@ impl HttpService for Transport {
     }
 }
 
-/// `object_store` retries an interrupted request only if it is idempotent.
+/// Classifies a `reqwest` error for `object_store`, which retries an interrupted request only if it is idempotent.
 fn http_error(error: reqwest::Error) -> HttpError {
     let kind = if error.is_connect() {
         HttpErrorKind::Connect

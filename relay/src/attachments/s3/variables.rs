@@ -1,4 +1,4 @@
-//! Reads the `AWS_*` environment variables. Of several names, the first that is not empty applies.
+//! Reads the `AWS_*` environment variables. If a setting has several variable names, the first non-empty variable is used.
 
 use anyhow::Context as _;
 use reqwest::Url;

@@ -1,4 +1,5 @@
-//! Checks the memory settings, and names the documents that are set aside.
+//! Checks the memory settings, and lists the documents that the relay no longer merges because they are too large or
+//! crashed it.
 
 use driftwood_sync::PurgeId;
 
@@ -12,7 +13,7 @@ use crate::settings::{memory, Config, Options};
 pub(super) fn settings(options: &Options, findings: &mut Findings<'_>) -> anyhow::Result<()> {
     let memory = match setup::memory(options) {
         Ok(memory) => memory,
-        // An invalid document size limit is reported with the other limits.
+        // An invalid document size limit is not reported here, because the check of the limits reports it.
         Err(_) if setup::capacity(options).is_err() => return Ok(()),
         Err(error) => return findings.wrong(&error.to_string()),
     };

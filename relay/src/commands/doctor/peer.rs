@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 struct Probe {
     answer: Option<Result<(), String>>,
-    /// The connection was established. The peer's error message can then arrive after the disconnect.
+    /// Whether the connection was established. If so, the peer's error message can still arrive after the disconnect.
     is_online: bool,
 }
 

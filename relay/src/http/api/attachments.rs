@@ -33,7 +33,8 @@ const DOWNLOAD_BUFFER_BYTES: u64 = 512 << 10;
 /// State shared by all attachment requests.
 pub(crate) struct AttachmentApi {
     pub(crate) replicator: Arc<Replicator>,
-    /// Separate from the other limiters, so that an upload does not delay the user's edits.
+    /// The rate limiter for attachments. It is separate from those for edits, so that an upload does not delay the
+    /// user's edits.
     rate_limiter: Mutex<RateLimiter>,
 }
 
@@ -140,7 +141,7 @@ async fn route(
         ("POST", ["exchange"]) => call.exchange(body).await?,
         ("GET" | "HEAD", [hash]) => {
             let response = download::respond(&call, parse_hash(hash)?).await?;
-            // The body owns the charge, so that it lasts until the download ends.
+            // Move the memory reservation (`charge`) into the body, so that it is held until the download ends.
             let keep_charge = move |error| (error, &charge).0;
             return Ok(response.map(|body| Body::new(body.map_err(keep_charge))));
         }

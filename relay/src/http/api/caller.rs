@@ -36,11 +36,13 @@ impl Caller {
             }
             return Ok(Self(Some(login)));
         }
-        // A peer may use any host name. Pages cannot set a header that starts with `Sec-`.
+        // Another relay may use any host name, so the `Host` check is skipped. A web page cannot forge this header,
+        // because its name starts with `Sec-`.
         if headers.contains_key(PEER_HEADER) {
             return Ok(Self(None));
         }
-        // After DNS rebinding a page sends no Origin, but its own name as Host.
+        // Guard against DNS rebinding: the attacker's web page then sends no `Origin` header, but `Host` has the
+        // attacker's domain.
         let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
         let admits = host.is_some_and(|host| state.origins.allow_host(host));
         admits.then_some(Self(None)).ok_or(Problem::Origin)
@@ -50,7 +52,7 @@ impl Caller {
         self.0.as_ref().map(|login| &login.rights.principal)
     }
 
-    /// Whether the caller has `right` without asking the app.
+    /// Whether the caller has `right` on the document without a request to the authorization endpoint.
     pub(super) fn may(&self, document: &DocumentName, right: Right) -> bool {
         self.0
             .as_ref()
@@ -64,13 +66,15 @@ impl Caller {
         right: Right,
     ) -> Result<(), Problem> {
         let target = Target::Document(document.as_str().into());
-        // Recorded first, so that a recheck also covers an answer that is in flight.
+        // Record the dependency before querying the authorization endpoint, so that a revocation during the query also
+        // applies to this request.
         rely_on(state, &target, right);
         let allowed = self.may(document, right) || self.ask(state, target).await? >= Some(right);
         allowed.then_some(()).ok_or(Problem::Forbidden)
     }
 
-    /// Adds what the app grants on a whole prefix, for a listing.
+    /// Queries the authorization endpoint about a name prefix, and adds the granted right to the caller's rights. Used
+    /// for listings.
     pub(super) async fn add_prefix(
         &mut self,
         state: &HttpState,

@@ -187,7 +187,8 @@ impl Change {
 type Then<'t> = &'t mut dyn FnMut(NodeEdit<'_>) -> Result<(), AssignError>;
 
 impl ContainerPath {
-    /// Calls `then` with the container at this path, of kind `kind`. Each step implies the kind of its parent.
+    /// Calls `then` with the container of kind `kind` at this path. A key segment implies that its parent is a map, and
+    /// an index segment a list.
     fn find(&self, target: &mut Target<'_>, kind: Kind, then: Then<'_>) -> Result<(), AssignError> {
         self.check(target.doc, kind)?;
         // The edit is not committed here. Its changes stay pending until `Changes::apply` commits them all.
@@ -196,8 +197,8 @@ impl ContainerPath {
         within(edit.at(&first), &self.steps, kind, then)
     }
 
-    /// Refuses a path through a value of another kind. A document shows only the latest kind, so one of the two
-    /// would be hidden.
+    /// Refuses the path if an existing item on it is not a container of the expected kind. A key shows only its latest
+    /// value, so either the existing item or the new container would be hidden.
     fn check(&self, doc: &Doc, kind: Kind) -> Result<(), AssignError> {
         let mut wanted = kind_before(&self.steps, kind);
         let mut found = doc.top().get(&self.root);
@@ -218,8 +219,8 @@ impl ContainerPath {
             .map(drop)
     }
 
-    /// Checks the item after `steps` steps. Returns `true` for a container of kind `wanted`, `false` if there is
-    /// no item, and an error for anything else.
+    /// Checks the item at the first `steps` segments of the path. Returns `true` for a container of kind `wanted`,
+    /// `false` if there is no item, and an error for anything else.
     fn is_there(
         &self,
         steps: usize,
@@ -251,7 +252,7 @@ impl ContainerPath {
     }
 }
 
-/// The container kind that the first step implies, or `kind` if there are no steps.
+/// Returns the kind of container that the first path segment indexes into, or `kind` if `steps` is empty.
 fn kind_before(steps: &[PathSegment], kind: Kind) -> Kind {
     match steps.first() {
         Some(PathSegment::Key(_)) => Kind::Map,

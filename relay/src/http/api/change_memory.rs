@@ -1,10 +1,10 @@
 //! Estimates the memory of a write request from its text, before it is parsed.
 //!
-//! Three bytes of JSON can create a container of a kilobyte, so the body's length alone says little.
+//! Three bytes of JSON can create a container of a kilobyte, so the body's length alone is a poor estimate.
 
 use driftwood_crdt::limits::DEPTH_MAX;
 
-/// The bytes for an object, an array or a step of a path: parsed, in the document and in the delta.
+/// The estimated memory per JSON object, array or path segment. It covers the parsed request, the document and the delta.
 const CONTAINER_BYTES: u64 = 2 << 10;
 const ITEM_BYTES: u64 = 256;
 const BYTES_PER_BYTE: u64 = 8;
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn structure_counts_but_string_content_does_not() {
+    fn memory_estimate_ignores_brackets_and_commas_inside_strings() {
         let beyond_length = |json: &str| estimate(json) - json.len() as u64 * BYTES_PER_BYTE;
         assert_eq!(beyond_length(r#"["[{,\"[\\"]"#), CONTAINER_BYTES);
         let change = r#"{"changes": [{"at": ["a", "b", "c"], "value": [[], 1]}]}"#;

@@ -1,4 +1,4 @@
-//! The body of a response with a whole document, charged to the reader's buffers until it has been sent.
+//! The body of a response with a whole document. It counts towards the caller's memory limit until it has been sent.
 
 use std::io::{self, BufWriter, Write};
 
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::problem::Problem;
 use crate::util::json;
 
-/// The stack and buffers of a thread that streams a document.
+/// The memory for the stack and buffers of a thread that streams a document.
 const STREAM_BYTES: u64 = 4 << 20;
 
 const CHUNK_BYTES: usize = 64 << 10;
@@ -27,9 +27,10 @@ impl AsRef<[u8]> for ChargedText {
     }
 }
 
-/// Wraps `text` in a body that holds `charge` until it is dropped.
+/// Wraps `text` in a response body that holds the memory reservation `charge` until the body is dropped.
 pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem> {
-    // A request's own charge covers a small response, so the answer to a completed write cannot fail.
+    // The request's existing reservation is enough for a small response, so this cannot fail for the response to a
+    // completed write.
     charge.resize(charge.bytes().max(text.len() as u64))?;
     Ok(Bytes::from_owner(ChargedText {
         text,
@@ -38,13 +39,13 @@ pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem
     .into())
 }
 
-/// Returns the body and its length. Binary values and control characters make JSON up to six times as long as the
-/// document, so whichever of the two is smaller stays in memory.
+/// Returns the document's JSON as a response body, with its length. The JSON can be six times as large as the document
+/// (binary values, control characters), so a large body is streamed from the document instead of being buffered.
 pub(super) fn of(doc: Doc, decoded_bytes: u64, mut charge: Charge) -> Result<(Body, u64), Problem> {
     let len = json::document_len(&doc);
     if len <= decoded_bytes + STREAM_BYTES {
         let mut text = Vec::with_capacity(len as usize);
-        json::write_document(&doc, &mut text).expect("a vector has room");
+        json::write_document(&doc, &mut text).expect("writing to a Vec does not fail");
         return Ok((charged(text, charge)?, len));
     }
     charge.resize(charge.bytes() + decoded_bytes + STREAM_BYTES)?;

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_weak_tags_and_wildcard_match() {
+    fn etag_matches_in_a_list_as_a_weak_tag_or_by_wildcard() {
         let tag = HeaderValue::from_static("\"b1\"");
         for (lines, matches) in [
             (&["\"b1\""][..], true),

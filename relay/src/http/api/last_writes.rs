@@ -6,7 +6,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use driftwood_crdt::Dot;
 use driftwood_sync::PurgeId;
 
-/// Forgetting a document is safe, but costs it a replica ID.
+/// A bounded cache of the last dot that the HTTP API wrote to each document. Eviction is safe, but the document's next
+/// write then uses up a new replica ID.
 pub(super) struct LastWrites {
     dots: Mutex<BTreeMap<PurgeId, Dot>>,
     capacity: usize,
@@ -29,7 +30,7 @@ impl LastWrites {
         dots.remove(&document);
         let Some(last) = last else { return };
         if dots.len() >= self.capacity {
-            // The keys are hashes, so the next one is a random document.
+            // Evict the entry with the next key. The keys are hashes, so this picks a random document.
             let next = dots.range(document..).chain(dots.iter()).next();
             if let Some(evicted) = next.map(|(&id, _)| id) {
                 dots.remove(&evicted);
@@ -39,7 +40,7 @@ impl LastWrites {
     }
 
     fn dots(&self) -> MutexGuard<'_, BTreeMap<PurgeId, Dot>> {
-        // Nothing panics between two writes.
+        // A panic cannot leave the map half updated, so poisoning is ignored.
         self.dots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_new_document_evicts_another() {
+    fn updating_a_cached_document_does_not_evict_another_entry() {
         let (writes, last) = (LastWrites::new(8), Some(Dot::new(ReplicaId::new(1), 1)));
         for number in 0..100 {
             let document = PurgeId([number * 2; 16]);

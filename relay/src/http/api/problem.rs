@@ -130,7 +130,7 @@ impl Problem {
     }
 }
 
-/// Rounds up.
+/// Converts a wait to whole seconds, rounding up.
 fn seconds(wait: &Duration) -> u64 {
     wait.as_secs() + 1
 }

@@ -15,7 +15,7 @@ use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
 const METRICS_PERIOD: Duration = Duration::from_secs(15);
 
-/// The destinations of both signals. At least one is set.
+/// The OTLP destinations for metrics and traces. At least one is set.
 pub(crate) struct Collector {
     pub(super) metrics: Option<Destination>,
     pub(super) traces: Option<Destination>,
@@ -70,7 +70,7 @@ impl Collector {
     }
 }
 
-/// The endpoint of one signal.
+/// The OTLP endpoint for either metrics or traces.
 pub(super) struct Destination {
     endpoint: Endpoint,
     headers: HeaderMap,
@@ -154,7 +154,7 @@ impl Destination {
     }
 }
 
-/// A variable that is set. Errors give its name and never its value, which may be an API key.
+/// An `OTEL_*` environment variable that is set. Errors give its name and never its value, which may be an API key.
 #[derive(Clone, Copy)]
 struct Variable<'a> {
     name: &'a str,

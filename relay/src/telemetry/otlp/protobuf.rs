@@ -17,41 +17,41 @@ impl Message {
         self.0
     }
 
-    /// `uint64`, `bool`, or a value of an enumeration.
+    /// Appends a `uint64`, `bool` or enum field.
     pub(crate) fn varint(self, field: u64, value: u64) -> Self {
         self.key(field, VARINT).raw(value)
     }
 
-    /// `fixed64` or `sfixed64`.
+    /// Appends a `fixed64` or `sfixed64` field.
     pub(crate) fn fixed(mut self, field: u64, value: u64) -> Self {
         self = self.key(field, FIXED);
         self.0.extend(value.to_le_bytes());
         self
     }
 
-    /// `double`.
+    /// Appends a `double` field.
     pub(crate) fn double(self, field: u64, value: f64) -> Self {
         self.fixed(field, value.to_bits())
     }
 
-    /// `bytes`.
+    /// Appends a `bytes` field.
     pub(crate) fn bytes(mut self, field: u64, value: &[u8]) -> Self {
         self = self.key(field, BYTES).raw(value.len() as u64);
         self.0.extend(value);
         self
     }
 
-    /// `string`.
+    /// Appends a `string` field.
     pub(crate) fn text(self, field: u64, value: &str) -> Self {
         self.bytes(field, value.as_bytes())
     }
 
-    /// An embedded message.
+    /// Appends an embedded message field.
     pub(crate) fn message(self, field: u64, inner: &Self) -> Self {
         self.bytes(field, &inner.0)
     }
 
-    /// `repeated fixed64` or `repeated double`.
+    /// Appends a packed `repeated fixed64` or `repeated double` field.
     pub(crate) fn packed(self, field: u64, values: impl Iterator<Item = u64>) -> Self {
         let bytes: Vec<u8> = values.flat_map(u64::to_le_bytes).collect();
         self.bytes(field, &bytes)

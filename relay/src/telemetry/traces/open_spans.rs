@@ -8,14 +8,14 @@ use driftwood_sync::{DocumentName, LinkId, Output};
 
 use super::{Operation, Parent, Timing, Traces};
 
-/// The tags of the messages that start and end an exchange between relays.
+/// The type bytes of the messages that start and end an anti-entropy exchange between relays.
 const CHANGES: u8 = 0x09;
 const SINCE: u8 = 0x10;
 const SURVEY: u8 = 0x11;
 const SYMBOLS: u8 = 0x12;
 const UNMATCHED: u8 = 0x13;
 
-/// The loads and exchanges in progress.
+/// The document loads and anti-entropy exchanges in progress, whose spans are not recorded yet.
 pub(crate) struct OpenSpans {
     traces: Traces,
     loads: BTreeMap<(LinkId, DocumentName), Load>,
@@ -85,7 +85,7 @@ impl OpenSpans {
         }
     }
 
-    /// Updates or ends an exchange's span for a received message.
+    /// Updates or ends the span of an anti-entropy exchange when a message arrives from the other relay.
     pub(crate) fn received(&mut self, link: LinkId, message: &[u8]) {
         match message.first() {
             Some(&CHANGES) => {
@@ -134,7 +134,8 @@ impl OpenSpans {
             });
     }
 
-    /// Drops a closed link's exchanges. Its loads are kept, because the store still answers them.
+    /// Drops the unfinished anti-entropy spans of a closed connection. Its load spans are kept, because the store still
+    /// completes those loads.
     pub(crate) fn gone(&mut self, link: LinkId) {
         self.asked.remove(&link);
         self.surveys.remove(&link);
@@ -147,7 +148,7 @@ mod tests {
     use driftwood_crdt::VersionVector;
 
     #[test]
-    fn exchanges_and_loads_are_recorded_when_they_end() {
+    fn anti_entropy_and_load_spans_are_recorded_on_completion() {
         let traces = Traces::enabled();
         let mut open_spans = OpenSpans::new(traces.clone());
         let [link, other] = [LinkId(1), LinkId(2)];

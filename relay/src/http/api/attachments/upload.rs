@@ -18,7 +18,7 @@ use crate::attachments::{AttachmentError, Status, Upload, PART_BYTES, POLL_TIMEO
 /// The longest pause within a body.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Bounds how long a trickling sender holds a buffer.
+/// The timeout for receiving one part. It limits how long a very slow sender can hold a buffer.
 const PART_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn receive(
@@ -49,7 +49,8 @@ pub(super) async fn receive(
             return Err(Problem::Bad("the body extends beyond `size`".into()).into());
         }
         let written = call.attachments.write_part(upload, offset, part);
-        // Scripts send a whole file in one request and do not poll, so only a body of one part gets an early answer.
+        // Only a single-part request may time out with "not stored yet". Scripts send a whole file in one request and
+        // do not poll, so a longer request waits for the write.
         let status = if offset == first && end >= upload.file.size {
             in_time(written).await?
         } else {
@@ -63,7 +64,8 @@ pub(super) async fn receive(
     }
 }
 
-/// Limits the wait for a step, to respond before a proxy times out. A step that has started continues.
+/// Waits at most `POLL_TIMEOUT` for an upload operation, so that the relay responds before a proxy times out. An
+/// operation that has already started continues in the background.
 pub(super) async fn in_time(
     step: impl Future<Output = Result<Status, AttachmentError>>,
 ) -> Result<Status, Rejection> {
@@ -95,7 +97,7 @@ async fn throttle(call: &Call<'_>, bytes: u64) {
 struct PartReader<'a> {
     call: &'a Call<'a>,
     body: Fuse<BodyDataStream>,
-    /// Received bytes that belong to no part yet.
+    /// Bytes that were received but not yet copied into an upload part.
     chunk: Bytes,
 }
 
