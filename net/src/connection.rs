@@ -23,31 +23,31 @@ pub use self::outboxes::Outboxes;
 use self::redial::RedialState;
 pub use self::token::TokenSource;
 
-/// The budget for received but unprocessed messages, shared by all links.
+/// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;
 
 /// The capacity of the event queue.
 const EVENTS_MAX: usize = 1024;
 
-/// The time a closing link gets to flush its queue, and again for the peer to close.
+/// How long a closing connection may take to flush its send queue, and then how long it waits for the peer to close.
 pub(crate) const CLOSE_GRACE: Duration = Duration::from_secs(2);
 
-/// A message from a connection to the task that owns the node.
+/// An event that a connection sends to the task that runs the sync protocol's state machine (`Node`).
 pub enum Event {
     /// A link was established.
     Up {
         /// The new link.
         link: LinkId,
-        /// Its role.
+        /// The kind of connection, such as client to relay or relay to relay.
         kind: LinkKind,
-        /// Its send queue.
+        /// The link's send queue.
         outbox: Outbox,
     },
-    /// An input for the node. Drop the permit after processing it.
+    /// An input for the sync state machine (`Node`). Drop the permit after processing the input.
     Input {
-        /// The input for the node.
+        /// The input for the sync state machine (`Node`).
         input: Input,
-        /// Its share of the receive budget.
+        /// Counts the message towards the memory limit for unprocessed messages, until the permit is dropped.
         permit: Option<OwnedSemaphorePermit>,
     },
     /// A link was closed.
@@ -59,7 +59,7 @@ pub enum Event {
 
 type CloseObserver = dyn Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync;
 
-/// Assigns link IDs and sends the links' events to one node. Clones share the event queue.
+/// Assigns an ID to each connection, and sends its events to one sync `Node`. Clones share the event queue.
 #[derive(Clone)]
 pub struct Links {
     pub(crate) events: mpsc::Sender<Event>,
@@ -73,7 +73,7 @@ pub struct Links {
     pub(crate) redial: Option<Arc<RedialState>>,
 }
 
-/// Sends inputs to a node without keeping its event queue open.
+/// Sends inputs to a sync `Node` without keeping its event queue open.
 #[derive(Clone)]
 pub struct WeakLinks(mpsc::WeakSender<Event>);
 
@@ -100,7 +100,7 @@ pub struct Closed {
 }
 
 impl Closed {
-    /// A connection that was dropped because the node had stopped.
+    /// The result for a connection that was dropped at once, because the sync `Node` had already stopped.
     pub(crate) fn immediately() -> Self {
         Self {
             duration: Duration::ZERO,
@@ -133,7 +133,7 @@ impl Links {
         (links, receiver)
     }
 
-    /// Calls `observer` whenever a link ends. Applies to clones made afterwards.
+    /// Calls `observer` whenever a connection ends. Affects only this `Links` and clones made after this call.
     pub fn on_close(
         &mut self,
         observer: impl Fn(LinkId, LinkKind, Transport, Closed) + Send + Sync + 'static,
@@ -141,8 +141,8 @@ impl Links {
         self.on_close = Some(Arc::new(observer));
     }
 
-    /// Charges the buffers of accepted links to `budget`, and closes a link that exceeds it. Applies to clones made
-    /// afterwards.
+    /// Counts the buffers of incoming connections towards `budget`, and closes a connection that exceeds it.
+    /// Affects only this `Links` and clones made after this call.
     pub fn limit_buffers(&mut self, budget: BufferBudget) {
         self.buffers = Some(budget);
     }
@@ -156,7 +156,8 @@ impl Links {
         outbox
     }
 
-    /// A clone for a client's connections to one relay. It renews tokens and honours the relay's retry delay.
+    /// Returns a clone for a client's connections to one relay. Those connections renew their access tokens, and
+    /// honour the retry delay that the relay requests.
     #[must_use]
     pub fn for_relay(&self, tokens: Option<TokenSource>) -> Self {
         Self {
@@ -170,7 +171,7 @@ impl Links {
         WeakLinks(self.events.downgrade())
     }
 
-    /// Sends an input that takes no share of the receive budget. Returns `None` if the node has stopped.
+    /// Sends an input to the `Node` without counting it towards `INCOMING_BYTES_MAX`. Returns `None` if the node has stopped.
     pub(crate) async fn input(&self, input: Input) -> Option<()> {
         let permit = None;
         self.events.send(Event::Input { input, permit }).await.ok()

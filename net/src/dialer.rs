@@ -32,7 +32,7 @@ const QUIC_TIME_MAX: Duration = Duration::from_secs(2);
 /// The delay before QUIC is retried after a fallback to WebSocket.
 pub const QUIC_RETRY_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Closes a WebSocket that a QUIC connection replaces.
+/// The close frame sent on a WebSocket when a QUIC connection replaces it.
 const MOVED: Close = Close {
     code: 1000,
     reason: "MOVED",
@@ -41,7 +41,7 @@ const MOVED: Close = Close {
 /// A connection that lasts this long resets the backoff.
 const STABLE_AFTER: Duration = Duration::from_secs(5);
 
-/// The retry delay after a refused peer token. Both relays log each attempt.
+/// The retry delay after another relay rejects this relay's token. It is long because both relays log each attempt.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// An invalid relay address.
@@ -138,7 +138,10 @@ impl Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.quic {
-            let authority = self.uri.authority().expect("it was made with one");
+            let authority = self
+                .uri
+                .authority()
+                .expect("a parsed address has an authority");
             write!(f, "quic://{authority}")
         } else {
             self.uri.fmt(f)
@@ -174,7 +177,7 @@ pub enum LinkState {
 
 /// Settings for [`keep_connected`].
 pub struct DialOptions {
-    /// The role of the link.
+    /// The kind of link that the sync protocol sees for this connection.
     pub kind: LinkKind,
     /// The trusted certificate authorities; `None` for the public roots.
     pub trust: Option<Trust>,
@@ -192,7 +195,7 @@ enum Connection {
 struct Route {
     address: Address,
     trust: Option<Trust>,
-    /// The next QUIC attempt; `None` for a WebSocket address.
+    /// When to try QUIC next; `None` for a WebSocket address.
     quic_at: Option<Instant>,
     quic_pause: Duration,
 }
@@ -221,13 +224,17 @@ impl Route {
                 return Ok(Connection::Quic(dialled));
             }
         }
-        // QUIC is postponed only if it fails again while this socket is open: the peer may have just started.
+        // Fall back to WebSocket, but do not postpone QUIC yet: the peer may have been starting up. `retry_quic`
+        // postpones QUIC if it fails again while the WebSocket is open.
         let socket = self.address.dial(self.trust.as_ref(), config).await?;
         Ok(Connection::Socket(Box::new(socket)))
     }
 
     async fn dial_quic(&self) -> Result<OutgoingConnection, String> {
-        let trust = self.trust.as_ref().expect("QUIC has TLS in it");
+        let trust = self
+            .trust
+            .as_ref()
+            .expect("a QUIC route always has trusted roots");
         let dialled = quic::dial(self.address.host(), self.address.port(), trust);
         match timeout(QUIC_TIME_MAX, dialled).await {
             Ok(Ok(dialled)) => Ok(dialled),
@@ -328,7 +335,8 @@ pub async fn keep_connected(
                 let over = line.transport();
                 let online = async {
                     if was_refused {
-                        // The peer accepts the connection before it checks the token.
+                        // The last attempt's token was rejected. The peer accepts a connection before it checks the
+                        // token, so wait before reporting `Online`.
                         tokio::time::sleep(STABLE_AFTER).await;
                     }
                     report(LinkState::Online { over });
@@ -400,8 +408,8 @@ impl Connection {
 
 async fn stopped(stop: &mut watch::Receiver<Option<Close>>) -> Close {
     match stop.wait_for(Option::is_some).await {
-        Ok(close) => close.expect("waited for it"),
-        // The owner dropped the sender.
+        Ok(close) => close.expect("`wait_for` returned a close frame"),
+        // The sender of `stop` was dropped, which counts as a shutdown.
         Err(_) => GOING_AWAY,
     }
 }
@@ -411,7 +419,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_http_base_keeps_a_path_prefix() {
+    fn http_base_url_keeps_the_path_prefix_of_the_address() {
         for (text, base) in [
             ("ws://[::1]:4455", "http://[::1]:4455"),
             ("wss://a.example/team/sync", "https://a.example:443/team"),

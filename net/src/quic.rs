@@ -29,17 +29,17 @@ use crate::connection::outbox::{Close, Transport, GOING_AWAY};
 use crate::connection::{Closed, Links, CLOSE_GRACE};
 use crate::tls::{Identity, ResetKeys, TlsError, Trust};
 
-/// Document streams per direction, in addition to the control stream.
+/// The maximum number of document streams per direction, in addition to the control stream.
 const LANES: u16 = 256;
 
-/// The receive window of all streams together. It must exceed [`UNACKNOWLEDGED_BYTES_MAX`], or messages that wait
-/// for a partly read one could fill the window and deadlock.
+/// The receive window of all streams together. It must exceed the send window, [`UNACKNOWLEDGED_BYTES_MAX`].
+/// Otherwise messages that wait for a partly received message could fill the window and deadlock the connection.
 const WINDOW_BYTES: u32 = 384 << 10;
 
 /// The send window.
 const UNACKNOWLEDGED_BYTES_MAX: u64 = 256 << 10;
 
-/// The idle timeout. The protocol's heartbeat is more frequent.
+/// The QUIC idle timeout. The sync protocol's heartbeat interval is shorter, so a healthy connection never times out.
 const IDLE_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// How long a handshake may take.
@@ -52,7 +52,7 @@ const INCOMING_BYTES_MAX: u64 = 16 << 10;
 /// The delay between attempts when a host name has several addresses.
 const NEXT_ADDRESS_PAUSE: Duration = Duration::from_millis(250);
 
-/// Sent to a peer that stops one of our streams, which the protocol forbids.
+/// The close reason for a peer that stops one of our send streams, which the protocol forbids.
 const STREAM_STOPPED: Close = Close {
     code: 4400,
     reason: "BAD_FRAME",
@@ -206,13 +206,13 @@ impl OutgoingConnection {
         stop: impl Future<Output = Close>,
     ) -> Closed {
         let ended = links.drive_quic(&self.connection, kind, None, stop).await;
-        // Otherwise an exiting process would drop the close packet.
+        // Wait until the close packet is sent, because it would be lost if the process exited first.
         let _ = timeout(GOODBYE_TIME_MAX, self.endpoint.wait_idle()).await;
         ended
     }
 }
 
-/// Does nothing if the connection is already closed.
+/// Closes the connection with this code and reason. Does nothing if it is already closed.
 fn close_with(connection: &Connection, close: Close) {
     let code = VarInt::from_u32(close.code.into());
     connection.close(code, close.reason.as_bytes());
@@ -229,7 +229,7 @@ impl Links {
     ) -> Closed {
         let started = Instant::now();
         let outbox = self.outbox(kind, Transport::Quic);
-        // A peer can fill the receive window at any time.
+        // Reserve memory for the whole receive window up front, because the peer can fill it at any time.
         outbox.reserve_incoming(WINDOW_BYTES.into());
         let Some((link, outbox)) = self.begin(kind, address, outbox).await else {
             return Closed::immediately();
@@ -249,7 +249,8 @@ impl Links {
                 if let Some(close) = self.write_streams(link, &outbox, connection).await {
                     return close;
                 }
-                // The connection failed or the peer stopped a stream. The reader still drains received messages.
+                // Writing failed, because the connection was lost or the peer stopped a stream. Close the
+                // connection, but keep waiting so that the reader can deliver the messages already received.
                 close_with(connection, STREAM_STOPPED);
                 std::future::pending().await
             };

@@ -114,7 +114,8 @@ impl Identity {
         Ok(Arc::new(identity))
     }
 
-    /// Warns about an unusable certificate, which otherwise only clients would notice.
+    /// Logs a warning if the certificate is expired, not yet valid or a CA certificate. Otherwise only clients
+    /// would see an error.
     fn warn(&self) {
         let left = self.seconds_left();
         if left.is_some_and(|(from, upto)| from > 0 || upto <= 0) || self.is_ca_certificate() {
@@ -157,7 +158,7 @@ impl Identity {
         };
         let now = UnixTime::since_unix_epoch(Duration::from_millis(clock::system().as_millis()));
         let known = provider().signature_verification_algorithms.all;
-        // Verification against no roots always fails, but reports the certificate's own faults first.
+        // Verification against an empty root store always fails, but it reports defects of the certificate itself first.
         let nobody = RootCertStore::empty();
         let checked = verify_server_cert_signed_by_trust_anchor(&own, &nobody, &[], now, known);
         let refused = matches!(
@@ -182,7 +183,7 @@ impl Identity {
     #[cfg(feature = "quic")]
     pub(crate) fn quic(self: &Arc<Self>) -> QuicServerConfig {
         let config = self.config(&[&TLS13], QUIC_PROTOCOL);
-        QuicServerConfig::try_from(config).expect("ring has what QUIC begins with")
+        QuicServerConfig::try_from(config).expect("ring supports QUIC's initial cipher suite")
     }
 
     /// Derives the stateless reset keys from the private key.
@@ -196,7 +197,10 @@ impl Identity {
             context.finish()
         };
         let id_key = derive(b"driftwood: connection ids\0");
-        let id_key = id_key.as_ref().first_chunk().expect("it has 32 bytes");
+        let id_key = id_key
+            .as_ref()
+            .first_chunk()
+            .expect("a SHA-256 digest has 32 bytes");
         let reset_key = derive(b"driftwood: stateless resets\0");
         Ok(ResetKeys {
             reset_key: hmac::Key::new(hmac::HMAC_SHA256, reset_key.as_ref()),
@@ -211,7 +215,7 @@ impl Identity {
     ) -> ServerConfig {
         let config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(versions)
-            .expect("ring speaks them all")
+            .expect("ring supports these TLS versions")
             .with_no_client_auth();
         let mut config = config.with_cert_resolver(Arc::<Self>::clone(self));
         config.alpn_protocols = vec![protocol.to_vec()];
@@ -238,7 +242,7 @@ fn client_config(
 ) -> ClientConfig {
     ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(versions)
-        .expect("ring speaks them all")
+        .expect("ring supports these TLS versions")
         .with_root_certificates(roots)
         .with_no_client_auth()
 }
@@ -246,7 +250,7 @@ fn client_config(
 /// Loads a private key and its certificate chain, leaf first.
 fn certified(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = certificates(certificate)?;
-    // The parser's message could quote the key.
+    // Discard the parser's error message, because it could quote the private key.
     let der = PrivateKeyDer::from_pem_slice(read_pem(key)?.as_bytes());
     let der = der.map_err(|_| TlsError::new(key, "not a PEM private key"))?;
     let certified = CertifiedKey::from_der(chain, der, &provider());
@@ -320,8 +324,8 @@ impl Trust {
             quic: {
                 let mut quic = client_config(roots.clone(), &[&TLS13]);
                 quic.alpn_protocols = vec![QUIC_PROTOCOL.to_vec()];
-                let quic =
-                    QuicClientConfig::try_from(quic).expect("ring has what QUIC begins with");
+                let quic = QuicClientConfig::try_from(quic)
+                    .expect("ring supports QUIC's initial cipher suite");
                 Arc::new(quic)
             },
             tls: TlsConnector::from(Arc::new(client_config(roots, &[&TLS13, &TLS12]))),

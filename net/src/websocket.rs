@@ -26,10 +26,12 @@ use self::multiplex::Sublinks;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 
-/// A relay ends the `agent` of its `Hello` with this, to announce that it accepts sublinks.
+/// A relay appends this to the `agent` field of its `Hello` message to announce that clients may multiplex several
+/// logical connections over one WebSocket.
 pub const MULTIPLEX_SUFFIX: &str = " multiplex/1";
 
-/// A margin above the protocol's message limit, so that the node reports a slightly oversized message.
+/// How far the WebSocket library's size limit exceeds the protocol's, so that a slightly oversized message reaches
+/// the sync `Node`, which reports the error.
 const SLACK_BYTES: usize = 4 << 10;
 
 /// The initial read buffer of each connection. The library's default is 128 KiB.
@@ -179,7 +181,7 @@ impl Links {
                     let weight = bytes.len().clamp(1, INCOMING_BYTES_MAX) as u32;
                     let incoming = Arc::clone(&self.incoming);
                     let acquired = incoming.acquire_many_owned(weight).await;
-                    permit = Some(acquired.expect("nobody closes the semaphore"));
+                    permit = Some(acquired.expect("the semaphore is never closed"));
                     Input::Received {
                         link,
                         bytes: bytes.into(),
@@ -189,14 +191,14 @@ impl Links {
                 Some(Err(Error::Protocol(ProtocolError::ResetWithoutClosingHandshake))) => {
                     return None
                 }
-                // An invalid frame is a protocol violation, like a text message.
+                // Report an invalid frame as `ReceivedText`, because the sync `Node` treats text messages as protocol violations.
                 Some(Err(Error::Utf8(_) | Error::Protocol(_))) => {
                     lost = true;
                     Input::ReceivedText { link }
                 }
                 Some(Err(Error::Capacity(_))) => {
                     lost = true;
-                    // The node checks only the length of an oversized message.
+                    // Pass on an oversized dummy message. The sync `Node` rejects it by its length, without reading the content.
                     Input::Received {
                         link,
                         bytes: vec![0; self.limits.message_bytes + 1],
@@ -210,7 +212,7 @@ impl Links {
             let event = Event::Input { input, permit };
             self.events.send(event).await.ok()?;
             if lost {
-                // Framing is lost. Wait for the node to close the link.
+                // Message boundaries are unknown after the error, so stop reading. The sync `Node` will close the connection.
                 std::future::pending::<()>().await;
             }
         }
@@ -263,7 +265,7 @@ impl Links {
     }
 }
 
-/// Calls [`end`] on a split socket.
+/// Reunites the halves of a split socket, and returns a future that closes it gracefully with [`end`].
 fn shut_down_halves<S>(
     sink: SplitSink<WebSocketStream<S>, Message>,
     stream: SplitStream<WebSocketStream<S>>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// The owner of a [`Charge`].
+/// The user whose memory limit a buffer (a [`Charge`]) counts towards.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Holder {
     /// All connections that have not logged in. They share the limit of one user.
@@ -11,7 +11,7 @@ enum Holder {
     User(Arc<str>),
 }
 
-/// The limits on buffers, and their current use. Clones share them.
+/// The per-user and total limits on buffer memory, and the current usage. Clones share this state.
 #[derive(Debug, Clone)]
 pub struct BufferBudget(Arc<Shared>);
 
@@ -28,7 +28,7 @@ struct Used {
     total: u64,
 }
 
-/// The limit that a [`Charge`] would exceed, in bytes.
+/// The memory limit, in bytes, that growing a buffer (a [`Charge`]) would exceed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BufferLimit {
     /// The limit for one user.
@@ -46,7 +46,8 @@ pub struct Charge {
 }
 
 impl BufferBudget {
-    /// Creates a budget. Without authentication, pass the same limit twice.
+    /// Creates a budget with a per-user and a total limit, in bytes. A relay without authentication cannot
+    /// distinguish users, and should pass the same value for both.
     pub fn new(user_max: u64, total_max: u64) -> Self {
         Self(Arc::new(Shared {
             user_max,
@@ -55,7 +56,7 @@ impl BufferBudget {
         }))
     }
 
-    /// An empty charge for a principal, or for a client that has not logged in.
+    /// Creates a zero-byte memory reservation for a user. Pass `None` for a client that has not logged in.
     pub fn charge(&self, principal: Option<&Arc<str>>) -> Charge {
         Charge {
             budget: self.clone(),
@@ -64,7 +65,7 @@ impl BufferBudget {
         }
     }
 
-    /// The bytes that are charged now.
+    /// The total buffer memory currently reserved by all users, in bytes.
     pub fn used(&self) -> u64 {
         let used = self.0.used.lock();
         used.unwrap_or_else(PoisonError::into_inner).total
@@ -72,13 +73,13 @@ impl BufferBudget {
 }
 
 impl Charge {
-    /// The charged bytes.
+    /// The size of this memory reservation, in bytes.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Changes the charged bytes. A charge counts towards its user's limit with at most half of that limit,
-    /// so a single buffer may be larger than the limit.
+    /// Resizes this memory reservation. One reservation counts as at most half of its user's limit, so a single
+    /// buffer may be larger than that limit.
     ///
     /// # Errors
     /// If growth would exceed a limit. The charge is then unchanged.
@@ -131,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn users_have_separate_limits_within_the_total() {
+    fn per_user_and_total_memory_limits_are_enforced() {
         let budget = BufferBudget::new(100, 220);
         let ada = [50, 50].map(|bytes| take(&budget, "ada", bytes));
         assert_eq!(take(&budget, "ada", 1).err(), Some(BufferLimit::User(100)));

@@ -17,10 +17,10 @@ use futures_util::task::AtomicWaker;
 
 use super::buffers::{BufferLimit, Charge};
 
-/// Buffers are charged in steps of this size, rounded down, so that small messages take no shared lock.
+/// Buffer memory is accounted in multiples of this size, rounded down, so that small messages need not lock the shared budget.
 const CHARGE_STEP_BYTES: u64 = 8 << 10;
 
-/// The memory of a queued frame besides its bytes.
+/// The memory overhead of a queued frame, in addition to its payload.
 const FRAME_OVERHEAD_BYTES: usize = 96;
 
 /// How long a client must wait before it reconnects after its buffers have exceeded the memory limit.
@@ -32,7 +32,7 @@ const GATHER_FRAMES: usize = 64;
 /// The most bytes in one write, unless a single frame is longer.
 const GATHER_BYTES: usize = 64 << 10;
 
-/// A document's stream is congested above the link's backlog limit divided by this.
+/// Divides the connection's backlog limit to give the backlog at which one document's QUIC stream counts as congested.
 const DOCUMENT_PART: usize = 4;
 
 /// The transport of a link.
@@ -53,7 +53,7 @@ impl fmt::Display for Transport {
     }
 }
 
-/// A frame and its document's channel.
+/// A queued frame, with the channel number of the document that it belongs to, if any.
 pub(crate) type Queued = (Option<Channel>, Frame);
 
 /// A link's send queue. Clones share it.
@@ -80,13 +80,14 @@ struct Queue {
     documents: BTreeMap<Channel, ChannelBacklog>,
     close: Option<Close>,
     charge: Option<Charge>,
-    /// The largest message and the largest write. A transport keeps buffers of these sizes.
+    /// The sizes of the largest received message and of the largest write so far. The transport keeps buffers of these sizes.
     read_peak: u64,
     write_peak: usize,
 }
 
 impl Queue {
-    /// Updates the charge. If it does not fit, replaces the queued frames with an error, and returns `false`.
+    /// Updates the memory reserved for this connection's buffers. If that exceeds a limit, replaces the queued
+    /// frames with an error, closes the connection and returns `false`.
     fn update_charge(&mut self) -> bool {
         let Some(charge) = &mut self.charge else {
             return true;
@@ -134,7 +135,7 @@ struct ChannelBacklog {
 /// The backpressure that a push caused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Backpressure {
-    /// No change.
+    /// The push caused no new congestion.
     None,
     /// The link is congested.
     Congested,
@@ -235,7 +236,7 @@ impl Outbox {
         self.queue().charge = Some(charge);
     }
 
-    /// Charges the link's buffers to a principal from now on. `None` stops charging them.
+    /// Counts the connection's buffers towards this user's memory limit from now on. `None` exempts them from the limits.
     pub(crate) fn charge_to(&self, principal: Option<&Arc<str>>) {
         let mut queue = self.queue();
         let before = queue.charge.take().zip(principal);
@@ -243,7 +244,7 @@ impl Outbox {
         self.settle(queue);
     }
 
-    /// Charges a read buffer of `bytes`. If that does not fit, closes the link and returns `false`.
+    /// Reserves memory for a read buffer of `bytes`. If that exceeds a memory limit, closes the link and returns `false`.
     pub(crate) fn reserve_incoming(&self, bytes: u64) -> bool {
         let mut queue = self.queue();
         queue.read_peak = queue.read_peak.max(bytes);

@@ -1,4 +1,4 @@
-//! Routes the node's outgoing frames to the send queues of its links.
+//! Routes the outgoing frames of the sync `Node` to the send queues of its connections.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::outbox::{Backpressure, Close, Outbox, Transport};
 use super::Event;
 
-/// The send queues of all open links. The task that owns the node holds this.
+/// The send queues of all open connections. Owned by the task that runs the sync `Node`.
 #[derive(Default)]
 pub struct Outboxes {
     outboxes: BTreeMap<LinkId, Outbox>,
@@ -17,7 +17,8 @@ pub struct Outboxes {
 }
 
 impl Outboxes {
-    /// Tracks opened and closed links. Returns the node's input, and a permit to drop after processing it.
+    /// Adds or removes a send queue if the event opens or closes a connection. Returns the event as an input for
+    /// the sync `Node`, with a memory permit to drop after processing the input.
     pub fn apply(&mut self, event: Event) -> (Input, Option<OwnedSemaphorePermit>) {
         match event {
             Event::Up { link, kind, outbox } => {
@@ -38,7 +39,7 @@ impl Outboxes {
         }
     }
 
-    /// Charges a link's buffers to the user who has logged in on it. Other relays have no limit.
+    /// Counts a connection's buffers towards the memory limit of the user who has logged in on it. Peer relays are exempt.
     pub fn admit(&self, link: LinkId, rights: &Rights) {
         if let Some(outbox) = self.outboxes.get(&link) {
             outbox.charge_to((!rights.relay).then_some(&rights.principal));
@@ -64,7 +65,7 @@ impl Outboxes {
         all.filter(|it| it.transport() == Transport::Quic).count()
     }
 
-    /// Queues a frame. Returns a backpressure input, which the node must receive immediately.
+    /// Queues a frame. If that causes congestion, returns an input that the caller must pass to the sync `Node` immediately.
     pub fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame) -> Option<Input> {
         match self.outboxes.get(&link)?.push((channel, frame)) {
             Backpressure::None => None,

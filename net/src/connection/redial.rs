@@ -25,8 +25,8 @@ impl RedialState {
         }
     }
 
-    /// Records the retry delay if `frame` is a `RATE_LIMITED` error. The transport decodes this error itself,
-    /// because the dialer may reconnect before the node has processed the message.
+    /// Records the relay's retry delay if `frame` is a `RATE_LIMITED` error. The error is decoded here, because the
+    /// client may start to reconnect before the sync `Node` has processed the message.
     pub(crate) fn observe(&self, frame: &[u8]) {
         if frame.first() != Some(&ERROR_TAG) {
             return;
@@ -42,7 +42,7 @@ impl RedialState {
         }
     }
 
-    /// The last wait that the relay asked for.
+    /// The reconnect delay that the relay requested most recently.
     pub(crate) fn wait(&self) -> Duration {
         Duration::from_millis(self.wait_ms.load(Ordering::Relaxed))
     }

@@ -14,13 +14,13 @@ use super::Links;
 
 const CALLBACK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A token is renewed this long before it expires, or halfway through a shorter remaining lifetime.
+/// A token is renewed this long before it expires, but not before half of its remaining lifetime has passed.
 const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
 
-/// The least time between renewals, for a callback that fails or returns a cached token.
+/// The minimum time between renewals. It prevents a busy loop if the callback fails or returns a cached token.
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
 
-/// The renewal period when this device's clock says that the token has already expired.
+/// The time between renewals if the token has already expired according to this device's clock, which may be wrong.
 const RENEWAL_PAUSE_SKEWED: Duration = Duration::from_secs(30);
 
 /// A callback that supplies access tokens.
@@ -40,7 +40,8 @@ impl TokenSource {
         }))
     }
 
-    /// Gives the node a fresh token. Returns its expiry if it is a JWT that has one.
+    /// Fetches a token from the callback and passes it to the sync `Node`. Returns the expiry time if the token is
+    /// a JWT with one.
     pub(crate) async fn refresh(&self, links: &Links) -> Result<Option<Time>, String> {
         let token = timeout(CALLBACK_TIME_MAX, (self.0)())
             .await

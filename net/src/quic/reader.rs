@@ -14,10 +14,10 @@ use tokio::sync::{watch, Semaphore, SemaphorePermit};
 
 use crate::connection::{Event, Links, Outbox, INCOMING_BYTES_MAX};
 
-/// Messages up to this length do not count towards [`LONG_BYTES_MAX`], so every stream can always read one.
+/// Messages up to this length are exempt from the memory limit [`LONG_BYTES_MAX`], so reading them never waits for memory.
 const SHORT_BYTES_MAX: usize = 1 << 10;
 
-/// The budget for partly read long messages. The largest message fits.
+/// The memory limit for all partly received messages longer than `SHORT_BYTES_MAX`. It fits the largest allowed message.
 const LONG_BYTES_MAX: usize = 1 << 20;
 
 /// The most bytes in one read from a stream.
@@ -26,7 +26,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// Progress on the control stream.
 #[derive(Clone, Copy)]
 struct ControlStream {
-    /// The number of control messages passed to the node.
+    /// The number of control stream messages delivered to the sync `Node` so far.
     taken: u64,
     ended: bool,
 }
@@ -97,7 +97,7 @@ impl Links {
                 Ok(Some((bytes, _long))) => (Input::Received { link, bytes }, false),
                 Ok(None) | Err(ReadError::Lost) => break,
                 Err(ReadError::Malformed) => (Input::ReceivedText { link }, true),
-                // The node checks only the length of an oversized message.
+                // Pass on an oversized dummy message. The sync `Node` rejects it by its length, without reading the content.
                 Err(ReadError::TooLong) => {
                     let bytes = vec![0; self.limits.message_bytes + 1];
                     (Input::Received { link, bytes }, true)
@@ -111,13 +111,13 @@ impl Links {
                 _ => 1,
             };
             let acquired = Arc::clone(&self.incoming).acquire_many_owned(weight as u32);
-            let permit = Some(acquired.await.expect("nobody closes the semaphore"));
+            let permit = Some(acquired.await.expect("the semaphore is never closed"));
             let event = Event::Input { input, permit };
             if self.events.send(event).await.is_err() {
                 break;
             }
             if broken {
-                // Framing is lost. Wait for the node to close the link.
+                // Message boundaries are unknown after the error, so stop reading. The sync `Node` will close the connection.
                 std::future::pending::<()>().await;
             }
             if !is_lane {
@@ -158,7 +158,7 @@ impl Links {
         let mut long = None;
         if len > SHORT_BYTES_MAX {
             let acquired = shared.long.acquire_many(len as u32).await;
-            long = Some(acquired.expect("nobody closes the semaphore"));
+            long = Some(acquired.expect("the semaphore is never closed"));
             let held = (LONG_BYTES_MAX - shared.long.available_permits()) as u64;
             if !shared
                 .outbox

@@ -20,10 +20,10 @@ const GATHER_BYTES: usize = 16 << 10;
 /// Messages of at least this length are written without copying.
 const SHARED_BYTES_MIN: usize = 4 << 10;
 
-/// The tag of the message that closes a channel.
+/// The first byte of a `Shut` message, which closes a document's channel.
 const SHUT: u8 = 0x03;
 
-/// Assigns documents to streams.
+/// Assigns documents to QUIC streams.
 ///
 /// A document owns a stream from its first message to its `Shut`, and the next owner's messages follow that `Shut`.
 /// A sender with at most 256 open documents therefore never appears to have more, however streams are
@@ -32,7 +32,7 @@ const SHUT: u8 = 0x03;
 struct Lanes {
     own: BTreeMap<Channel, u16>,
     free: Vec<u16>,
-    /// Set once the streams have run out. A document without its own stream then never gets one.
+    /// Set once all streams have been in use at the same time. From then on, newly opened documents always share streams.
     shared: bool,
 }
 
@@ -47,7 +47,7 @@ impl Default for Lanes {
 }
 
 impl Lanes {
-    /// The stream for a message about a document.
+    /// Returns the index of the stream that must carry `frame`, a message for the document on `channel`.
     fn of(&mut self, channel: Channel, frame: &[u8]) -> usize {
         if let Some(&lane) = self.own.get(&channel) {
             if frame.first() == Some(&SHUT) {
@@ -68,7 +68,7 @@ impl Lanes {
     }
 }
 
-/// A stream for documents.
+/// An outgoing QUIC stream that carries document messages, and its queue.
 #[derive(Default)]
 struct Lane {
     stream: Option<SendStream>,
@@ -219,7 +219,7 @@ impl Writer<'_> {
     }
 }
 
-/// One vectored write. Short messages are copied together, and long ones are shared.
+/// One vectored write. Short messages are copied into one buffer, and long messages are referenced without copying.
 #[derive(Default)]
 struct WriteBatch {
     done: Vec<Bytes>,
@@ -271,13 +271,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_document_owns_its_stream_until_it_is_closed() {
+    fn each_document_keeps_its_own_stream_until_the_document_closes() {
         let mut lanes = Lanes::default();
         let max = u64::from(LANES);
         for channel in 0..max {
             assert_eq!(lanes.of(channel * 1_000, &[2]), channel as usize);
         }
-        // The next document reuses the closed document's stream, so its messages follow that `Shut`.
+        // The next document reuses the closed document's stream, so its messages arrive after the close message (`SHUT`).
         assert_eq!(lanes.of(7_000, &[SHUT, 7]), 7);
         assert_eq!(lanes.of(1, &[2]), 7);
         assert_eq!(lanes.of(1, &[4]), 7);
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn excess_documents_share_streams_and_are_never_reassigned() {
+    fn documents_beyond_the_stream_limit_stay_on_a_shared_stream() {
         let mut lanes = Lanes::default();
         let max = u64::from(LANES);
         for channel in 1..=max {

@@ -31,7 +31,8 @@ pub fn unix_nanos() -> u64 {
     u64::try_from(since_epoch().as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Advances `last` by `passed`. A time ahead of the system clock runs an eighth slower until the clock catches up.
+/// Returns `last` advanced by `passed`, and at least the system time `clock`. While the result is ahead of `clock`,
+/// it advances at 7/8 speed, so that the system clock catches up.
 fn advance(last: Duration, passed: Duration, clock: Duration) -> Duration {
     clock.max(last + passed / 8 * 7)
 }

@@ -9,7 +9,7 @@ pub fn variable(path: &Path) -> Option<&str> {
     path.to_str()?.strip_prefix("env:")
 }
 
-/// The text at `path`, without a byte order mark or surrounding whitespace. Errors never quote it.
+/// Reads the secret at `path`, without a byte order mark or surrounding whitespace. Errors never quote the secret.
 ///
 /// # Errors
 /// If the file cannot be read or decoded, or the variable is unset.

@@ -91,7 +91,7 @@ pub fn read_file_within(path: &Path, limit_mib: u32) -> io::Result<Vec<u8>> {
 pub fn read_within(input: impl Read, limit_mib: u32) -> io::Result<Vec<u8>> {
     let (mut input, mut bytes) = (input.take(u64::from(limit_mib) << 20), Vec::new());
     input.read_to_end(&mut bytes)?;
-    // The excess is not buffered, because one more byte would double the buffer.
+    // Check for one byte beyond the limit without storing it, because appending it would double the buffer's capacity.
     input.set_limit(1);
     let excess = io::copy(&mut input, &mut io::sink())?;
     check_size(bytes.len() as u64 + excess, limit_mib)?;
@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_supported_encoding_gives_the_same_text() {
+    fn utf8_and_utf16_decode_to_the_same_text() {
         let text = "name = \"Zoë 🌊\"\r\n";
         for saved in [text.to_owned(), format!("\u{feff}{text}")] {
             let little: Vec<u8> = saved.encode_utf16().flat_map(u16::to_le_bytes).collect();
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_is_read_up_to_its_limit() {
+    fn input_at_the_size_limit_is_read_and_longer_input_fails() {
         let whole = read_within(io::repeat(b'a').take(1 << 20), 1);
         assert_eq!(whole.expect("at the limit").len(), 1 << 20);
         let error = read_within(io::repeat(b'a'), 1).expect_err("endless");
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_the_encoding() {
+    fn decoding_errors_identify_the_encoding() {
         assert_eq!(decode(b"a\nZo\xeb"), Err(EncodingError::Utf8 { line: 2 }));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(EncodingError::Utf16));
         assert_eq!(decode(b"\xff\xfe\0\xd8"), Err(EncodingError::Utf16));

@@ -1,4 +1,4 @@
-//! Charges the WebSocket library's read buffer to a link's user.
+//! Counts the WebSocket library's read buffer towards the memory limit of the connection's user.
 //!
 //! The library allocates a frame's announced length as soon as it has read the header, and keeps that
 //! buffer for the life of the connection. This wrapper sees each header first.
@@ -15,7 +15,7 @@ use crate::connection::Outbox;
 
 const HEADER_BYTES_MAX: usize = 14;
 
-/// A stream that stops reading, and closes its link, when a message does not fit the user's buffers.
+/// A stream wrapper that stops reading and closes the connection when an incoming message would exceed a memory limit.
 pub(super) struct Metered<S> {
     stream: S,
     outbox: Outbox,
@@ -26,7 +26,7 @@ pub(super) struct Metered<S> {
 /// Finds the frame headers in a byte stream.
 #[derive(Default)]
 struct FrameScanner {
-    /// The library refuses longer frames without allocating them.
+    /// The maximum frame length. The WebSocket library rejects longer frames without allocating memory for them.
     frame_bytes_max: u64,
     header: [u8; HEADER_BYTES_MAX],
     header_len: usize,
@@ -37,7 +37,7 @@ struct FrameScanner {
 }
 
 impl FrameScanner {
-    /// Updates `peak`, the most memory that any message so far has needed.
+    /// Scans received bytes for frame headers, and updates `peak`: the most memory that any message has needed so far.
     fn scan(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             if self.payload_left > 0 {
@@ -62,14 +62,14 @@ impl FrameScanner {
                     self.header_len += added;
                     return;
                 }
-                // The library closes the connection for the same error.
+                // Stop at an invalid header. The WebSocket library will fail on the same header and close the connection.
                 Err(_) => return,
             }
         }
     }
 
     fn count(&mut self, len: u64, is_final: bool) {
-        // Fragments are copied to a second buffer, which grows by doubling.
+        // The WebSocket library copies fragments to a second buffer that grows by doubling, so they count twice.
         let is_fragment = !is_final || self.fragments > 0;
         let collected = if is_fragment { self.fragments + len } else { 0 };
         self.peak = self.peak.max(len + 2 * collected);
@@ -109,7 +109,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Metered<S> {
             self.is_refused = true;
             buffer.set_filled(start);
         }
-        // The link is closing, and its timer ends this read.
+        // The connection is closing, so never complete this read. The close timeout cancels it.
         Poll::Pending
     }
 }
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_found_at_every_read_size() {
+    fn frame_headers_are_parsed_when_split_across_reads() {
         let data =
             |len, kind, is_final| Frame::message(vec![0x82; len], OpCode::Data(kind), is_final);
         let mut stream = Vec::new();
@@ -153,7 +153,9 @@ mod tests {
             data(90_000, Data::Binary, true),
         ] {
             frame.header_mut().mask = Some([1, 2, 3, 4]);
-            frame.format(&mut stream).expect("a vector has room");
+            frame
+                .format(&mut stream)
+                .expect("writing to a vector cannot fail");
         }
         for read_size in [1, 2, 5, 13, 4096] {
             let mut scanner = FrameScanner {

@@ -1,4 +1,4 @@
-//! Sublinks: further links on an accepted WebSocket, which let the tabs of a browser share one connection.
+//! Multiplexes logical connections (*sublinks*) over one accepted WebSocket, so that a browser's tabs can share it.
 //!
 //! The node sees each sublink as an ordinary link, with its own handshake, login and limits. All sublinks end with the
 //! connection. docs/reference/protocol.md specifies the frames.
@@ -23,7 +23,7 @@ const ATTACH: u8 = 0x80;
 const CARRY: u8 = 0x81;
 const DETACH: u8 = 0x82;
 
-/// The most sublinks on one connection at a time.
+/// The maximum number of logical connections (sublinks) multiplexed over one WebSocket at a time.
 const SUBLINKS_MAX: usize = 64;
 
 #[derive(Clone)]
@@ -37,15 +37,15 @@ pub(super) struct Sublink {
 #[derive(Default)]
 struct State {
     open: Vec<Sublink>,
-    /// The highest number attached so far. Numbers ascend, so a late frame cannot reach another sublink.
+    /// The highest sublink number opened so far. Numbers are never reused, so a late frame cannot reach the wrong sublink.
     last: u16,
 }
 
-/// The sublinks of one connection.
+/// The logical connections (sublinks) multiplexed over one WebSocket.
 #[derive(Default)]
 pub(super) struct Sublinks {
     state: Mutex<State>,
-    /// Wakes the writer, so that it also waits for the outbox of a new sublink.
+    /// Wakes the writer task when a sublink is added, so that the task also polls the new send queue.
     writer: AtomicWaker,
 }
 
@@ -70,7 +70,7 @@ impl Sublinks {
             let has_room = state.open.len() < SUBLINKS_MAX;
             (number > state.last, has_room, sublink.cloned())
         };
-        // A frame for a sublink that has ended may have crossed the relay's `DETACH`.
+        // Frames for a closed sublink are ignored: the client may have sent them before it received the relay's `DETACH`.
         match (tag, is_new, message) {
             (CARRY, false, _) => return Some((sublink?.link, frame.slice(3..))),
             (ATTACH, true, []) if has_room => Box::pin(self.attach(links, number, address)).await?,
@@ -81,7 +81,8 @@ impl Sublinks {
     }
 
     async fn attach(&self, links: &Links, number: u16, address: Option<IpAddr>) -> Option<()> {
-        // The sublink is recorded before the next await, so that it is ended even if this future is dropped.
+        // The new sublink is added to `state.open` with no await after `begin` completes, so `end_all` closes it
+        // even if this future is dropped.
         let begun = links.begin(
             LinkKind::Down,
             None,
@@ -103,7 +104,7 @@ impl Sublinks {
         links.input(Input::Address { link, address }).await
     }
 
-    /// Waits until some sublinks have something to write.
+    /// Waits until at least one multiplexed connection (sublink) has frames to write.
     pub(super) fn next(&self) -> impl Future<Output = Vec<(Sublink, Next)>> + '_ {
         poll_fn(|context| {
             self.writer.register(context.waker());
@@ -153,7 +154,7 @@ impl Sublinks {
         sink.flush().await.ok()
     }
 
-    /// Ends the remaining sublinks of a closed connection.
+    /// Closes the logical connections (sublinks) that were still open when the WebSocket closed.
     pub(super) async fn end_all(&self, links: &Links) {
         let open = self.state().open.clone();
         for sublink in &open {
@@ -191,7 +192,7 @@ mod tests {
     use super::*;
     use crate::connection::{Event, Outboxes};
 
-    /// An accepted connection: the client's end of the socket, and the node's end of the links.
+    /// An accepted test connection: the client's WebSocket, and the relay side's event queue and send queues.
     struct Connection {
         client: WebSocketStream<DuplexStream>,
         events: Receiver<Event>,
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn sublinks_carry_messages_and_end_separately() {
+    async fn multiplexed_connections_deliver_messages_and_close_independently() {
         let (mut it, carrier) = Connection::accept().await;
         let [first, second, third] = [it.attach(1).await, it.attach(2).await, it.attach(3).await];
         it.send(&[CARRY, 2, 0, 7, 8]).await;
@@ -281,7 +282,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_congested_sublink_reports_when_it_has_drained() {
+    async fn congested_multiplexed_connection_reports_when_its_queue_drains() {
         let (mut it, _) = Connection::accept().await;
         let sublink = it.attach(1).await;
         let frame = vec![0; Limits::default().backlog_bytes + 1];
@@ -292,7 +293,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn invalid_sublink_frames_go_to_the_carrier() {
+    async fn invalid_multiplex_frames_are_passed_to_the_outer_connection() {
         let (mut it, carrier) = Connection::accept().await;
         it.attach(1).await;
         let (reused, unknown, trailing) = ([ATTACH, 1, 0], [CARRY, 2, 0, 7], [ATTACH, 2, 0, 7]);
