@@ -18,17 +18,17 @@ use self::catch_up::{Builder, CatchUp};
 /// deltas instead of the whole state.
 pub const TAIL_RECORDS: u64 = 64;
 
-/// The size limit of the unmerged tail. Without it, a new client would download every recent version of a large
-/// value.
+/// The size limit for the recent records that a checkpoint leaves unmerged. Without it, a new client would download
+/// every recent version of a large value.
 const TAIL_BYTES: usize = 256 << 10;
 
 /// The number of records since the last checkpoint above which a log can be due for another.
 pub const CHECKPOINT_RECORDS: u64 = 1024;
 
-/// The same threshold in bytes.
+/// The number of bytes appended since the last checkpoint above which a log can be due for another.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
 
-/// The byte threshold for a log of few records. Large pastes do not shrink when merged.
+/// Replaces `CHECKPOINT_BYTES` for a log with few records. It is higher because merging does not shrink a few large pastes.
 const CHECKPOINT_BYTES_OF_FEW: u64 = 4 << 20;
 
 /// A log with more records than this is always due, because loading it takes one merge per record.
@@ -37,8 +37,8 @@ const CHECKPOINT_RECORDS_MAX: u64 = 16 << 10;
 /// The estimated size of a record in addition to its delta.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
 
-/// Whether a log needs a checkpoint. `records` and `bytes` count the appends since the last checkpoint. They must add a
-/// quarter of that checkpoint's size, or slow typing would rewrite a large document again and again.
+/// Whether a log needs a checkpoint. `records` and `bytes` count the appends since the last checkpoint. The appends must normally
+/// exceed a quarter of that checkpoint's size, or slow typing would rewrite a large document again and again.
 pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     let long = records > CHECKPOINT_RECORDS
         || (bytes > CHECKPOINT_BYTES && records > 2 * TAIL_RECORDS)
@@ -47,7 +47,7 @@ pub(crate) fn is_due(records: u64, bytes: u64, checkpoint_bytes: u64) -> bool {
     (long && grown) || records > CHECKPOINT_RECORDS_MAX
 }
 
-/// The size with which a record counts towards [`Stored::bytes`](crate::Stored::bytes).
+/// The number of bytes that a record adds to its document's size, [`Stored::bytes`](crate::Stored::bytes).
 pub(crate) fn record_bytes(record: &[u8]) -> u64 {
     let delta = CatchUp::read(record).delta;
     (record.len() - delta.len()) as u64 + driftwood_sync::counted_bytes(delta)
@@ -58,7 +58,7 @@ pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
     at > 1 && Delta::is_erasing(delta)
 }
 
-/// How many of the newest deltas stay unmerged. The tail starts after the last erasure.
+/// How many of the newest deltas a checkpoint leaves unmerged. A delta that erases content, and all before it, are always merged.
 pub(crate) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usize {
     let mut sum = 0;
     let newest = deltas.rev().take(TAIL_RECORDS as usize);
@@ -90,7 +90,7 @@ pub(crate) fn document<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Do
     replay(log, |_, _| {})
 }
 
-/// Merges records into a checkpoint: their state and its catch-up deltas.
+/// Merges records into a checkpoint: the full state, plus catch-up deltas for readers that are only slightly behind.
 pub(crate) fn merge<'a>(
     log: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<StoredDelta, &'static str> {
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_delta_needs_the_tombstones_of_a_checkpoint() -> anyhow::Result<()> {
+    fn checkpoint_keeps_tombstones_so_that_late_deltas_still_merge() -> anyhow::Result<()> {
         let [mut ann, mut ben] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         ann.edit(0).text("t").insert(0, "abc")?;
         let typed = ann.edit(0).commit_encoded();

@@ -35,13 +35,13 @@ pub struct Stored {
     pub name: DocumentName,
     /// The join of the versions of all appended deltas.
     pub version: VersionVector,
-    /// The size of its log, including the checkpoint. Highly compressed records count more than their length; see
-    /// [`counted_bytes`](driftwood_sync::counted_bytes).
+    /// The size of the document's log, including the checkpoint. Highly compressed records count as more than their
+    /// length; see [`counted_bytes`](driftwood_sync::counted_bytes).
     pub bytes: u64,
     /// Whether one of its records is corrupt. Operations on the document then fail with [`StoreError::Corrupt`],
     /// except appends if [`Store::begins_anew`] is true.
     pub damaged: bool,
-    /// Whether it was restarted after corruption and has not yet regained its earlier version.
+    /// Whether the document was given a new, empty log after corruption, and has not yet regained its earlier version.
     pub healing: bool,
 }
 
@@ -134,12 +134,12 @@ pub trait Store: Send + Sync {
     /// When the store cannot be read.
     fn owners(&self) -> Result<Vec<Owner>, StoreError>;
 
-    /// Whether an append restarts a corrupt document with an empty log. The old records stay on disk.
+    /// Whether appending to a corrupt document starts a new, empty log for it instead of failing. The old records stay on disk.
     fn begins_anew(&self) -> bool {
         false
     }
 
-    /// Stores a document's purge record, replacing any earlier one.
+    /// Stores the record that a document was purged (permanently deleted), replacing any earlier record for that document.
     ///
     /// # Errors
     /// Always fatal.

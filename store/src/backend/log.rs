@@ -60,16 +60,17 @@ pub struct LogStore {
     documents: RwLock<Documents>,
     owners: Mutex<BTreeMap<(u32, u64), Indexed<Binding>>>,
     marks: Mutex<BTreeMap<PurgeId, Indexed<Purged>>>,
-    /// The numbers of purged documents. They are never reused.
+    /// The internal numbers (IDs) of purged documents. These numbers are never reused.
     gone: Mutex<BTreeSet<u32>>,
     due: Mutex<BTreeSet<DocumentName>>,
-    /// Also serializes checkpoints and compaction, which hold whole documents in memory.
+    /// The on-disk index. Its lock is also the maintenance lock: it serializes checkpoints and compaction, which
+    /// hold whole documents in memory.
     index: Mutex<Index>,
     /// The log position up to which the index is current.
     indexed: AtomicU64,
     /// Whether the index needs an update although the log may not have grown, because a document was marked corrupt.
     stale: AtomicBool,
-    /// Compaction is pointless until the log reaches this length.
+    /// After compaction finds no segment to compact, it is not retried until the log reaches this length.
     gave_up: AtomicU64,
     /// The bytes that may still be written before free space is checked again.
     room: AtomicU64,
@@ -178,7 +179,8 @@ impl LogStore {
         Ok(store)
     }
 
-    /// Adds records that have become readable again to the restarted document, if there is one.
+    /// Handles a corrupt log that has become readable again. If its document was given a new log in the meantime,
+    /// appends the recovered deltas to that new log.
     fn merge_recovered(&self, entry: &Entry, contents: Contents) -> Result<(), StoreError> {
         let Some(current) = self.entry(&entry.name) else {
             return Ok(());
@@ -202,7 +204,7 @@ impl LogStore {
         documents.by_name.get(document).map(Arc::clone)
     }
 
-    /// Returns the document, restarting it if it is corrupt.
+    /// Returns the document's entry. Creates one with an empty log if the document is unknown or corrupt.
     fn intact_or_new(&self, document: &DocumentName) -> Arc<Entry> {
         if let Some(entry) = self.entry(document).filter(|entry| entry.is_intact()) {
             return entry;
@@ -332,7 +334,7 @@ impl Store for LogStore {
         };
         let (place, _) = self.log.append(&record)?;
         let Payload::Delta(delta) = &record.payload else {
-            unreachable!("it was made so");
+            unreachable!("the record was built with this payload above");
         };
         head.append(place, delta);
         let due = head.is_due();
@@ -487,7 +489,7 @@ impl Store for LogStore {
     }
 }
 
-/// The entries of `to` that are ahead of `held`.
+/// Returns the version vector entries of `to` that are ahead of `held`, or all of `to` if none is ahead.
 fn version_diff(to: &VersionVector, held: &VersionVector) -> VersionVector {
     let news = |(replica, seq): &(ReplicaId, u64)| held.get(*replica) < *seq;
     let news: VersionVector = to.iter().filter(news).collect();

@@ -45,7 +45,7 @@ const IDLE_TIME: Duration = Duration::from_secs(10);
 /// The pause before a request asks the pool again, after the server has refused a further connection.
 const REFUSED_PAUSE: Duration = Duration::from_millis(100);
 
-/// How every statement makes its commit durable.
+/// The SQL call that statements include to make their commit durable.
 const DURABLY: &str = "driftwood.durably()";
 
 /// Used instead of [`DURABLY`] if [`DatabaseSettings::ignore_fsync`] is set. Each statement repeats the setting,
@@ -103,7 +103,7 @@ impl Database {
         self.pool.manager().to_string()
     }
 
-    /// The settings that it was opened with.
+    /// The settings that this database was opened with.
     pub fn settings(&self) -> DatabaseSettings {
         self.settings
     }
@@ -146,19 +146,20 @@ impl Database {
         let connection = self.connection().await?;
         let result = timeout(limit, connection.client.query_typed(&sql, params)).await;
         let problem = match result {
-            // A cancelled wait for the standby reports success with a warning.
+            // If the wait for the synchronous standby is cancelled, PostgreSQL reports success with only a warning.
+            // Treat that as a failure.
             Ok(Ok(_)) if connection.was_cut_short.load(Ordering::Relaxed) => {
                 "the wait for the synchronous standby was cancelled".to_owned()
             }
             Ok(Ok(rows)) => return Ok(rows),
             Ok(Err(error)) => describe(&error),
             Err(_) => {
-                // Otherwise the server would keep the statement's locks and its connection slot.
+                // Cancel the timed-out statement, or the server would keep its locks and its connection slot.
                 self.pool.manager().cancel(&connection);
                 format!("no answer within {limit:?}")
             }
         };
-        // After a failover the other connections lead to the wrong server too.
+        // Discard all pooled connections: if a failover caused the error, they all lead to the old primary.
         drop(Object::take(connection));
         self.pool.retain(|_, _| false);
         Err(StoreError::Unavailable(problem))
@@ -172,7 +173,8 @@ impl Database {
                     Ok(connection) => return Some(connection),
                     Err(PoolError::Backend(failure)) => {
                         problem = failure.problem;
-                        // A server at its connection limit still serves the connections that the pool has.
+                        // If the server refused because of its connection limit, retry: one of the pool's existing
+                        // connections may become free.
                         if !failure.was_refused || self.pool.status().size == 0 {
                             return None;
                         }
@@ -190,7 +192,7 @@ impl Database {
     }
 }
 
-/// Runs until the pool is dropped.
+/// Periodically closes idle connections, until the pool is dropped.
 async fn close_idle_connections(pool: WeakPool<Endpoint>) {
     loop {
         sleep(IDLE_TIME / 4).await;
@@ -201,7 +203,8 @@ async fn close_idle_connections(pool: WeakPool<Endpoint>) {
     }
 }
 
-/// PostgreSQL has no unsigned integers. IDs, stamps and digests keep their bits, and counts stay small.
+/// Casts to `i64`, because PostgreSQL has no unsigned integers. IDs, stamps and digests keep their bit pattern, and
+/// counts are too small to turn negative.
 fn signed(number: u64) -> i64 {
     number.cast_signed()
 }

@@ -33,7 +33,7 @@ const FILE: &str = "documents.redb";
 /// Free space is checked after this many bytes, and after each flush.
 const SPACE_CHECK_BYTES: u64 = 4 << 20;
 
-/// The space reserved per write for the pages that even a small record rewrites.
+/// The extra disk space reserved per write, because redb rewrites whole B-tree pages even for a small record.
 const WRITE_BYTES_MORE: u64 = 16 << 10;
 
 /// A [`Store`] backed by a redb database in a folder. Only one process can have it open.
@@ -49,7 +49,7 @@ pub struct RedbStore {
     unwritten: Mutex<BTreeMap<u32, Arc<Entry>>>,
     /// Serializes write transactions.
     writing: Mutex<()>,
-    /// Held during a checkpoint, which relies on the state it read staying in place.
+    /// Held during a checkpoint, so that the stored state does not change between reading and replacing it.
     merging: Mutex<()>,
     room: Mutex<u64>,
     /// The folder, and the free bytes to reserve on its disk.
@@ -78,10 +78,10 @@ struct Entry {
 #[derive(Default)]
 struct State {
     head: Head,
-    /// The newest records, up to `head.last`, that are not in a table yet.
+    /// The newest records, up to `head.last`, which are buffered in memory until the next flush.
     waiting: Vec<StoredDelta>,
     damaged: Option<&'static str>,
-    /// Whether it was purged.
+    /// Whether the document was purged.
     gone: bool,
 }
 
@@ -486,7 +486,7 @@ impl Store for RedbStore {
     }
 
     fn tidy(&self) -> Result<(), StoreError> {
-        // Finish a scrub that was interrupted when the process stopped.
+        // Finish removing purged data from the file, in case the process stopped in the middle of that.
         self.scrub().map(drop)
     }
 

@@ -31,7 +31,7 @@ use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::{forces_checkpoint, tail};
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
-/// A new head is written after this many records.
+/// A document's metadata is saved after this many records, so that start-up can skip those records.
 const HEAD_RECORDS: u64 = 64;
 
 /// Free space is checked after this many bytes.
@@ -170,7 +170,7 @@ impl SledStore {
         Ok(entry)
     }
 
-    /// Writes the document's metadata under a new key, and removes the previous head.
+    /// Writes the document's metadata to the `heads` tree under a new key, and removes the previous entry.
     fn write_head(&self, number: u32, state: &mut State) -> Result<(), StoreError> {
         let key = state.next_head_key(number);
         if state.head_key == Some(key) {
@@ -373,7 +373,7 @@ impl Store for SledStore {
         self.log.write(place(upto, true), &whole.to, &whole.bytes)?;
         self.flush()?;
         {
-            // Readers that began at the old checkpoint finish first.
+            // Wait for reads that started from the old checkpoint to finish.
             let _switch = entry.gate.write().unwrap_or_else(PoisonError::into_inner);
             let mut state = lock(&entry.state);
             state.checkpoint = upto;

@@ -86,7 +86,7 @@ pub enum StoreError {
         /// The folder's original path.
         path: PathBuf,
     },
-    /// The backend's files are corrupt. Peers and clients can refill a new folder.
+    /// The backend's files are corrupt. A relay with a new, empty folder gets the documents back from peers and clients.
     #[error("the store in {} is damaged: {reason}; move the folder away to start with an empty one", .path.display())]
     Damaged {
         /// The folder.

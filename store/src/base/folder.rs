@@ -21,13 +21,13 @@ const FORMAT_PREFIX: &str = "driftwood-store ";
 /// The lock file.
 const LOCK: &str = "LOCK";
 
-/// Exists while a restore or migration is in progress.
+/// The name of a marker file that exists while a restore or migration is in progress.
 const UNFINISHED: &str = "UNFINISHED";
 
-/// Holds the relay ID.
+/// The name of the file that holds the relay ID.
 const RELAY: &str = "relay-id";
 
-/// The subfolder with the log's index. It holds no data of its own.
+/// The subfolder that holds the log's index. The index can always be rebuilt from the log.
 pub(crate) const INDEX: &str = "index";
 
 /// The newest format that this program knows.
@@ -50,7 +50,7 @@ pub enum Kind {
 impl Kind {
     const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
 
-    /// The current format number, and the earlier one without catch-up deltas.
+    /// The backend's current format number, and its earlier one, whose checkpoints hold only a state and no catch-up deltas.
     fn formats(self) -> [u8; 2] {
         match self {
             Self::Sled => [1, 1],
@@ -206,7 +206,7 @@ pub fn relay_id(path: &Path) -> std::io::Result<RelayId> {
     Ok(relay)
 }
 
-/// Copies the relay ID to another folder. Peers wait for purge confirmations under that ID.
+/// Copies the relay ID to another folder. The ID must be kept, because peer relays wait for that ID to confirm document purges.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -263,7 +263,7 @@ impl FolderLock {
         let gone = |error: std::io::Error| {
             matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory)
         };
-        // The path alone is not enough: a new folder may have replaced the deleted one.
+        // Check the open lock file as well as its path, because a new folder may have replaced the deleted one.
         if there.is_err_and(gone) || (self.reports_deletion && is_deleted(&self.file)) {
             return Err(StoreError::Gone {
                 path: self.folder.clone(),
@@ -287,7 +287,7 @@ fn is_deleted(file: &File) -> bool {
     file.metadata().is_ok_and(|meta| meta.nlink() == 0)
 }
 
-/// On other platforms, an open file cannot be deleted.
+/// Always `false`, because an open file cannot be deleted on non-Unix platforms.
 #[cfg(not(unix))]
 fn is_deleted(_: &File) -> bool {
     false
@@ -322,7 +322,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_root_of_a_new_volume_counts_as_empty() -> Result<(), StoreError> {
+    fn folder_with_only_system_files_counts_as_empty() -> Result<(), StoreError> {
         for kind in [
             Kind::Log,
             #[cfg(feature = "redb")]

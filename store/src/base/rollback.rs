@@ -37,7 +37,7 @@ pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
         }
     }
     let mut file = replace(folder, &format!("{detected_ms}\n"))?;
-    // On Windows, renaming a file can change its creation time.
+    // Append the creation time only after the rename, because on Windows a rename can change it.
     file.write_all(format!("{}\n", identity(&path)?).as_bytes())?;
     file.sync_all()?;
     Ok((detected_ms > 0).then(|| Time::from_millis(detected_ms)))
@@ -61,7 +61,7 @@ fn replace(folder: &Path, text: &str) -> io::Result<File> {
     Ok(file)
 }
 
-/// A file's creation time. The inode number is only the fallback, because file systems reuse it.
+/// Identifies a file by its creation time. The inode number is only a fallback, because file systems reuse inode numbers.
 fn identity(path: &Path) -> io::Result<String> {
     let metadata = fs::metadata(path)?;
     let created = metadata.created().ok();
@@ -84,15 +84,16 @@ mod tests {
         detected.expect("writable").map(Time::as_millis)
     }
 
-    /// File times advance in steps of some milliseconds.
+    /// Waits until a new file gets a later creation time than the identity file. File times advance in steps of
+    /// several milliseconds.
     fn wait_for_a_new_file_time(folder: &Path) {
-        let old = identity(&folder.join(IDENTITY)).expect("it exists");
+        let old = identity(&folder.join(IDENTITY)).expect("the file exists");
         let probe = || tempfile::NamedTempFile::new_in(folder).expect("writable");
-        while identity(probe().path()).expect("it exists") == old {}
+        while identity(probe().path()).expect("the file exists") == old {}
     }
 
     #[test]
-    fn restarts_moves_and_interrupted_checks_are_not_rollbacks() -> io::Result<()> {
+    fn restart_folder_move_or_interrupted_check_reports_no_rollback() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let (first, moved) = (root.path().join("first"), root.path().join("moved"));
         fs::create_dir(&first)?;
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_and_a_restore_are_detected_once() -> io::Result<()> {
+    fn copied_or_restored_folder_is_detected_as_one_rollback() -> io::Result<()> {
         let (original, copy) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let (original, copy) = (original.path(), copy.path());
         detect(original, 1);

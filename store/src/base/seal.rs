@@ -27,7 +27,7 @@ pub(crate) fn seal(key: &[u8], body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Verifies a sealed value against its key, and returns the body.
+/// Verifies a stored value's checksum, which also covers its key, and returns the body.
 pub(crate) fn unseal<'a>(key: &[u8], bytes: &'a [u8]) -> Result<&'a [u8], Fault> {
     let (format, rest) = bytes.split_first().ok_or(Fault::Torn)?;
     if *format != FORMAT {

@@ -15,31 +15,31 @@ use driftwood_crdt::{DecodeError, Delta, Doc, VersionVector};
 /// Marks a checkpoint with catch-up deltas. No delta begins with this byte.
 const CATCH_UP_TAG: u8 = 0x3f;
 
-/// The maximum number of records in a span.
+/// The maximum number of log records that one catch-up delta summarizes.
 const SPAN_RECORDS: usize = 128;
 
-/// A span also ends at this size.
+/// A catch-up delta is also completed once the log records that it summarizes reach this size.
 const SPAN_BYTES: usize = 16 << 10;
 
-/// Catch-up deltas take at most the state's size divided by this.
+/// A checkpoint's catch-up deltas may take at most `1 / SHARE` of the size of its full state.
 const SHARE: usize = 4;
 
-/// The limit on their total size.
+/// The maximum total size of a checkpoint's catch-up deltas.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The limit on their number.
+/// The maximum number of catch-up deltas in a checkpoint.
 const COUNT_MAX: usize = 1024;
 
 /// A log record, split into its catch-up deltas, if any, and its main delta.
 pub(crate) struct CatchUp<'a> {
-    /// Each span's version entries and delta, oldest first.
+    /// The catch-up deltas, oldest first, each with the version vector entries that it advances.
     spans: Vec<(VersionVector, &'a [u8])>,
     /// The state of a checkpoint, or the whole record if it has no catch-up deltas.
     pub(crate) delta: &'a [u8],
 }
 
 impl<'a> CatchUp<'a> {
-    /// Treats malformed bytes as a plain delta, so that the merge reports them.
+    /// Parses a log record. Malformed bytes are treated as a plain delta, so that merging them reports the error.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
         let catch_up = bytes.strip_prefix(&[CATCH_UP_TAG]);
         let catch_up = catch_up.and_then(|rest| Self::read_parts(&mut Reader::new(rest)).ok());
@@ -57,7 +57,8 @@ impl<'a> CatchUp<'a> {
         Ok(Self { spans, delta })
     }
 
-    /// The deltas from `held` to the state, if the spans reach back that far.
+    /// The catch-up deltas that bring a reader from version `held` to the checkpoint's state; `None` if `held` is
+    /// too old for them.
     pub(crate) fn from(&self, held: &VersionVector) -> Option<Vec<&'a [u8]>> {
         let range = self.spans.iter().filter(|(to, _)| !held.includes(to));
         let range: Vec<&[u8]> = range.map(|&(_, delta)| delta).collect();
@@ -71,7 +72,7 @@ impl<'a> CatchUp<'a> {
 pub(crate) struct Builder {
     spans: VecDeque<(VersionVector, Vec<u8>)>,
     bytes: usize,
-    /// The version at which the open span starts. The next two fields count the records merged since.
+    /// The version at which the next catch-up delta starts. The next two fields count the records and bytes merged since then.
     start: VersionVector,
     stretch_records: usize,
     stretch_bytes: usize,
@@ -81,7 +82,8 @@ impl Builder {
     /// Accounts for a record that has just been merged into `doc`.
     pub(crate) fn note(&mut self, doc: &Doc, record: &CatchUp<'_>) {
         if self.start.is_empty() {
-            // The first record starts no span. It is a checkpoint, or a delta that only an empty reader lacks.
+            // The first record needs no catch-up delta: it is a checkpoint, or a delta that only an empty reader
+            // lacks. Keep the catch-up deltas that it already has.
             for (to, delta) in &record.spans {
                 self.push(to.clone(), delta.to_vec());
             }
@@ -107,7 +109,8 @@ impl Builder {
             return;
         }
         if is_long || !doc.remembers_removals_since(&start) {
-            // Spans must be contiguous, so skipping this one makes the earlier ones useless.
+            // No catch-up delta can be built for these records. Drop the earlier ones too, because the sequence
+            // must have no gaps.
             return self.clear();
         }
         self.push(to, doc.encode_since(&start));
@@ -123,10 +126,13 @@ impl Builder {
         self.keep(0);
     }
 
-    /// Drops the oldest spans until the rest fit in `bytes_max`.
+    /// Drops the oldest catch-up deltas until the rest fit in `bytes_max` and `COUNT_MAX`.
     fn keep(&mut self, bytes_max: usize) {
         while self.bytes > bytes_max || self.spans.len() > COUNT_MAX {
-            let (_, delta) = self.spans.pop_front().expect("bytes are of bridges");
+            let (_, delta) = self
+                .spans
+                .pop_front()
+                .expect("a limit is exceeded only if a delta is stored");
             self.bytes -= delta.len();
         }
     }
@@ -155,9 +161,9 @@ impl Builder {
 mod tests {
     use super::*;
 
-    /// Otherwise a client could craft a delta that the store parses as catch-up deltas.
+    /// If a valid delta could start with the tag, a client could craft one that the store parses as catch-up deltas.
     #[test]
-    fn no_delta_starts_with_the_catch_up_tag() {
+    fn delta_starting_with_the_catch_up_tag_fails_to_decode() {
         let error = Delta::decode(&[CATCH_UP_TAG, 0, 0, 0, 0, 0, 0]).expect_err("not a delta");
         assert_eq!((error.offset(), error.reason()), (1, "unknown format"));
     }

@@ -32,7 +32,7 @@ impl Compaction {
         Ok(piece)
     }
 
-    /// Whether a checkpoint gets smaller even without new records.
+    /// Whether this kind of compaction would shrink `checkpoint` even without new records, by dropping its catch-up deltas.
     pub(crate) fn shrinks(self, checkpoint: Option<&StoredDelta>) -> bool {
         self == Self::Full
             && checkpoint.is_some_and(|it| CatchUp::read(&it.bytes).delta.len() < it.bytes.len())

@@ -55,7 +55,8 @@ impl<'a> MissingDeltas<'a> {
             return self.push(record.into());
         }
         let deltas = catch_up.from(self.held);
-        // Add all of them even beyond the size limit, because a second request would read the whole checkpoint again.
+        // Add all the deltas needed from this checkpoint, even beyond the size limit. A second request would have
+        // to read the whole checkpoint again.
         for delta in deltas.unwrap_or_else(|| vec![catch_up.delta]) {
             self.push(delta.into());
         }

@@ -19,7 +19,7 @@ pub(crate) struct Acknowledged {
     pub(crate) gone: Vec<(DocumentName, driftwood_crdt::ReplicaId)>,
 }
 
-/// The entries of the index table, which is simulated as one atomic write.
+/// The entries of the log's index. The simulation treats each index update as one atomic write.
 pub(crate) type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 #[derive(Clone)]
@@ -176,11 +176,11 @@ pub(crate) struct Image {
 /// What a power loss does to unsynced writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
-    /// All are lost.
+    /// All unsynced writes are lost.
     All,
-    /// All survive.
+    /// All unsynced writes survive.
     None,
-    /// A random subset survives, regardless of order.
+    /// A random subset of the unsynced writes survives, regardless of their order.
     Writes,
     /// Random sectors survive. The others keep their old content, or are zero if the file grew.
     Sectors,
@@ -297,7 +297,7 @@ impl DurableState {
             }
             files.insert(name, content);
         }
-        // The newest table, an older one, or none.
+        // After the power loss, the index is at its newest state, at an older state, or missing.
         let table = match rng.roll(4) {
             0 => None,
             1 if !self.tables.is_empty() => {

@@ -203,8 +203,8 @@ fn rounds() -> u64 {
     rounds.and_then(|text| text.parse().ok()).unwrap_or(1)
 }
 
-/// Simulates a power loss after every disk operation of a workload of `steps` steps. One image in `again_every` gets a
-/// second power loss during or after its recovery. Returns the number of images checked.
+/// Simulates a power loss after every disk operation of a workload of `steps` steps. One in every `again_every`
+/// disk images gets a second power loss during or after its recovery. Returns the number of images checked.
 pub(crate) fn cut_at_every_moment(open: Open, steps: u64, again_every: u64) -> u64 {
     let mut images = 0;
     for round in 0..rounds() {

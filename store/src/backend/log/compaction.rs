@@ -16,13 +16,13 @@ use crate::checkpoint;
 use crate::checkpoint::job::Compaction;
 use crate::store::Store as _;
 
-/// Maintenance may use part of the disk reserve. Otherwise a full disk could never be compacted.
+/// Maintenance writes need only `free_bytes_min` divided by this to stay free. Otherwise a full disk could never be compacted.
 const FREE_SHARE: u64 = 4;
 
-/// Relocated records are synced and activated in batches of this size.
+/// Compaction copies live records in batches of this size. After each batch, it syncs the log and switches reads to the copies.
 const MOVED_BYTES: usize = 16 << 20;
 
-/// The index table and its metadata.
+/// The on-disk index of the log: its key-value table, and the metadata that validates the table.
 pub(super) struct Index {
     table: Box<dyn Table>,
     /// `None` if the whole index must be rewritten.
@@ -41,7 +41,7 @@ impl Index {
     }
 }
 
-/// A base that has been written but is not active yet.
+/// A base record (a whole document in one log record) that has been written, but that reads do not use yet.
 struct PendingBase {
     entry: Arc<Entry>,
     place: u64,
@@ -50,7 +50,7 @@ struct PendingBase {
 }
 
 impl LogStore {
-    /// Writes a checkpoint. The caller holds the maintenance lock.
+    /// Merges a document's older deltas into a checkpoint and writes it. The caller holds the maintenance lock (`index`).
     pub(super) fn merge(
         &self,
         entry: &Arc<Entry>,
@@ -64,7 +64,8 @@ impl LogStore {
         let deltas = deltas.map(|piece| &*piece.bytes);
         let count = contents.pieces.len() - compaction.tail(deltas.clone());
         if count <= usize::from(contents.merged) && !compaction.shrinks(contents.pieces.first()) {
-            // The document was due only by an estimate. Store the exact size, or every append would make it due again.
+            // There is nothing to merge: only an overestimated log size made the checkpoint due. Store the exact
+            // size, or every append would trigger another attempt.
             let mut state = lock(&entry.state);
             if state.head.last == contents.at {
                 state.head.bytes = deltas.map(checkpoint::record_bytes).sum();
@@ -148,7 +149,7 @@ impl LogStore {
         let (place, _) = self.log.append(&record)?;
         drop(state);
         let Payload::Base(base) = record.payload else {
-            unreachable!("it was made so");
+            unreachable!("the record was built with this payload above");
         };
         Ok(Some(PendingBase {
             entry: Arc::clone(entry),
@@ -158,7 +159,7 @@ impl LogStore {
         }))
     }
 
-    /// Switches reads to a base that is durable.
+    /// Makes reads of a document use its newly written base record. That record must already be durable.
     fn activate_base(moved: PendingBase) {
         let PendingBase {
             entry,
@@ -171,7 +172,7 @@ impl LogStore {
         let mut state = lock(&entry.state);
         let appended_since = state.head.bytes.saturating_sub(counted_bytes);
         state.head.rebase(place, &base);
-        // Size limits need the exact figure, which `rebase` only estimates.
+        // Recompute the size of the unmerged deltas: `rebase` only estimates it, and size limits need the exact value.
         let unmerged = base.pieces[usize::from(base.merged)..].iter();
         state.head.bytes = appended_since
             + unmerged
@@ -180,7 +181,7 @@ impl LogStore {
         state.changed = true;
     }
 
-    /// Compacts mostly dead segments until little space is left to reclaim.
+    /// Compacts the segment files with the highest share of obsolete records, until little space is left to reclaim.
     pub(super) fn compact_segments(&self) -> Result<(), StoreError> {
         // Segments with unreadable records, which cannot be relocated.
         let mut stuck = Vec::new();
@@ -199,7 +200,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Appends a segment's live records again. Returns `false` if some cannot be moved.
+    /// Copies the records that are still in use from a segment to the end of the log. Returns `false` if some cannot be copied.
     pub(super) fn relocate_live_records(&self, start: u64) -> Result<bool, StoreError> {
         let bytes = self.log.segment_bytes(start)?;
         let mut live: BTreeMap<u32, Arc<Entry>> = BTreeMap::new();
@@ -283,9 +284,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// Updates the index. It only ever describes durable records.
+    /// Updates the on-disk index. The index never refers to log records that are not yet durable.
     pub(super) fn write_index(&self, index: &mut Index) -> Result<(), StoreError> {
-        // Otherwise sled would recreate a deleted data folder.
+        // Fail if the data folder was deleted, because writing the index would make sled recreate the folder.
         self.check_place()?;
         let (upto, segments) = self.log.extent();
         if index.broken {

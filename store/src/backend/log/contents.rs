@@ -1,4 +1,4 @@
-//! Reads a document's records by following their chain from the newest back to the base.
+//! Reads a document's log by following the back pointers from its newest record to its base (snapshot) record.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::checkpoint::StoredDelta;
 /// A document's stored deltas, and the segments that hold them.
 pub(super) struct Contents {
     pub(super) pieces: Vec<StoredDelta>,
-    /// Whether the first piece is a checkpoint.
+    /// Whether `pieces[0]` is a checkpoint (a merged state) rather than a plain delta.
     pub(super) merged: bool,
-    /// The number of the last record included.
+    /// The per-document sequence number of the last record included.
     pub(super) at: u64,
-    /// The bytes of unmerged deltas that the head counted at that record.
+    /// The total size of the document's unmerged deltas (`Head::bytes`) when these contents were read.
     pub(super) counted_bytes: u64,
     /// The size of the document's records in each segment, keyed by the segment's start.
     pub(super) places: BTreeMap<u64, u64>,
@@ -32,12 +32,12 @@ impl Contents {
 }
 
 impl LogStore {
-    /// Reads a whole document in order. The caller holds its gate or the maintenance lock.
+    /// Reads all of a document's deltas in order. The caller holds `entry.gate` or the maintenance lock (`index`).
     pub(super) fn contents(&self, entry: &Entry) -> Result<Contents, StoreError> {
         self.contents_beyond(entry, &VersionVector::new())
     }
 
-    /// Omits the older records that the reader already has.
+    /// Reads a document's deltas in order, omitting the older records that a reader at `version` already has.
     pub(super) fn contents_beyond(
         &self,
         entry: &Entry,
@@ -48,7 +48,7 @@ impl LogStore {
             state.check(&entry.name)?;
             state.head.clone()
         };
-        // An empty version reads every record. Maintenance relies on that.
+        // With an empty `version`, every record is read. Checkpoints and compaction rely on that.
         let mut wanted = (!version.is_empty()).then(|| ReadRange::new(version, &head.version));
         let mut contents = Contents {
             pieces: Vec::new(),

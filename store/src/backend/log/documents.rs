@@ -13,10 +13,10 @@ use crate::store::{check_intact, Stored};
 
 #[derive(Default)]
 pub(super) struct Documents {
-    /// The newest entry for each name. Older ones are corrupt.
+    /// The newest entry for each document name. A name has older entries only if their logs are corrupt.
     pub(super) by_name: BTreeMap<DocumentName, Arc<Entry>>,
     pub(super) by_number: BTreeMap<u32, Arc<Entry>>,
-    /// The versions that corrupt documents had before they were restarted.
+    /// The version that each corrupt document had before it was given a new, empty log.
     pub(super) before: BTreeMap<DocumentName, VersionVector>,
     /// The highest document number assigned so far.
     pub(super) last: u32,
@@ -26,7 +26,7 @@ pub(super) struct Documents {
 pub(super) struct Entry {
     pub(super) number: u32,
     pub(super) name: DocumentName,
-    /// Locked for reading while the log is read, and for writing while a new base is activated.
+    /// Read-locked while the document's records are read. Write-locked while reads switch to a new base (snapshot) record.
     pub(super) gate: RwLock<()>,
     pub(super) state: Mutex<State>,
 }
@@ -36,11 +36,11 @@ pub(super) struct State {
     pub(super) head: Head,
     /// The reason why the document is corrupt, if it is.
     pub(super) damaged: Option<&'static str>,
-    /// The checksum of its entry in the index.
+    /// The checksum of the document's entry in the on-disk index, if it has one.
     pub(super) indexed: Option<u32>,
     /// Whether the index entry is out of date.
     pub(super) changed: bool,
-    /// Whether it was purged.
+    /// Whether the document was purged.
     pub(super) gone: bool,
 }
 

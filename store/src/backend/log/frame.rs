@@ -35,7 +35,8 @@ const BASE: u8 = 1;
 const OWNER: u8 = 2;
 const MARK: u8 = 3;
 
-/// The limit on each list in a record. It is well above the log length that forces a checkpoint, so a base always fits.
+/// The maximum length of any list in a record. A checkpoint is forced long before a document has this many deltas,
+/// so all of them always fit in one record.
 const COUNT_MAX: usize = 1 << 20;
 
 /// A decoded log record.
@@ -68,7 +69,7 @@ pub(super) struct Base {
     pub(super) name: DocumentName,
     pub(super) at: u64,
     pub(super) merged: bool,
-    /// Each segment's start, and the number of its bytes that this record replaces.
+    /// The space that this record makes obsolete, as pairs of a segment's start position and a byte count.
     pub(super) replaced: Vec<(u64, u64)>,
     pub(super) pieces: Vec<StoredDelta>,
 }
@@ -80,13 +81,13 @@ pub(super) struct OwnerRecord {
     pub(super) principal: String,
 }
 
-/// A purge record and the log's progress in applying it.
+/// The record of a document's purge (permanent deletion), and whether its data has been removed from the log files yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct PurgeEntry {
     pub(super) mark: PurgeRecord,
-    /// The numbers that the document had in this store. They are never reused.
+    /// The internal numbers (IDs) that the purged document had in this store. They are never reused.
     pub(super) documents: Vec<u32>,
-    /// Whether all records with those numbers have been scrubbed from the log.
+    /// Whether all records of the purged document have been physically removed from the log files.
     pub(super) clean: bool,
 }
 
@@ -170,7 +171,7 @@ impl Record {
         frame
     }
 
-    /// Decodes a body. Also returns the log's synced position at the time of the write.
+    /// Decodes a record's body. Also returns the position up to which the log had been fsynced when the record was written.
     fn read(place: u64, body: &[u8]) -> Result<(Self, u64), DecodeError> {
         let mut input = Reader::new(body);
         let kind = input.byte()?;

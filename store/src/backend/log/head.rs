@@ -12,19 +12,19 @@ use crate::checkpoint::{forces_checkpoint, is_due, record_bytes};
 /// The positions, sizes and version of a document's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Head {
-    /// The join of everything appended.
+    /// The document's version: the join of the version vectors of all appended deltas.
     pub(super) version: VersionVector,
     /// The number of the newest record; 0 if there is none.
     pub(super) last: u64,
     pub(super) last_place: u64,
-    /// The number of the last record in the base; 0 if there is no base.
+    /// The number of the last record that the base (snapshot) record replaces; 0 if the document has no base record.
     pub(super) base: u64,
     pub(super) base_place: u64,
-    /// The size of the checkpoint at the start of the base; 0 if there is none.
+    /// The size of the document's checkpoint (its merged state); 0 if there is none.
     pub(super) state_bytes: u64,
-    /// The number of unmerged deltas in the base.
+    /// The number of deltas that the base (snapshot) record holds in addition to its checkpoint.
     pub(super) base_deltas: u64,
-    /// The size of all unmerged deltas.
+    /// The total size of the deltas that are not merged into the checkpoint.
     pub(super) bytes: u64,
     /// The number of the newest unmerged record that erases content; 0 if there is none.
     pub(super) erasing: u64,
@@ -33,7 +33,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Accounts for an appended record.
+    /// Updates the metadata for a delta that was appended at log position `place`.
     pub(super) fn append(&mut self, place: u64, delta: &Delta) {
         self.last = delta.at;
         self.last_place = place;
@@ -44,7 +44,8 @@ impl Head {
         }
     }
 
-    /// Switches to a new base. The size of the records after the base is only estimated.
+    /// Updates the metadata for a new base (snapshot) record at log position `place`. The size of later records is
+    /// only estimated.
     pub(super) fn rebase(&mut self, place: u64, base: &Base) {
         let behind = self.last.saturating_sub(base.at);
         let before = (self.base_deltas + self.last - self.base).max(1);
@@ -64,7 +65,8 @@ impl Head {
             self.version.merge(&piece.to);
         }
         if self.erasing <= base.at {
-            // After a restart, only the base shows whether relocated records erase content.
+            // Look for deltas that erase content in the base record. After a restart, their original records may be
+            // gone, because compaction moved them.
             let newest_first = (1..=base.at).rev().zip(deltas.iter().rev());
             let mut erasing =
                 newest_first.filter(|(at, piece)| forces_checkpoint(*at, &piece.bytes));
@@ -72,7 +74,7 @@ impl Head {
         }
     }
 
-    /// The number of unmerged deltas, in the base and after it.
+    /// The number of deltas that are not merged into the checkpoint, both inside the base (snapshot) record and after it.
     pub(super) fn deltas(&self) -> u64 {
         self.base_deltas + self.last - self.base
     }
@@ -129,7 +131,7 @@ impl Head {
     }
 }
 
-/// A replica ID's owner and the position of its record.
+/// The user who owns a replica ID, and the log position of the record that stores this ownership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Binding {
     pub(super) principal: Arc<str>,
@@ -153,7 +155,7 @@ impl Binding {
     }
 }
 
-/// A purge entry and the position of its record.
+/// A document's purge state, and the log position of the record that stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Purged {
     pub(super) marked: PurgeEntry,

@@ -26,7 +26,7 @@ pub(super) trait Table: Send + Sync {
 /// How long to wait for sled to release its file lock.
 const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause between attempts to take that lock.
+/// The pause between attempts to take sled's file lock.
 const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const META: u8 = 0;
@@ -188,7 +188,7 @@ impl SledTable {
             let file = open_to_sync(&self.path.join("db")).map_err(|error| error.to_string())?;
             self.engine = Some(Engine { db, file });
         }
-        Ok(self.engine.as_ref().expect("it was just opened"))
+        Ok(self.engine.as_ref().expect("the database was just opened"))
     }
 
     /// Opens sled, retrying while its files are locked. A database that was just closed releases them on background

@@ -100,13 +100,13 @@ fn open(world: &FaultDisk) -> Box<dyn Store> {
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_the_old_or_the_new_state() {
+fn acknowledged_writes_survive_a_power_cut_at_any_moment() {
     let images = cut_at_every_moment(open, 420, 5);
     assert!(images > 1_000, "{images} images");
 }
 
 #[test]
-fn externally_filled_disk_is_detected_before_a_write_fails() {
+fn append_returns_full_after_another_process_fills_the_disk() {
     let world = FaultDisk::default();
     let store = open(&world);
     let document = DocumentName::new("trip").expect("a valid name");
@@ -125,7 +125,7 @@ fn externally_filled_disk_is_detected_before_a_write_fails() {
 
 #[cfg(unix)]
 #[test]
-fn appends_continue_without_free_file_descriptors() {
+fn appends_succeed_when_file_descriptors_are_exhausted() {
     let world = FaultDisk::default();
     let store = open(&world);
     let document = DocumentName::new("trip").expect("a valid name");

@@ -59,7 +59,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Appends a purge entry again if its current record is the one at `place`.
+    /// Copies a purge entry to the end of the log during compaction, unless the record at position `place` has been superseded.
     pub(super) fn move_mark(&self, place: u64, id: PurgeId) -> Result<(), StoreError> {
         let known = lock(&self.marks).get(&id).map(|known| known.it.place);
         if known == Some(place) {
@@ -68,7 +68,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// Removes documents that have a purge record. O(documents).
+    /// Removes the documents with these IDs, which must have been recorded as purged. O(number of documents).
     pub(super) fn remove_documents(&self, ids: &BTreeSet<PurgeId>) -> Result<(), StoreError> {
         let meant: Vec<(PurgeId, Arc<Entry>)> = {
             let documents = read(&self.documents);
@@ -98,7 +98,7 @@ impl LogStore {
         Ok(())
     }
 
-    /// The purged document numbers whose records may still be on disk.
+    /// The internal numbers of the purged documents whose records may still be on disk.
     pub(super) fn unscrubbed(&self) -> BTreeSet<u32> {
         let marks = lock(&self.marks);
         let unscrubbed = marks.values().map(|known| &known.it.marked);
@@ -106,8 +106,8 @@ impl LogStore {
         unscrubbed.flat_map(|it| it.documents.clone()).collect()
     }
 
-    /// Rewrites the index and every segment with purged records. Returns `false` if a corrupt segment had to be
-    /// skipped. O(log).
+    /// Rewrites the index and every segment that holds records of purged documents. Returns `false` if a corrupt
+    /// segment had to be skipped. O(size of the log).
     pub(super) fn scrub_purged(&self, index: &mut Index) -> Result<bool, StoreError> {
         loop {
             let gone = self.unscrubbed();
@@ -137,8 +137,8 @@ impl LogStore {
         }
     }
 
-    /// Compacts every segment that may hold records of the documents in `gone`. Returns `false` if a segment had to
-    /// stay.
+    /// Compacts every segment that may hold records of the purged documents in `gone`. Returns `false` if a segment
+    /// could not be deleted.
     fn rewrite(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
         let mut all = true;
         for start in self.log.force_rotation()? {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-/// The changes that a reader still needs before it can merge the records read so far. Reading stops when there are
-/// none.
+/// Tracks which changes a reader still lacks while the log is read backwards, including the dependencies of the
+/// records read so far. Reading stops when none are missing.
 pub(super) struct ReadRange<'a> {
     held: &'a VersionVector,
     seqs: BTreeMap<ReplicaId, u64>,
@@ -22,7 +22,7 @@ impl<'a> ReadRange<'a> {
         self.seqs.is_empty()
     }
 
-    /// Accounts for the next older record, which leads from `from` to `to`.
+    /// Updates the missing changes after reading the next older record, a delta from version `from` to version `to`.
     pub(super) fn read(&mut self, from: &VersionVector, to: &VersionVector) {
         for (replica, seq) in to.iter() {
             if self.seqs.get(&replica).is_some_and(|range| *range <= seq) {
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_stops_at_the_readers_version() {
+    fn backward_scan_stops_once_all_missing_changes_are_found() {
         let log: &[(&[_], &[_])] = &[
             (&[], &[(1, 1)]),
             (&[(1, 1)], &[(1, 2)]),
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn dependencies_of_a_record_are_read_too() {
-        // The last record completes replica 1, but depends on the second, which depends on the first.
+        // The third record has replica 1's newest change. It depends on the second record, which depends on the first.
         let log: &[(&[_], &[_])] = &[
             (&[], &[(1, 2)]),
             (&[(1, 2)], &[(2, 1)]),

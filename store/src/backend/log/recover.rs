@@ -20,12 +20,12 @@ use super::segments::{
 /// A document's recovered metadata.
 #[derive(Default)]
 pub(super) struct RecoveredDocument {
-    /// `None` if all records with its name are lost.
+    /// The document's name; `None` if every record that contains the name is lost.
     pub(super) name: Option<DocumentName>,
     pub(super) head: Head,
     /// The number of the newest record whose predecessor is missing.
     gap: u64,
-    /// The checksum of its entry in the index, if there is one.
+    /// The checksum of the document's entry in the on-disk index, if it has one.
     pub(super) indexed: Option<u32>,
     pub(super) changed: bool,
 }
@@ -40,9 +40,9 @@ impl RecoveredDocument {
 #[allow(clippy::struct_field_names)]
 pub(super) struct Indexed<T> {
     pub(super) it: T,
-    /// The checksum of that entry, if there is one.
+    /// The checksum of the value's entry in the on-disk index, if it has one.
     pub(super) indexed: Option<u32>,
-    /// Whether that entry is out of date.
+    /// Whether the value's entry in the on-disk index is out of date.
     pub(super) changed: bool,
 }
 
@@ -146,7 +146,7 @@ impl Recovered {
     fn segment(&mut self, disk: &dyn Disk, start: u64, upto: u64, newest: bool) -> io::Result<()> {
         let file = disk.open(&file_name(start))?;
         let bytes = read_all(&*file)?;
-        // The index covers only durable records, and `upto` is a record boundary.
+        // Skip the part that the index covers. That is safe because the part is durable, and `upto` is a record boundary.
         let known = upto.saturating_sub(start).min(bytes.len() as u64);
         let from = start + known;
         let bytes = &bytes[known as usize..];
@@ -207,8 +207,8 @@ impl Recovered {
         let found = self.documents.entry(document).or_default();
         match record.payload {
             Payload::Delta(delta) => {
-                // Only the first record has the name. If that record is gone, a later base has the name, unless it is
-                // lost too.
+                // Only a document's first delta record contains its name. If that record is gone, a later base
+                // (snapshot) record can still supply the name.
                 found.name = found.name.take().or(delta.name.clone());
                 if delta.at <= found.head.last {
                     return;
@@ -243,12 +243,12 @@ impl Recovered {
                 };
                 self.owners.insert(key, found);
             }
-            Payload::Purge(_) => unreachable!("taken before"),
+            Payload::Purge(_) => unreachable!("purge records are handled earlier"),
         }
     }
 }
 
-/// The highest synced position that any record in `bytes` reports.
+/// The highest position up to which the log is known to have been fsynced, according to the records in `bytes`.
 fn synced_length(start: u64, bytes: &[u8]) -> u64 {
     let synced = scan(start, bytes).map(|step| match step {
         ScanItem::Record { synced, .. } => synced,

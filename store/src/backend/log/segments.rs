@@ -20,16 +20,17 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// The number of segments kept open for reading.
 const OPEN_MAX: usize = 32;
 
-/// The size of a first read, which covers most records.
+/// How many bytes are read at first when a record's length is still unknown. Most records fit.
 const READ_BYTES: usize = 512;
 
 /// Thresholds for rotation, compaction and indexing. Tests lower them.
 #[derive(Debug, Clone)]
 pub(super) struct Thresholds {
-    /// A segment is rotated once it reaches both this size and a sixteenth of the whole log, or `segment_max`.
+    /// A new segment is started once the current one reaches both this size and a sixteenth of the whole log, or
+    /// reaches `segment_max`.
     pub(super) segment_min: u64,
     pub(super) segment_max: u64,
-    /// Compaction starts when dead bytes exceed both the live bytes and this.
+    /// Compaction starts when the size of the obsolete records exceeds both the size of the live records and this value.
     pub(super) slack: u64,
     /// The log growth that triggers an index update.
     pub(super) index_step: u64,
@@ -50,7 +51,7 @@ impl Default for Thresholds {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Segment {
     pub(super) bytes: u64,
-    /// The size of the records that no base has replaced.
+    /// The total size of the segment's records that are still in use, because no base (snapshot) record has replaced them.
     pub(super) live: u64,
 }
 
@@ -87,9 +88,9 @@ struct Tail {
     file: Arc<dyn DiskFile>,
     /// The position up to which the log has been written to files.
     written: u64,
-    /// The bytes after `written`.
+    /// The appended bytes that have not been written to the file yet. They start at log position `written`.
     buffer: Vec<u8>,
-    /// After a failed rotation, the next attempt waits until the log reaches this position.
+    /// If starting a new segment file fails, the next attempt waits until the log reaches this position.
     goes_on_to: u64,
 }
 
@@ -104,7 +105,7 @@ impl Tail {
                 .write_at(&self.buffer, self.written - self.start)?;
             self.written += self.buffer.len() as u64;
             self.buffer.clear();
-            // A checkpoint passes through here as one record of any size.
+            // Release excess capacity, because a checkpoint is one record and can make the buffer arbitrarily large.
             self.buffer.shrink_to(2 * BUFFER_BYTES);
         }
         Ok(())
@@ -172,7 +173,7 @@ impl Log {
         self.poison_on_error(self.sync())
     }
 
-    /// Makes every call fail after the first error. Running out of file descriptors is exempt.
+    /// Marks the log as failed if `result` is an error, so that all later writes fail. Running out of file descriptors is exempt.
     fn poison_on_error<T>(&self, result: io::Result<T>) -> io::Result<T> {
         if result
             .as_ref()
@@ -305,7 +306,7 @@ impl Log {
     fn file(&self, start: u64) -> io::Result<Arc<dyn DiskFile>> {
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(at) = open.iter().position(|(other, _)| *other == start) {
-            let found = open.remove(at).expect("it was just found");
+            let found = open.remove(at).expect("the file was just found");
             let file = Arc::clone(&found.1);
             open.push_back(found);
             return Ok(file);
@@ -336,13 +337,13 @@ impl Log {
         (tail.end(), tail.segments.clone())
     }
 
-    /// Whether there are enough dead bytes to start compaction.
+    /// Whether obsolete records take enough space to start compaction.
     pub(super) fn is_untidy(&self) -> bool {
         let sum = self.tail().sum;
         sum.bytes - sum.live > sum.live + self.sizes.slack
     }
 
-    /// The segment that is most worth compacting, excluding `but`.
+    /// The start of the finished segment with the smallest share of live bytes, excluding the segments listed in `but`.
     pub(super) fn compaction_candidate(&self, but: &[u64]) -> Option<u64> {
         let tail = self.tail();
         let ended = tail.segments.iter().filter(|(start, segment)| {
@@ -405,7 +406,7 @@ pub(super) enum ScanItem {
     Hole { place: u64, length: u64 },
 }
 
-/// Iterates over the records and holes in `bytes`, which begin at log position `start`.
+/// Iterates over the valid records and the invalid ranges in `bytes`, which begin at log position `start`.
 pub(super) fn scan(start: u64, bytes: &[u8]) -> impl Iterator<Item = ScanItem> + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {

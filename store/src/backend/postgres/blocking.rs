@@ -16,10 +16,10 @@ use super::{unsigned, Database, Param, Result, StoreError, LONG, SHORT};
 use crate::checkpoint::job::Compaction;
 use crate::store::{Owner, Store, Stored};
 
-/// The number of documents in one statement.
+/// The maximum number of documents that one SQL statement handles.
 const PAGE: usize = 1_000;
 
-/// A new record is started once the current one reaches this size.
+/// Appended deltas are batched into one database row until the row reaches this size.
 const RECORD_BYTES: usize = 1 << 20;
 
 /// A [`Store`] on a [`Database`]. Its methods block, so they must not run on an async task.
@@ -50,7 +50,7 @@ impl PostgresStore {
         }
     }
 
-    /// The documents that relays have set aside, each with the text that a relay stored for it.
+    /// The documents whose checkpoint is running, was interrupted or is too large, each with the note that a relay stored for it.
     ///
     /// # Errors
     /// If the database is unavailable, or its schema is older than revision 2.
@@ -78,7 +78,8 @@ impl PostgresStore {
         Ok(name.and_then(|it| DocumentName::new(it).ok()))
     }
 
-    /// Adds, replaces or, with `None`, removes an entry of [`set_aside`](Self::set_aside).
+    /// Stores a document's note in the table that [`set_aside`](Self::set_aside) reads, or removes the note if
+    /// `record` is `None`.
     ///
     /// # Errors
     /// As [`set_aside`](Self::set_aside).
@@ -111,8 +112,8 @@ impl PostgresStore {
         self.runtime.block_on(query)
     }
 
-    /// Appends the oldest record of up to [`PAGE`] documents. A record that conflicts with a concurrent write stays
-    /// queued.
+    /// Writes the oldest queued record of each of up to [`PAGE`] documents. A record that conflicts with a
+    /// concurrent write stays queued.
     async fn write_page(
         &self,
         unflushed: &mut BTreeMap<DocumentName, VecDeque<Record>>,
@@ -225,7 +226,7 @@ impl Store for PostgresStore {
         self.run(self.database.purge_records())
     }
 
-    /// [`mark`](Store::mark) has deleted the documents already, in the same transaction.
+    /// Does nothing: [`mark`](Store::mark) already deleted the documents in the transaction that recorded their purge.
     fn purge(&self, _: &BTreeSet<PurgeId>) -> Result<()> {
         Ok(())
     }
@@ -247,7 +248,7 @@ impl Store for PostgresStore {
         self.run(self.database.load(document, version, None, bytes_max))
     }
 
-    /// Relays schedule checkpoints from [`Exchanged::is_due`](super::Exchanged) instead.
+    /// Always empty. With PostgreSQL, relays schedule checkpoints from [`Exchanged::is_due`](super::Exchanged) instead.
     fn due(&self) -> Vec<DocumentName> {
         Vec::new()
     }

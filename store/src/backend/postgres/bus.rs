@@ -20,7 +20,7 @@ use super::connection::{Connection, Endpoint};
 use super::problem::describe;
 use super::{Database, Param, Result, StoreError, SHORT};
 
-/// The minimum interval between two batches.
+/// The minimum interval between two batches of notifications.
 const SEND_INTERVAL: Duration = Duration::from_millis(10);
 
 /// An idle relay notifies at this interval. A relay reconnects if it receives no notification, not even its own, for
@@ -101,7 +101,7 @@ impl Bus {
         self.wake.notify_one();
     }
 
-    /// Whether broadcasts are getting through.
+    /// Whether the bus is currently connected to the database.
     pub fn is_connected(&self) -> bool {
         self.is_connected.load(Ordering::Relaxed)
     }
@@ -159,7 +159,8 @@ impl Bus {
         within(SHORT, listener.client.batch_execute(&listen)).await?;
         let sender = self.open_connection(None).await?;
         self.notify(&sender, &Outgoing::default()).await?;
-        // Whatever arrives first predates the reads that follow a new connection, so it can be dropped.
+        // Wait for any notification, as proof that `LISTEN` works. Discarding it is safe, because the relay reads
+        // the current state from the database after connecting.
         if !timeout(HEARTBEAT, heard.recv())
             .await
             .is_ok_and(|it| it.is_some())
@@ -204,7 +205,7 @@ impl Bus {
         connection: &Connection,
         messages: &Outgoing,
     ) -> std::result::Result<(), String> {
-        // Notifications are not logged, so the commit need not wait for a disk or a standby.
+        // Notifications are not written to the WAL, so the commit need not wait for a disk or a standby.
         let sql =
             "select count(pg_notify($1, payload)), set_config('synchronous_commit', 'off', true)
             from unnest($2) payload";
@@ -240,7 +241,7 @@ impl Bus {
     }
 }
 
-/// Returns its messages to the queue unless they were sent, also when the sending is cancelled.
+/// A drop guard that requeues a batch of broadcasts if sending them fails or is cancelled.
 struct Batch<'a> {
     bus: &'a Bus,
     messages: Option<Outgoing>,

@@ -20,7 +20,7 @@ pub(super) struct Merged {
     seq: i64,
     stamp: i64,
     state: StoredDelta,
-    /// The size of the replaced records, and the number of their deltas that follow the last checkpoint.
+    /// `bytes` is the size of the replaced records. `deltas` counts their deltas, excluding the previous checkpoint.
     bytes: u64,
     deltas: u64,
 }
@@ -128,7 +128,8 @@ fn merge(document: &DocumentName, rows: &[Row], how: Compaction) -> Result<Optio
         seq: last.get("seq"),
         stamp: last.get("stamp"),
         state: state.map_err(|reason| corrupt(document, reason))?,
-        // Older relays count highly compressed records differently, so the row's total is corrected.
+        // Derive the size from the total in the document's row instead of summing the records, because older relays
+        // count highly compressed records differently.
         bytes: unsigned(last, "bytes").saturating_sub(tail_bytes),
         deltas: (deltas.len() - bases) as u64,
     }))

@@ -1,4 +1,4 @@
-//! Opens connections to the writable one of a database's hosts.
+//! Opens connections to a database. If the URL lists several hosts, finds the one that accepts writes.
 
 use std::fmt;
 use std::future::{poll_fn, ready, Future};
@@ -20,14 +20,14 @@ use super::tls::{self, Verify};
 use super::url::DatabaseUrl;
 use super::{Result, StoreError, SHORT};
 
-/// The time limit for connecting to a URL's only host.
+/// The connection timeout if the database URL lists only one host.
 const SINGLE_HOST_TIME: Duration = Duration::from_secs(15);
 
 /// A server's address and credentials.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     hosts: Vec<Config>,
-    /// The index of the host that was writable last.
+    /// The index in `hosts` of the host that most recently accepted writes.
     primary: Arc<AtomicUsize>,
     tls: MakeRustlsConnect,
     verify: Verify,
@@ -51,7 +51,7 @@ pub(super) struct Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        // The task would otherwise wait for the answers to abandoned statements.
+        // Abort the connection's task, which would otherwise keep waiting for the results of abandoned statements.
         self.task.abort();
     }
 }
@@ -85,7 +85,7 @@ impl Endpoint {
         self.verify == Verify::Nothing && self.hosts.iter().any(is_remote)
     }
 
-    /// Opens a connection to the writable host. It passes the payloads of its notifications to `notifications`.
+    /// Opens a connection to the host that accepts writes. `NOTIFY` payloads received on it are sent to `notifications`.
     pub(super) async fn open(
         &self,
         notifications: Option<mpsc::Sender<String>>,
@@ -123,7 +123,8 @@ impl Endpoint {
         let (client, mut connection) = host.connect(self.tls.clone()).await?;
         let was_cut_short = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&was_cut_short);
-        // The client receives a statement's result only after this task has handled the notices before it.
+        // This task drives the connection. It handles server notices in order, so a statement's warnings are
+        // recorded before the client receives its result.
         let task = tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
                 match (message, &notifications) {

@@ -1,4 +1,4 @@
-//! Executes a batch of [`Exchange`]s in one statement.
+//! Executes a batch of [`Exchange`]s in one SQL statement. An exchange reads a document's new records and may append one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,18 +20,18 @@ const READ: &str = "select o.*, (select driftwood.durably()) as replicated
 const APPEND: &str = "select o.*, (select driftwood.durably()) as replicated from driftwood.append(
     $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16, $17, $18) o";
 
-/// The result of one exchange.
+/// The result of one `Exchange`: a read of a document's new records, with an optional append.
 #[derive(Debug)]
 pub struct Exchanged {
-    /// The answer for the node, or [`StoreError::Corrupt`](crate::StoreError::Corrupt).
+    /// The result to pass to the sync `Node`, or [`StoreError::Corrupt`](crate::StoreError::Corrupt).
     pub outcome: Result<Outcome>,
-    /// Whether the appended record calls for a [checkpoint](Database::checkpoint).
+    /// Whether the document needs a [checkpoint](Database::checkpoint) after this append.
     pub is_due: bool,
 }
 
 impl Database {
-    /// Executes exchanges about distinct documents, and returns their results in order. Either all of them
-    /// append, or none.
+    /// Executes a batch of reads and appends, each for a different document, and returns their results in order.
+    /// The appends are committed in one transaction.
     ///
     /// # Errors
     /// If the database is unavailable. The records may then have been appended or not.
@@ -42,7 +42,8 @@ impl Database {
         sorted.sort_unstable_by_key(|&(id, ..)| id);
         let ids: Vec<&[u8]> = sorted.iter().map(|(id, ..)| &id.0[..]).collect();
         let exchanges: Vec<&Exchange> = sorted.iter().map(|&(.., it)| it).collect();
-        // A missing cursor is sent as -1. That matches no purge count, so it causes a reset.
+        // A missing log cursor is sent as -1. No document has that purge count, so the database treats the cursor as
+        // stale and returns the version and owners of the whole document.
         let field = |get: fn(Cursor) -> u64| -> Vec<i64> {
             let cursors = exchanges.iter().map(|it| it.cursor);
             cursors
@@ -62,7 +63,8 @@ impl Database {
         } else {
             self.query(READ, &cursors, SHORT).await?
         };
-        // An operator who removes the standby releases the waiting commits without a warning.
+        // Check that a synchronous standby is still configured. If an operator removes it, waiting commits succeed
+        // unreplicated and without a warning.
         let waited = rows.first().is_some_and(|row| row.get("replicated"));
         let replicated =
             self.settings.replicated_storage || (waited && self.has_synchronous_standby().await?);

@@ -11,7 +11,7 @@ use super::log::join_versions;
 use super::{unsigned, Database, Param, Result, LONG, SHORT};
 use crate::store::Stored;
 
-/// A subquery for the concatenated version entries of document `d`.
+/// A subquery that concatenates the version vector entries of all records of document `d`. Their join is its version.
 const RAISES: &str =
     "(select string_agg(raises, ''::bytea) from driftwood.records r where r.id = d.id)";
 
@@ -35,7 +35,8 @@ fn raises(row: &Row) -> &[u8] {
 }
 
 impl Database {
-    /// Answers [`Node::take_listing`](driftwood_sync::Node::take_listing).
+    /// Lists the documents that match the given names and prefixes, as requested by
+    /// [`Node::take_listing`](driftwood_sync::Node::take_listing).
     ///
     /// # Errors
     /// If the database is unavailable.
@@ -130,7 +131,7 @@ impl Database {
     }
 }
 
-/// `None` for an empty or corrupt document.
+/// Converts a row to a document's name and listing summary. Returns `None` for an empty or corrupt document.
 fn summary(row: &Row) -> Option<(DocumentName, Summary)> {
     let (name, bytes) = (name(row)?, unsigned(row, "bytes"));
     if unsigned(row, "purges") % 2 == 1 {

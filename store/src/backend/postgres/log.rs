@@ -19,7 +19,7 @@ pub(super) fn corrupt(document: &DocumentName, reason: &'static str) -> StoreErr
     }
 }
 
-/// Encodes the `deltas` column. The columns of consecutive records can be concatenated.
+/// Encodes deltas for the `deltas` column. Concatenating the values of consecutive rows gives a valid encoding too.
 pub(super) fn pack(deltas: &[Arc<[u8]>]) -> Vec<u8> {
     let mut out = Writer::new();
     for delta in deltas {
@@ -37,7 +37,7 @@ pub(super) fn unpack<'a>(document: &DocumentName, packed: &'a [u8]) -> Result<Ve
     Ok(deltas)
 }
 
-/// Joins concatenated `raises` columns.
+/// Computes a document's version by joining the version vectors in `raises`, the concatenated column values of its records.
 pub(super) fn join_versions(document: &DocumentName, raises: &[u8]) -> Result<VersionVector> {
     let (mut input, mut version) = (Reader::new(raises), VersionVector::new());
     while input.remaining() > 0 {
@@ -64,7 +64,8 @@ impl Database {
         let Some(start) = self.first_missing(document, since).await? else {
             return Ok(Vec::new());
         };
-        // A checkpoint since the first query only moves the start forward, to a record with the whole state.
+        // A checkpoint may have been written since `first_missing` ran. That is harmless: the result then starts at
+        // the checkpoint, which holds the whole state.
         let sql = "select raises, deltas from (
                 select *, sum(octet_length(deltas)) over (order by seq) - octet_length(deltas) as before
                 from driftwood.records where id = $1 and seq >= $2
@@ -99,7 +100,7 @@ impl Database {
         Ok(missing.deltas)
     }
 
-    /// The number of the first record that a reader lacks, if there may be one.
+    /// The sequence number of the first record that a reader may lack; `None` if the reader lacks nothing.
     async fn first_missing(
         &self,
         document: &DocumentName,

@@ -1,4 +1,5 @@
-//! Purges. The purge count in a document's row also fences late appends and checkpoints.
+//! Purges (permanently deletes) documents. A purge raises a counter in the document's row, which makes appends and
+//! checkpoints that started before the purge fail.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +17,8 @@ pub struct PurgeResult {
     pub existed: bool,
 }
 
-/// Builds a purge record from the count, which is all that the database stores. The count is derived from the clock, so
-/// it also gives the time. No relay has to confirm the purge.
+/// Builds a `PurgeRecord` from a document's purge counter, which is all that the database stores. The counter is
+/// derived from the clock, so it also gives the time. The list of relays that must confirm the purge is empty.
 fn record(id: PurgeId, count: u64) -> Option<PurgeRecord> {
     (count > 0).then(|| PurgeRecord {
         id,
@@ -44,8 +45,8 @@ impl Database {
             .and_then(|row| record(id, unsigned(row, "purges"))))
     }
 
-    /// Deletes a document's rows and refuses its name, or lifts that. Relays notice it when they are told
-    /// with [`Broadcast::Changed`](driftwood_sync::shared::Broadcast), or at their next poll.
+    /// Deletes a document's rows and blocks its name from reuse. With `lift`, unblocks the name instead. Other relays notice the
+    /// change on a [`Broadcast::Changed`](driftwood_sync::shared::Broadcast), or at their next poll.
     ///
     /// # Errors
     /// If the database is unavailable.
@@ -58,7 +59,8 @@ impl Database {
         let known = self.purge_record(document).await?;
         let count = known.as_ref().map_or(0, |it| it.count);
         if (count % 2 == 1) != lift {
-            // An earlier attempt may have committed without reaching the standby.
+            // The document is already in the requested state. Still wait for a durable commit, because an earlier
+            // attempt may have committed without reaching the standby.
             self.query("select driftwood.durably()", &[], SHORT).await?;
             return Ok(PurgeResult {
                 record: known,

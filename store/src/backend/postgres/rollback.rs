@@ -21,8 +21,8 @@ const COMPARE: &str = include_str!("rollback.sql");
 const READ: &str = "select seq from driftwood.owners where id = 'identity' and seq > 0";
 
 impl Database {
-    /// Starts to record the database's identity, unless it has a record. Call it only at start-up: during
-    /// a restore, the new row could collide with the restored one.
+    /// Creates the row that identifies this database for rollback detection, unless it exists. Call this only at
+    /// start-up: during a restore, the new row could collide with the restored one.
     ///
     /// # Errors
     /// If the database is unavailable.

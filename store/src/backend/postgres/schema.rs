@@ -11,23 +11,23 @@ use tokio_postgres::Client;
 use super::problem::describe;
 use super::{Database, Result, StoreError, LONG, SHORT};
 
-/// The statements that lead to each revision, from 1. Never edit one that has been released.
+/// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
 const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("revision2.sql")];
 
-/// The value of `meta.version`.
+/// The schema's compatibility version, stored in `meta.version`. A relay refuses to start on a higher version than its own.
 const VERSION: usize = 1;
 
 /// The oldest revision that has everything that this relay's statements use.
 const REVISION_MIN: usize = 1;
 
-/// The first revision whose `durably` can accept `fsync = off`.
+/// The first schema revision in which the SQL function `driftwood.durably` can accept `fsync = off`.
 const REVISION_WITHOUT_FSYNC: usize = 2;
 
-/// The SQL comment on `meta` holds this prefix and the revision. A new column or table would stop logical replication
-/// until each subscriber had it too.
+/// The schema revision is stored after this prefix in the SQL comment on the `meta` table. Storing it in a new
+/// column or table would stop logical replication until each subscriber had that too.
 const REVISION_PREFIX: &str = "Driftwood schema revision ";
 
-/// A migration that waits for a lock, as during a dump, blocks every statement that queues behind it.
+/// Limits how long a migration waits for a lock, for example during a dump. While it waits, it blocks all later statements.
 const LOCK_TIMEOUT: &str = "set local lock_timeout = '2s'";
 
 /// Serializes migrations. The value spells "driftwoo".
@@ -61,7 +61,7 @@ impl Database {
     }
 
     pub(super) async fn check_server(&self) -> Result<()> {
-        // The second column is the rule of `driftwood.durably`, which may not exist yet.
+        // The second column repeats the fsync check of the SQL function `driftwood.durably`, which may not be installed yet.
         let sql = "select current_setting('server_version_num')::int,
             current_setting('fsync') = 'on' or (coalesce(current_setting('neon.timeline_id', true), '') <> ''
                 and current_setting('synchronous_standby_names') = 'walproposer'),
@@ -77,7 +77,7 @@ impl Database {
                  or pass --database-ignore-fsync if its storage makes commits durable in another way",
             ));
         }
-        // At a stricter level, every append that is concurrent with another relay's would fail.
+        // At a stricter isolation level, every append that is concurrent with another relay's append would fail.
         if matches!(row.get(2), "repeatable read" | "serializable") {
             return Err(self.unusable(
                 "the isolation level must be `read committed`; run \
@@ -207,7 +207,7 @@ impl Database {
         Ok(self.query_one(sql, &[], SHORT).await?.get(0))
     }
 
-    /// Records the bucket, unless one is recorded already.
+    /// Records the URL of the bucket that holds this database's attachments, unless one is recorded already.
     ///
     /// # Errors
     /// If the database is unavailable.
@@ -277,7 +277,7 @@ async fn installed(client: &Client) -> std::result::Result<Installed, tokio_post
 async fn upgrade(client: &Client) -> std::result::Result<(), tokio_postgres::Error> {
     let begin = format!("begin isolation level read committed; {LOCK}; {LOCK_TIMEOUT}");
     client.batch_execute(&begin).await?;
-    // `create schema if not exists` needs the right to create one even if it exists.
+    // Check first, because `create schema if not exists` needs the `CREATE` privilege even if the schema exists.
     let sql = "select 1 from pg_namespace where nspname = 'driftwood'";
     if client.query_typed(sql, &[]).await?.is_empty() {
         client.batch_execute("create schema driftwood").await?;
@@ -291,7 +291,8 @@ async fn upgrade(client: &Client) -> std::result::Result<(), tokio_postgres::Err
         );
         client.batch_execute(&done).await?;
     }
-    // This comes last, because a published `meta` accepts updates only from revision 2.
+    // Update the version after the migrations. Before revision 2, `meta` has no replica identity, so it rejects
+    // updates if it is published for logical replication.
     if installed.version < VERSION {
         let done = format!("update driftwood.meta set version = {VERSION}");
         client.batch_execute(&done).await?;

@@ -1,6 +1,6 @@
 //! Database settings that are not part of the URL.
 
-/// The connections of a [`Bus`](super::Bus), which are not in the pool.
+/// The number of connections that the `LISTEN`/`NOTIFY` [`Bus`](super::Bus) opens outside the pool.
 const BUS_CONNECTIONS: u16 = 2;
 
 /// Settings for [`Database::connect_with`](super::Database::connect_with). Start from the default and
@@ -8,7 +8,8 @@ const BUS_CONNECTIONS: u16 = 2;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DatabaseSettings {
-    /// The most connections, including the two of a [`Bus`](super::Bus). At least 3; 12 by default.
+    /// The maximum number of database connections, including two for the notification [`Bus`](super::Bus). At least
+    /// 3; 12 by default.
     pub connections_max: u16,
     /// The server's storage makes commits durable even with `fsync = off`.
     pub ignore_fsync: bool,

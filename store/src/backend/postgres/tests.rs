@@ -1,4 +1,4 @@
-//! Interleavings that real relays cannot be made to produce, against a real server.
+//! Tests races between database operations on a real PostgreSQL server, in orders that cannot be forced through running relays.
 
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
@@ -127,7 +127,7 @@ fn author(id: u64) -> Doc {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn races_have_one_winner_needs_postgres() {
+async fn racing_appends_checkpoints_and_purges_keep_logs_consistent_needs_postgres() {
     let server = Server::start();
     let database = Database::connect(&server.url).await.unwrap();
     let (first, second) = tokio::join!(database.migrate(), database.migrate());
@@ -247,13 +247,13 @@ async fn two_writers(log: Log<'_>) {
     assert!(second.appended && second.cursor.seq == 2);
     assert_eq!(second.deltas, [ann.encode().into()]);
     assert_eq!(log.load(ann.to()).await, [ben.encode().into()]);
-    // The second writer could not know the digest, so the listing computes it.
+    // The second writer had not seen the first append, so it could not store the version's digest. `list` computes it instead.
     let listed = log.0.list(&[Scope::Prefix("conc".into())]).await.unwrap();
     let expected = log.merged().await.version().digest();
     assert!(matches!(listed[..], [(_, Summary::Stored { digest, .. })] if digest == expected));
 }
 
-/// After a failover to a lagging standby, another record takes the number of a lost one.
+/// Simulates a failover to a lagging standby, after which a new record reuses the sequence number of a lost record.
 async fn lost_records(log: Log<'_>) {
     let mut ann = author(1);
     let lost = log

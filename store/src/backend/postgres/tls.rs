@@ -123,7 +123,7 @@ fn bare_key(certificate: &CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<
 struct Verifier {
     verify: Verify,
     roots: RootCertStore,
-    /// A server may present one of the trusted certificates itself, as with a self-signed one.
+    /// Trusted certificates that are also accepted as the server's own certificate, which allows self-signed ones.
     pinned: Vec<CertificateDer<'static>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -156,7 +156,7 @@ impl ServerCertVerifier for Verifier {
         let Some(key) = bare_key(certificate) else {
             return verify_tls12_signature(message, certificate, signature, &self.algorithms);
         };
-        // rustls has a function for bare keys only for TLS 1.3.
+        // rustls can verify a signature against a raw public key only for TLS 1.3, so use webpki directly for TLS 1.2.
         let key = webpki::RawPublicKeyEntity::try_from(&key)
             .map_err(|_| CertificateError::BadEncoding)?;
         let is_valid = (self.algorithms.mapping.iter())
@@ -234,9 +234,9 @@ mod tests {
             .map_err(|error| error.downcast().unwrap())
     }
 
-    /// A pinned certificate and channel binding both rely on this.
+    /// Certificate pinning and channel binding are secure only if the server proves that it has the certificate's private key.
     #[tokio::test]
-    async fn a_server_needs_the_key_of_its_version_1_certificate() {
+    async fn x509_v1_handshake_succeeds_only_with_the_matching_private_key() {
         let ((certificate, key), (_, other_key)) = (version_1(), version_1());
         assert!(bare_key(&certificate).is_some());
         for uses_tls13 in [false, true] {

@@ -15,7 +15,7 @@ use super::tls::{TlsSettings, Verify};
 /// The time limit for reaching each host, unless the URL has `connect_timeout`.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
-/// With these, a connection to a machine that has vanished fails after about 15 seconds.
+/// Default URL parameters. The TCP settings make a connection to an unreachable machine fail after about 15 seconds.
 const DEFAULTS: &str =
     "keepalives_idle=5&keepalives_interval=5&tcp_user_timeout=15000&application_name=driftwood-relay";
 
@@ -38,7 +38,7 @@ const PASSED: &[&str] = &[
 ];
 
 const IGNORED: &[&str] = &[
-    // libpq's, for features that the relay never uses.
+    // libpq parameters for features that the relay never uses.
     "client_encoding",
     "gssdelegation",
     "gsslib",
@@ -46,11 +46,11 @@ const IGNORED: &[&str] = &[
     "max_protocol_version",
     "sslcompression",
     "sslkeylogfile",
-    // The relay's statements name their schema.
+    // Schema selection has no effect, because the relay's SQL statements use schema-qualified names.
     "currentSchema",
     "schema",
     "search_path",
-    // Providers' markers, and the pools and statement caches of other drivers.
+    // Parameters that hosting providers add, or that configure the pools and statement caches of other drivers.
     "connection_limit",
     "default_query_exec_mode",
     "max_connection_lifetime",
@@ -72,19 +72,21 @@ const IGNORED: &[&str] = &[
 
 /// A parsed URL.
 pub(super) struct DatabaseUrl {
-    /// One for each host. tokio-postgres would wait forever for a host that accepts TCP and then hangs.
+    /// One config per host, so that each attempt can time out. tokio-postgres would wait forever for a host that
+    /// accepts TCP and then hangs.
     pub(super) hosts: Vec<Config>,
     pub(super) tls: TlsSettings,
 }
 
 impl DatabaseUrl {
-    /// Errors never quote the password.
+    /// Parses a `postgres://` URL. Errors never quote the password.
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let scheme = ["postgres://", "postgresql://"];
         let rest = scheme.iter().find_map(|it| url.strip_prefix(it));
         let rest = rest.ok_or("unknown scheme")?;
         let (base, query) = rest.split_once('?').unwrap_or((rest, ""));
-        // An unescaped `@` or `?` in a password moves the rest of it into parts that messages show.
+        // With an unescaped `@` or `?`, the rest of a password would be parsed as a host or parameter, which error
+        // messages quote.
         if base.matches('@').count() > 1 {
             return Err("more than one `@`".into());
         }
@@ -165,9 +167,9 @@ fn for_each_host(
 
 /// A URL's query parameters, grouped by the code that handles them.
 struct Parameters {
-    /// Pairs for tokio-postgres, of which the last wins.
+    /// The `name=value` pairs to pass to tokio-postgres. If a name repeats, the last value wins.
     passed: Vec<String>,
-    /// The pairs of `host`, `hostaddr` and `port`, each with one value.
+    /// The `name=value` pairs for `host`, `hostaddr` and `port`. Comma-separated lists are split into one pair per value.
     addresses: Vec<String>,
     mode: SslMode,
     tls: TlsSettings,
@@ -229,7 +231,7 @@ impl Parameters {
             ("ssl_min_protocol_version", "TLSv1.3") => self.tls.refuses_tls12 = true,
             ("ssl_max_protocol_version", "TLSv1.2") => self.tls.refuses_tls13 = true,
 
-            // These values allow what the relay does anyway.
+            // These values are accepted without effect, because they permit the relay's normal behaviour.
             ("gssencmode", "disable" | "prefer")
             | ("min_protocol_version", "3.0")
             | ("replication", "0" | "false" | "no" | "off")
@@ -248,7 +250,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// A later `sslmode` does not undo the verification, unless it turns TLS off.
+    /// Requires TLS with at least this level of verification. A later `sslmode` cannot lower the level, except by
+    /// turning TLS off.
     fn require(&mut self, verify: Verify) {
         self.mode = SslMode::Require;
         self.tls.verify = self.tls.verify.max(verify);
@@ -366,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_override_the_authority() {
+    fn query_parameters_override_the_url_host_and_port() {
         let addresses = |url: &str| -> Result<Vec<_>, String> {
             let hosts = DatabaseUrl::parse(url)?.hosts.into_iter();
             Ok(hosts
@@ -394,7 +397,7 @@ mod tests {
     }
 
     #[test]
-    fn parameters_override_the_defaults() {
+    fn query_parameters_override_default_connection_settings() {
         let config = |query| parse(query).unwrap().hosts.remove(0);
         let default = config("");
         assert_eq!(default.get_keepalives_idle(), Duration::from_secs(5));

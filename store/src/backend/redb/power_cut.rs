@@ -48,7 +48,7 @@ fn tables(world: &FaultDisk, file: usize) -> Tables {
     let mut builder = Builder::new();
     builder.set_cache_size(1 << 20);
     let database = builder.create_with_backend(FakeFile(world.clone(), file));
-    Tables::of(database.expect("redb opens after any power loss")).expect("it opens")
+    Tables::of(database.expect("redb opens after any power loss")).expect("the database opens")
 }
 
 /// Creates the database under a temporary name and renames it, as [`Tables::open`] does.
@@ -61,11 +61,11 @@ fn open(world: &FaultDisk) -> Box<dyn Store> {
         world.act(Op::SyncNames);
         file
     });
-    Box::new(RedbStore::on(tables(world, file), None, None).expect("it opens"))
+    Box::new(RedbStore::on(tables(world, file), None, None).expect("the database opens"))
 }
 
 #[test]
-fn a_power_cut_at_any_moment_leaves_the_old_or_the_new_state() {
+fn acknowledged_writes_survive_a_power_cut_at_any_moment() {
     let images = cut_at_every_moment(open, 60, 10);
     assert!(images > 200, "{images} images");
 }

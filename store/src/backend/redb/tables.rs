@@ -214,7 +214,7 @@ impl Tables {
         Ok(Self { database })
     }
 
-    /// Returns all documents. The head is `None` if it is corrupt.
+    /// Returns each document's number, name and metadata (`Head`). The metadata is `None` if it is corrupt.
     pub(super) fn documents(&self) -> Result<Vec<(u32, DocumentName, Option<Head>)>, StoreError> {
         let view = self.database.begin_read().map_err(engine)?;
         let heads = view.open_table(HEADS).map_err(engine)?;
@@ -260,7 +260,8 @@ impl Tables {
             let principal = unseal(&key(4, document, replica), value.value()).ok();
             let principal = principal.and_then(|it| std::str::from_utf8(it).ok());
             let (Some(principal), Some(name)) = (principal, names.get(&document)) else {
-                // The replica ID is now unowned, and is bound to the next user who writes under it.
+                // Without this corrupt record, the replica ID has no owner. It will be bound to the next user who
+                // writes under it.
                 tracing::warn!("dropped a damaged replica ownership record");
                 continue;
             };
@@ -297,7 +298,7 @@ impl Tables {
         }
         let records = view.open_table(RECORDS).map_err(engine)?;
         let first = at + 1;
-        // A checkpoint written since the caller read `last` may extend beyond it.
+        // A checkpoint written after the caller read `last` may cover records beyond `last`.
         let last = last.max(at);
         for pair in (records.range((document, first)..=(document, last))).map_err(engine)? {
             let (place, value) = pair.map_err(engine)?;

@@ -25,13 +25,13 @@ pub(super) struct Entry {
 /// The positions, sizes and version of a document's log.
 #[derive(Debug, Clone, Default)]
 pub(super) struct State {
-    /// The join of everything appended.
+    /// The document's version: the join of the version vectors of all appended deltas.
     pub(super) version: VersionVector,
     /// The position of the newest record; 0 before the first.
     pub(super) last: u64,
-    /// The position up to which the head on disk covers the log.
+    /// The last log position that the saved metadata (the entry in the `heads` tree) covers.
     pub(super) head: u64,
-    /// The key of that head.
+    /// The key of the document's saved metadata in the `heads` tree.
     pub(super) head_key: Option<[u8; 20]>,
     /// The size of the records after the checkpoint.
     pub(super) bytes: u64,
@@ -44,7 +44,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// The key includes the positions that the head covers, so a head is never overwritten.
+    /// The key for saving this metadata in the `heads` tree. It includes the log positions covered, so no entry is overwritten.
     pub(super) fn next_head_key(&self, number: u32) -> [u8; 20] {
         let mut key = [0; 20];
         key[..4].copy_from_slice(&number.to_be_bytes());
@@ -105,8 +105,8 @@ impl Entry {
         }
     }
 
-    /// Recovers a document's metadata from its newest head and the records after it. Without a readable head, it reads
-    /// the whole log.
+    /// Recovers a document's metadata from its newest entry in the `heads` tree and the records after that entry.
+    /// Reads the whole log if no entry is readable.
     pub(super) fn read(number: u32, heads: &sled::Tree, log: &Log) -> Result<Self, StoreError> {
         let head = heads.scan_prefix(number.to_be_bytes()).next_back();
         let head = head.transpose().map_err(engine_error)?;

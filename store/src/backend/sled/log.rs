@@ -45,7 +45,7 @@ impl Log {
     ) -> impl Iterator<Item = Result<Result<Record, (RecordKey, Fault)>, StoreError>> {
         let range = self.tree.range(first.key(0)..end.key(0));
         Records::new(range).map(move |record| match record {
-            // An unreadable page affects only this document, not the whole store.
+            // Report a corrupt sled page as damage to this document only, not as a failure of the whole store.
             Err(sled::Error::Corruption { .. }) => Ok(Err((
                 first,
                 Fault::Damaged("a page of the engine is damaged"),

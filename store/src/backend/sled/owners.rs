@@ -25,7 +25,7 @@ pub(super) fn bind(
     Ok(())
 }
 
-/// All owners, in order.
+/// Returns all bindings of replica IDs to users, in order.
 pub(super) fn all(
     tree: &sled::Tree,
     names: &BTreeMap<u32, &DocumentName>,
@@ -34,7 +34,7 @@ pub(super) fn all(
     for pair in tree {
         let (key, value) = pair.map_err(engine_error)?;
         let owner = owner_of(&key, &value, names);
-        // The replica ID of a dropped record is unowned, and is bound to the next user who writes under it.
+        // If a corrupt record is dropped, its replica ID has no owner. It will be bound to the next user who writes under it.
         if owner.is_none() {
             tracing::warn!("dropped a damaged replica ownership record");
         }

@@ -1,4 +1,4 @@
-//! Log records in sled: sealed values with the body `version ‖ delta`.
+//! Log records in sled: checksummed values with the body `version ‖ delta`.
 //!
 //! Records are split into 4 KiB chunks. sled keeps up to seventeen values in a page and moves large pages
 //! to blob files, which it does not fsync.
@@ -15,7 +15,7 @@ const CHUNK_BYTES: usize = 4096;
 pub(crate) struct RecordKey {
     /// The document's number in this store.
     pub(crate) document: u32,
-    /// Counts the appended records from 1.
+    /// The record's number in its document's log, starting at 1.
     pub(crate) position: u64,
     /// Whether this is a checkpoint, which merges everything up to and including `position`. It sorts after the records
     /// that it replaces and before later ones.
@@ -54,7 +54,7 @@ pub(crate) struct Record {
     pub(crate) place: RecordKey,
     /// The version the delta leads to.
     pub(crate) to: VersionVector,
-    /// The sealed bytes; the delta starts at `delta_at`.
+    /// The encoded record, including its checksum header. The delta starts at `delta_at`.
     bytes: Vec<u8>,
     delta_at: usize,
 }
@@ -64,7 +64,8 @@ impl Record {
         &self.bytes[self.delta_at..]
     }
 
-    /// Seals a record and splits it into chunks. Chunk `n` is stored under [`RecordKey::key`] with argument `n`.
+    /// Encodes a record with a checksum and splits it into chunks. Chunk `n` is stored under [`RecordKey::key`]
+    /// with argument `n`.
     pub(crate) fn chunks(place: RecordKey, to: &VersionVector, delta: &[u8]) -> Vec<Vec<u8>> {
         let mut body = Writer::new();
         to.write(&mut body);
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn missing_last_chunks_are_torn_and_a_missing_middle_chunk_is_corrupt() {
+    fn missing_chunks_are_reported_as_torn_write_or_corruption() {
         let whole = pairs(PLACE, &[1; 3 * CHUNK_BYTES]);
         let torn = whole[..2].to_vec();
         assert_eq!(read(torn), [Err((PLACE, Fault::Torn))]);

@@ -26,13 +26,13 @@ const JOINED: u8 = 2;
 const NOTICE: u8 = 3;
 const DROPPED: u8 = 4;
 
-/// A payload must be shorter than 8,000 characters.
+/// The maximum payload size before base64 encoding. PostgreSQL requires a `NOTIFY` payload to be shorter than 8,000 characters.
 const PAYLOAD_BYTES_MAX: usize = 5_990;
 
 /// The maximum number of broadcasts queued while the bus is slow or down.
 const WAITING_MAX: usize = 1 << 14;
 
-/// The broadcasts that wait to be sent. A later one replaces an earlier one about the same subject.
+/// The queue of unsent broadcasts. A new broadcast replaces a queued one of the same kind for the same document and peer.
 #[derive(Default)]
 pub(super) struct Outgoing {
     latest: BTreeMap<(u8, DocumentName, NodeId), Broadcast>,
@@ -61,15 +61,16 @@ impl Outgoing {
         self.latest.insert(key, message);
     }
 
-    /// Requeues the notices of a batch that could not be sent. Its other broadcasts are reported as dropped, because
-    /// receivers can recover those.
+    /// Requeues the `Broadcast::Notice` messages of a batch that could not be sent. The batch's other broadcasts
+    /// are only reported as dropped, because receivers can recover from losing them.
     pub(super) fn restore(&mut self, mut failed: Self) {
         failed.notices.append(&mut self.notices);
         self.notices = failed.notices;
         self.has_dropped |= failed.has_dropped || !failed.latest.is_empty();
     }
 
-    /// Returns at least one payload, so that an empty batch serves as a heartbeat.
+    /// Encodes the queued broadcasts as `NOTIFY` payloads. Always returns at least one, so that an empty batch
+    /// serves as a heartbeat.
     pub(super) fn encode(&self, sender: NodeId) -> Vec<String> {
         let notices = self.notices.iter().cloned();
         let notices = notices.map(|payload| entry(&Broadcast::Notice { payload }));
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn the_largest_broadcasts_fit_into_notifications() {
+    fn maximum_size_broadcasts_fit_in_notify_payloads() {
         let document = DocumentName::new(&"n".repeat(NAME_BYTES_MAX)).expect("a name");
         let presence = |peer, state| Broadcast::Presence {
             document: document.clone(),
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_purge_survives_coalescing_and_a_failed_batch_is_reported() {
+    fn coalescing_keeps_the_highest_position_and_failed_sends_are_reported() {
         let changed = |head| Broadcast::Changed {
             document: DocumentName::new("notes").expect("a name"),
             head,
