@@ -51,14 +51,15 @@ impl Access {
     }
 }
 
-/// Follows the token file, for commands that outlive a token.
+/// Watches the token file for changes, so that a long-running command can replace an expiring token.
 pub(crate) struct TokenFile {
     access: Access,
     current: Option<String>,
 }
 
 impl TokenFile {
-    /// Passes a changed token to the repo. A missing or empty file is being replaced, and is ignored.
+    /// Rereads the token file and passes a changed token to the repo. A missing or empty file is ignored, because it is
+    /// probably being replaced.
     pub(crate) fn reload(&mut self, repo: &Repo) {
         let token = self.access.token().ok().flatten();
         if let Some(token) =

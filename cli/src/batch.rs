@@ -1,4 +1,4 @@
-//! Collects edits to several notes and the notebook, and stores them with one fsync.
+//! Collects edits to several notes and to the notebook (the document that lists them), and stores them with one fsync.
 
 use std::collections::BTreeMap;
 
@@ -11,14 +11,14 @@ use crate::markdown::Markdown;
 use crate::names::Names;
 use crate::note;
 
-/// The most notes per transaction, so that other commands do not wait long for the lock.
+/// The maximum number of notes per transaction, so that other commands do not wait long for the store's lock.
 pub(crate) const BATCH_NOTES: usize = 250;
 
 pub(crate) struct Batch {
-    // Dropped before the lock, so that the next command can reuse the replica ID.
+    // Declared first, so that the leased replica ID is released before the store's lock and the next command can reuse it.
     pub(crate) lease: Lease,
     pub(crate) transaction: Transaction,
-    /// The names as of the last `store`.
+    /// The note names as of the last call of `store`.
     pub(crate) names: Names,
     notebook: Doc,
     deltas: BTreeMap<DocumentName, Delta>,
@@ -38,7 +38,7 @@ impl Batch {
         })
     }
 
-    /// Chooses an unused document for a new note.
+    /// Chooses an unused document name for a new note.
     pub(crate) fn allocate(&self, name: &str) -> DocumentName {
         self.names.allocate(name, |it| {
             !self.deltas.contains_key(it)
@@ -46,9 +46,11 @@ impl Batch {
         })
     }
 
-    /// Creates and lists a note for a file, or lists a deleted note again if it has the same name and content.
+    /// Creates a note from a file and adds it to the note list. A deleted note with the same name and content is
+    /// restored instead.
     ///
-    /// The content is a seed, so two devices that import the same file before syncing get one copy of its text.
+    /// The content is written deterministically with `Doc::seed`, so two devices that import the same file before
+    /// syncing do not duplicate its text.
     pub(crate) fn import(&mut self, name: &str, file: &Markdown) -> Result<(DocumentName, Doc)> {
         let recorded = self
             .names
@@ -78,7 +80,7 @@ impl Batch {
         Ok((document, doc))
     }
 
-    /// Edits a note, at most once per batch. Returns the result.
+    /// Edits a note and returns the edited document. Each note may be edited only once per batch.
     pub(crate) fn edit(
         &mut self,
         document: &DocumentName,
@@ -98,7 +100,7 @@ impl Batch {
         Ok(doc)
     }
 
-    /// Lists a note, even against a concurrent deletion.
+    /// Adds a note to the note list, in a way that wins over a concurrent deletion.
     pub(crate) fn list(&mut self, document: &DocumentName) -> Result<()> {
         Ok(note::relist(
             &mut self.notebook,
@@ -114,7 +116,8 @@ impl Batch {
         self.list(document)
     }
 
-    /// Unlists a note. Its recorded name stops other devices from using the document for a new file.
+    /// Removes a note from the note list. Its name stays recorded in the notebook, so that other devices do not reuse
+    /// its document for a new file.
     pub(crate) fn unlist(&mut self, document: &DocumentName) -> Result<()> {
         let mut edit = self.notebook.edit(now().as_millis());
         if !self.names.recorded.contains_key(document) {
@@ -124,7 +127,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Makes the edits durable. The notebook comes last, so a crash never lists a note without content.
+    /// Makes the edits durable. The note list is written last, so after a crash it never names a note without content.
     pub(crate) fn store(&mut self) -> Result<()> {
         for (document, delta) in std::mem::take(&mut self.deltas) {
             self.transaction.append(&document, &delta)?;

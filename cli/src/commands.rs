@@ -158,7 +158,7 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
 /// The file name that means standard input.
 const STDIN: &str = "-";
 
-/// No relay stores a larger document, whatever its settings.
+/// The maximum size of an input file. No relay stores a larger document, whatever its settings.
 const INPUT_MIB_MAX: u32 = 512;
 
 /// The default of a relay's `--max-document-bytes`.
@@ -211,7 +211,7 @@ fn open_storage(folder: Option<PathBuf>, command: &str) -> Result<Storage> {
     Ok(storage.with_label(&format!("driftwood {command}")))
 }
 
-/// Refuses the notebook where a note is required.
+/// Fails if `name` is the reserved name of the notebook, the document that lists the notes.
 fn check_is_note(name: &DocumentName) -> Result<()> {
     if *name == notebook() {
         bail!("`{name}` is reserved for the list of notes; choose another name");
@@ -219,7 +219,7 @@ fn check_is_note(name: &DocumentName) -> Result<()> {
     Ok(())
 }
 
-/// Loads a document that must exist. Editing it needs a lease.
+/// Loads a document that must exist. To edit it, pass a `lease`, which reserves a replica ID.
 fn load_existing(store: &Transaction, name: &NoteName, lease: Option<&Lease>) -> Result<Doc> {
     if store.version(name)?.is_empty() {
         bail!(
@@ -232,7 +232,7 @@ fn load_existing(store: &Transaction, name: &NoteName, lease: Option<&Lease>) ->
     })
 }
 
-/// The relay that was named, or else the one last reached.
+/// Returns the relay URL that the user passed, or else that of the last relay this device connected to.
 fn relay_or_last(storage: &Storage, named: Option<String>) -> Result<Option<String>> {
     match named {
         Some(url) => Ok(Some(url)),
@@ -253,13 +253,13 @@ async fn interrupted() {
             return;
         }
     }
-    // Without a handler the signal ends the process by itself.
+    // If the handler cannot be installed, wait forever: Ctrl-C then terminates the process directly.
     if tokio::signal::ctrl_c().await.is_err() {
         std::future::pending::<()>().await;
     }
 }
 
-/// `1 change`, `12 changes`.
+/// Formats a count with its noun, such as `1 change` or `12 changes`.
 fn count(number: u64, noun: &str) -> String {
     let plural = if number == 1 { "" } else { "s" };
     format!("{number} {noun}{plural}")

@@ -17,7 +17,7 @@ const INSERTED_CHARS_MAX: usize = 60;
 /// Only this many of a text's latest patches are shown.
 const PATCHES_MAX: usize = 8;
 
-/// Formats one line per change. `doc` already includes the changes.
+/// Formats one line per change in `event`. `doc` must already include those changes.
 pub(crate) fn lines(event: &Change, doc: &Doc) -> Vec<String> {
     let who = who(event);
     let mut lines = Vec::new();
@@ -213,7 +213,7 @@ fn describe_text(path: &Path, patches: &[TextPatch], doc: &Doc) -> Vec<String> {
     lines
 }
 
-/// Maps an offset through later patches.
+/// Returns the position of `offset` after the `later` patches have been applied.
 fn place_now(offset: usize, later: &[TextPatch]) -> usize {
     later.iter().fold(offset, |offset, patch| {
         if patch.at.chars >= offset {

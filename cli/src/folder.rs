@@ -52,7 +52,7 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Returns whether a file is certainly absent. A file in an unreadable subfolder may still exist.
+    /// Returns whether a file is known to be absent. Returns `false` for a path in an unreadable subfolder.
     pub(crate) fn lacks(&self, path: &str) -> bool {
         !self.files.contains_key(path)
             && !self
@@ -173,7 +173,7 @@ impl Folder {
         })
     }
 
-    /// Reads a file, or returns `None` if it has changed since it was listed.
+    /// Reads a file, or returns `None` if it has changed since the folder was scanned.
     pub(crate) fn read_unchanged(
         &self,
         path: &str,
@@ -222,7 +222,7 @@ impl Folder {
         let parents = paths
             .into_iter()
             .flat_map(|path| Path::new(path).ancestors().skip(1));
-        // Only Unix can open a folder.
+        // Only Unix can open a folder in order to fsync it.
         for parent in parents
             .collect::<std::collections::BTreeSet<_>>()
             .into_iter()

@@ -59,7 +59,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
     io.is_some_and(|error| error.kind() == ErrorKind::BrokenPipe)
 }
 
-/// The store catches sled's panics on a damaged index and rebuilds it, so their messages would only mislead.
+/// Suppresses the messages of sled's panics on a damaged index. The store catches those panics and rebuilds the index.
 fn silence_index_panics() {
     let report = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -23,11 +23,12 @@ const FRONT_MATTER: &str = "frontMatter";
 pub(crate) struct Markdown {
     encoding: String,
     newline: String,
-    /// The block with its fences. It supplies only the formatting: `metadata` has the current values.
+    /// The original front matter, including its `---` lines. It supplies only the formatting: `metadata` has the
+    /// current values.
     front_matter: String,
     metadata: Metadata,
     body: String,
-    /// A problem in the parsed file that did not prevent keeping its content.
+    /// A warning about the parsed file, whose content was kept nevertheless.
     pub(crate) warning: Option<String>,
 }
 
@@ -91,7 +92,7 @@ impl Markdown {
         )
     }
 
-    /// Writes the differences from `current`, the note's present content.
+    /// Updates a note to this content, by writing only the differences from `current`, the note's present content.
     pub(crate) fn write(&self, edit: &mut Edit<'_>, current: &Self) -> Result<(), EditError> {
         for (key, new, old) in [
             (ENCODING, &self.encoding, &current.encoding),

@@ -32,7 +32,7 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 pub(crate) struct Mirror {
     storage: Storage,
     folder: Folder,
-    /// `None` after a failed step. The next step recovers as it would after a crash.
+    /// The in-memory sync state, or `None` after `step` failed. The next `step` then recovers as it would after a crash.
     session: Option<Session>,
     log: Log,
     _lock: File,
@@ -49,7 +49,7 @@ struct Session {
 
 impl Mirror {
     pub(crate) fn open(storage: &Storage, folder: Folder, json: bool) -> Result<Self> {
-        // Drafts in the data folder would become notes.
+        // Refuse a data folder inside the mirrored folder, because its draft files would be imported as notes.
         if let Ok(inner) = storage.path().canonicalize()?.strip_prefix(&folder.root) {
             let is_hidden = inner
                 .iter()
@@ -111,7 +111,8 @@ impl Mirror {
             revision,
             retried,
         } = session;
-        // An editor that had a replaced file open has had one pause to finish its write.
+        // Check the files that the previous step replaced only now, so that an editor that still had one open has had
+        // time to finish writing.
         state.finish_writes(&mut self.log)?;
         let is_stale = *revision != Some(self.storage.revision())
             || (self.has_problems() && retried.elapsed() > RETRY_PERIOD);

@@ -52,12 +52,12 @@ impl fmt::Display for NoteName {
     }
 }
 
-/// The names in a notebook.
+/// The note names in the notebook, the document that lists the notes.
 #[derive(Default)]
 pub(crate) struct Names {
     /// The unique name of each listed note.
     pub(crate) listed: BTreeMap<DocumentName, String>,
-    /// The recorded names, including those of deleted notes.
+    /// The names that the notebook stores explicitly, for renamed or deleted notes.
     pub(crate) recorded: BTreeMap<DocumentName, String>,
 }
 
@@ -65,7 +65,8 @@ impl Names {
     pub(crate) fn of(notebook: &Doc) -> Self {
         let recorded = note::recorded_names(notebook);
         let mut documents = note::listed(notebook).into_keys().collect::<Vec<_>>();
-        // Concurrent renames can collide. Every device then numbers the renamed notes in the same order.
+        // Concurrent renames can give two notes the same name. This order makes every device add the same `~2`
+        // suffixes, and favours notes that were not renamed.
         documents.sort_by_key(|document| recorded.contains_key(document));
         let (mut listed, mut taken) = (BTreeMap::new(), BTreeSet::new());
         for document in documents {
@@ -100,7 +101,7 @@ impl Names {
             .map(|(document, _)| document)
     }
 
-    /// Chooses the document for a new note: `name`, or a numbered variant if that is reserved or has been used.
+    /// Chooses the document name for a new note: `name`, or a numbered variant if that is reserved or has been used.
     pub(crate) fn allocate(
         &self,
         name: &str,
@@ -119,7 +120,7 @@ impl Names {
         } else {
             first_free(shorten(name), is_free)
         };
-        DocumentName::new(&free).expect("checked above")
+        DocumentName::new(&free).expect("the name was validated when it was chosen")
     }
 }
 
@@ -165,7 +166,8 @@ pub(crate) fn check_new(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// Points each typed name at its document. Listed notes come first, then document names, then deleted notes.
+/// Resolves note names from the command line to documents. It searches the note list first, then the names of stored
+/// documents, then deleted notes.
 pub(crate) fn resolve(storage: &Storage, typed: &mut [NoteName]) -> Result<()> {
     if typed.is_empty() {
         return Ok(());

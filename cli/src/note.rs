@@ -15,12 +15,12 @@ const TITLE: &str = "title";
 pub(crate) const TAGS: &str = "tags";
 pub(crate) const TODOS: &str = "todos";
 pub(crate) const LIKES: &str = "likes";
-/// The text of a rich-text page from the web demo.
+/// The name of the text container in the web demo's rich-text documents.
 pub(crate) const PAGE: &str = "page";
 const NOTES: &str = "notes";
 const NAMES: &str = "names";
 
-/// Returns `false` for the notebook, and for the web demo's pages and boards, which have no Markdown body.
+/// Returns whether a document is a Markdown note. The note list and the web demo's rich-text and board documents are not.
 pub(crate) fn is_markdown(document: &DocumentName) -> bool {
     match document.as_str().split_once('-') {
         Some(("page" | "board", id)) => {
@@ -32,7 +32,7 @@ pub(crate) fn is_markdown(document: &DocumentName) -> bool {
 
 /// The name of the document that lists the notes.
 pub(crate) fn notebook() -> DocumentName {
-    DocumentName::new("notebook").expect("it is short and not empty")
+    DocumentName::new("notebook").expect("`notebook` is a valid document name")
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ pub(crate) fn listed(notebook: &Doc) -> BTreeMap<DocumentName, u64> {
         .collect()
 }
 
-/// JavaScript writes times as floats. Negative values become 0.
+/// Converts a time that JavaScript wrote as a float to whole milliseconds. Negative values become 0.
 #[allow(clippy::cast_sign_loss)]
 fn to_ms(ms: f64) -> u64 {
     ms as u64
@@ -137,7 +137,7 @@ pub(crate) fn list(edit: &mut Edit<'_>, name: &DocumentName, now_ms: u64) -> Res
     edit.map(NOTES).set(name.as_str(), note)
 }
 
-/// Lists a note, or rewrites its entry so that it survives a concurrent deletion.
+/// Adds a note to the note list. An existing entry is rewritten, so that it survives a concurrent deletion.
 pub(crate) fn relist(
     notebook: &mut Doc,
     name: &DocumentName,
@@ -169,7 +169,7 @@ pub(crate) fn record_name(
     edit.map(NAMES).set(document.as_str(), name)
 }
 
-/// Unlists a note and keeps its document.
+/// Removes a note from the note list, but keeps its document.
 pub(crate) fn unlist(edit: &mut Edit<'_>, name: &DocumentName) -> Result<bool, EditError> {
     edit.map(NOTES).delete(name.as_str())
 }

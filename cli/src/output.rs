@@ -77,8 +77,8 @@ pub(crate) fn complain(problem: impl Display) {
     tell(format_args!("driftwood: {problem}"));
 }
 
-/// Reports a completed change as text or JSON. An output error does not fail the command, or the caller would
-/// repeat it.
+/// Reports a completed change as text or JSON. An output error does not fail the command, because a script might then
+/// repeat the change.
 pub(crate) fn confirm(as_json: bool, words: &str, facts: &Value) {
     let mut out = stdout();
     let printed = if as_json {
@@ -130,7 +130,7 @@ fn escaped(json: &str) -> String {
 /// Maps a control character to a visible symbol.
 fn symbol(c: char) -> char {
     match c {
-        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).expect("each has a picture"),
+        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).expect("Unicode has a symbol for each C0 control character"),
         '\x7f' => '␡',
         c if c.is_control() => char::REPLACEMENT_CHARACTER,
         c => c,

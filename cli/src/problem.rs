@@ -26,7 +26,7 @@ pub(crate) fn explain(error: ProtocolError) -> String {
     format!("{words} ({})", error.code)
 }
 
-/// The side that refused a document's changes.
+/// Names the side that refused a document's changes, such as "this device", for use in a message.
 pub(crate) fn refuser(error: ProtocolError) -> &'static str {
     match (error.code, error.reporter) {
         (ErrorCode::LimitDelta, Reporter::Here) => "this device",
@@ -53,7 +53,7 @@ _ => String::new(),
 }
 }
 
-/// Returns the warning that an event calls for.
+/// Returns the warning to show for an event, if any.
 pub(crate) fn warning(event: &Event) -> Option<String> {
     match event {
         Event::NearLimit {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{EditError, TextEdit};
 use similar::{capture_diff_slices_deadline, Algorithm, DiffOp, TextDiff};
 
-/// After this time, the remaining ranges are replaced whole.
+/// The time limit of a diff. Ranges that have not been compared by then are replaced whole.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Replacements further apart than this many characters are never joined.
@@ -104,7 +104,7 @@ fn changed(ops: &[DiffOp]) -> impl Iterator<Item = (Range<usize>, Range<usize>)>
         .map(|op| (op.old_range(), op.new_range()))
 }
 
-/// Where each line starts, in characters, and where the last one ends.
+/// Returns the character offset at which each line starts, followed by the end of the last line.
 fn line_starts<'a>(lines: impl Iterator<Item = &'a str>) -> Vec<usize> {
     let mut starts = vec![0];
     let mut at = 0;
@@ -183,7 +183,8 @@ mod tests {
         assert_eq!(found.len(), 1, "{found:?}");
     }
 
-    /// If either the line diff or the character diff ignored the deadline, it would find both changes.
+    /// The text has two separate changes. Past the deadline, both the line diff and the character diff must give up and
+    /// return one replacement.
     #[test]
     fn diff_stops_at_the_deadline() {
         let old = "Trip to Skye\nby the first ferry\nBoots\n";

@@ -156,7 +156,8 @@ impl Trace {
     }
 }
 
-/// Checks all positions before the replay starts. In a concurrent trace, they can be checked only during the replay.
+/// Checks the patch positions of a sequential trace before the replay starts. A concurrent trace can be checked only
+/// during the replay.
 fn check_places(transactions: &[Transaction]) -> Result<()> {
     let mut length = 0;
     for (index, transaction) in transactions.iter().enumerate() {

@@ -11,11 +11,11 @@ use crate::trace::{Trace, Transaction};
 /// The deltas that the authors of a concurrent trace exchange.
 struct Exchange {
     deltas: Vec<Delta>,
-    /// For each writer, which transactions their copy holds.
+    /// For each author and each transaction, whether the author's replica includes that transaction.
     held: Vec<Vec<bool>>,
 }
 
-/// Types a recording, commit by commit.
+/// Replays a recorded editing trace, commit by commit.
 pub(crate) struct Typists<'t> {
     trace: &'t Trace,
     copies: Vec<Doc>,
@@ -48,7 +48,7 @@ impl<'t> Typists<'t> {
         }
     }
 
-    /// How many patches have been typed.
+    /// Returns the number of patches replayed so far.
     pub(crate) fn patches(&self) -> usize {
         self.patches
     }
@@ -104,7 +104,7 @@ impl Exchange {
         let held = &mut self.held[of.writer];
         let mut missing = Vec::new();
         let mut open = of.parents.clone();
-        // A merged transaction implies its ancestors, so the search stops there.
+        // The ancestors of an already merged transaction are merged too, so the search stops there.
         while let Some(parent) = open.pop() {
             if !std::mem::replace(&mut held[parent], true) {
                 missing.push(parent);

@@ -39,7 +39,7 @@ pub(super) fn run(
     if let Some(path) = from {
         let new = read_input(path, |bytes| Ok(text::decode(bytes)?.into_owned()))?;
         if new.is_empty() && !old.is_empty() && path == Path::new(STDIN) {
-            // An earlier command in the pipeline may have failed.
+            // Empty input probably means that an earlier command in the shell pipeline failed.
             bail!("standard input was empty, so `{name}` is unchanged; to clear it, pass an empty file");
         }
         let edits = replacements(&old, &new);
@@ -79,7 +79,8 @@ fn report(name: &NoteName, edits: &[Replacement], as_json: bool) -> Outcome {
     Outcome::Done
 }
 
-/// Ignores Ctrl-C, which belongs to the editor. Saving the draft afterwards must not be interrupted either.
+/// Ignores Ctrl-C while the returned guard lives, so that only the editor reacts to it. The guard also keeps Ctrl-C
+/// from interrupting the save of the edited text.
 #[cfg(unix)]
 fn hold_interrupts() -> io::Result<impl Sized> {
     use tokio::signal::unix::{signal, SignalKind};
@@ -87,14 +88,14 @@ fn hold_interrupts() -> io::Result<impl Sized> {
         .enable_io()
         .build()?;
     let _context = runtime.enter();
-    // Use a handler, because the editor would inherit an ignored signal.
+    // Install a handler instead of ignoring the signal, because the editor process would inherit the ignore setting.
     Ok((
         signal(SignalKind::interrupt())?,
         signal(SignalKind::quit())?,
     ))
 }
 
-/// Leaves Ctrl-C to the editor.
+/// Ignores Ctrl-C while the returned guard lives, so that only the editor reacts to it.
 #[cfg(windows)]
 fn hold_interrupts() -> io::Result<impl Sized> {
     tokio::signal::windows::ctrl_c()
@@ -120,7 +121,8 @@ fn save(storage: &Storage, name: &NoteName, doc: &mut Doc, edits: &[Replacement]
 struct Draft {
     path: PathBuf,
     old: String,
-    /// Editors append a final line break, so a missing one is added beforehand and removed afterwards.
+    /// Whether a final line break was added to the file. Editors append one, so a missing one is added before editing
+    /// and removed afterwards.
     line_break_added: bool,
 }
 
@@ -169,7 +171,7 @@ impl Draft {
     }
 }
 
-/// Runs the editor through the shell, because the variable may contain flags and quotes.
+/// Runs the editor through the shell, because `$VISUAL` or `$EDITOR` may contain flags and quotes.
 #[cfg(unix)]
 fn command(editor: &OsString, path: &Path) -> Command {
     // The trap keeps the shell waiting for the editor after Ctrl-C.

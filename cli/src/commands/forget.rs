@@ -32,7 +32,7 @@ pub(super) fn run(
             count(lost, "change")
         );
     }
-    // The notebook itself may be damaged.
+    // A read error is tolerated, because the notebook (the list of notes) may itself be damaged.
     let notebook = store.read(&note::notebook());
     let is_listed =
         notebook.is_ok_and(|notebook| note::listed(&notebook).contains_key(&name.document));

@@ -17,7 +17,7 @@ use crate::output::{one_line, stdout};
 struct Row {
     name: String,
     document: DocumentName,
-    /// `None` if the note is listed but not downloaded.
+    /// Details of the local copy, or `None` if the note has not been downloaded yet.
     here: Option<Here>,
 }
 

@@ -19,7 +19,7 @@ use crate::problem::log_event;
 /// The shortest pause between two scans. A file must be unchanged for this long before it is read.
 const SCAN_PAUSE: Duration = Duration::from_millis(150);
 const SCAN_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// An idle mirror pauses this many times longer than a scan takes.
+/// When nothing changes, the pause between folder scans is this multiple of a scan's duration.
 const IDLE_FACTOR: u32 = 30;
 
 pub(super) async fn run(
@@ -32,7 +32,7 @@ pub(super) async fn run(
 ) -> Result<Outcome> {
     let relay = relay_or_last(storage, relay)?;
     let mut mirror = Mirror::open(storage, Folder::create(root)?, json)?;
-    // Syncing first lets existing files find their notes.
+    // Sync first, so that existing files are matched with the relay's notes instead of being imported as new ones.
     if let Some(relay) = &relay {
         sync::quietly(storage, access, relay, &[]).await?;
     }

@@ -1,4 +1,4 @@
-//! `driftwood new`: creates a note and lists it.
+//! `driftwood new`: creates a note and adds it to the note list.
 
 use std::path::Path;
 
@@ -28,7 +28,7 @@ pub(super) fn run(
     if batch.names.find(name.as_str()).is_some() {
         bail!("note `{name}` already exists; open it with `driftwood edit {name}`");
     }
-    // A renamed note frees its name, but keeps its document.
+    // A renamed note still occupies the document of its old name, so a new note with that name needs another document.
     let recorded = batch.names.recorded.get(&name.document);
     let document = if recorded.is_some_and(|recorded| recorded != name.as_str()) {
         batch.allocate(name.as_str())

@@ -1,6 +1,6 @@
 //! `driftwood replay`: replays an editing trace into a note.
 //!
-//! Each edit is a separate commit and message. Typing pauses when the disk or the relay falls behind.
+//! Each edit is a separate commit and message. The replay pauses when the disk or the relay falls behind.
 
 mod verdict;
 
@@ -28,16 +28,16 @@ use crate::typists::Typists;
 
 const POLL_PERIOD: Duration = Duration::from_millis(5);
 
-/// Typing waits for the disk after this many commits.
+/// After this many commits, the replay waits until they are on disk.
 const GROUP_COMMITS: usize = 2_048;
 
 /// Stays below the relay's sustained limit of 10,000 messages per second.
 const LIVE_COMMITS_PER_SECOND: f64 = 8_000.0;
 
-/// Typing pauses while more changes than this are unacknowledged.
+/// The replay pauses while the relay has more unacknowledged changes than this.
 const UNCONFIRMED_MAX: u64 = 32_768;
 
-/// The longest wait for a silent relay.
+/// How long to wait for an unresponsive relay.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Options {
@@ -120,8 +120,8 @@ pub(super) async fn run(storage: &Storage, options: Options) -> Result<Outcome> 
     })
 }
 
-/// Draws ascending replica IDs, so that concurrent insertions keep the writers' order. Pooled IDs are avoided, because
-/// the relay may have bound them to another user.
+/// Generates random replica IDs in ascending order, so that concurrent insertions are ordered by writer index. This
+/// device's existing IDs are not reused, because the relay may have bound them to another user.
 fn new_ids(writers: usize) -> Result<Vec<ReplicaId>> {
     let ids = (0..writers).map(|_| getrandom::u64().map(ReplicaId::new));
     let ids: Result<Vec<_>, _> = ids.collect();
@@ -131,7 +131,7 @@ fn new_ids(writers: usize) -> Result<Vec<ReplicaId>> {
 }
 
 impl Replay {
-    /// Waits for the relay's copy of the note, unless the relay is unreachable or refuses.
+    /// Waits until the note has been downloaded, unless the relay is unreachable or refuses the request.
     async fn download(&mut self, relay: &str) {
         let began = Instant::now();
         while !self.note.status().is_settled(Level::Local) {
@@ -197,7 +197,7 @@ impl Replay {
         let mut commits = 0;
         while let Some(delta) = typists.commit(now_ms())? {
             self.note.merge(delta)?;
-            // The note is listed only once it has content.
+            // Add the note to the note list only once it has content.
             if commits == 0 && !self.notebook.read(note::listed).contains_key(&options.name) {
                 self.notebook
                     .edit(|edit| note::list(edit, &options.name, now_ms()))?;
@@ -209,7 +209,7 @@ impl Replay {
             }
             let pace = rate.or(self.is_online().then_some(LIVE_COMMITS_PER_SECOND));
             let pause = pace.map(|pace| due(commits, pace).saturating_sub(began.elapsed()));
-            // Timers are too coarse for thousands of edits per second, so the rate holds on average.
+            // Timers are too coarse for thousands of edits per second. Skip short pauses; the rate still holds on average.
             if let Some(pause) = pause.filter(|&pause| pause > Duration::from_millis(1)) {
                 sleep(pause).await;
                 self.read_events();

@@ -1,4 +1,4 @@
-//! `driftwood set`: changes a note's fields, tags, to-dos or listing.
+//! `driftwood set`: changes a note's fields, tags or to-dos, or whether it appears in the note list.
 
 use anyhow::{bail, Context as _, Result};
 use driftwood_client::storage::Storage;
@@ -90,7 +90,7 @@ pub(super) fn run(
     Ok(Outcome::Done)
 }
 
-/// Lists or unlists a note on all devices. Unlisting needs no local copy.
+/// Adds a note to the shared note list, or removes it. Removal works without a local copy of the note.
 fn set_listed(storage: &Storage, name: &NoteName, value: &str, as_json: bool) -> Result<Outcome> {
     let listed = match value {
         "yes" => true,

@@ -101,7 +101,7 @@ fn label(data: MapRef<'_>) -> String {
     named.unwrap_or_else(|| json::from_value(&data.to_value()).to_string())
 }
 
-/// Formats a text without marks, with placeholders such as `[image]` for embeds.
+/// Formats rich text as plain text, with placeholders such as `[image]` for embeds.
 fn readable(text: TextRef<'_>) -> String {
     let parts = text.segments().into_iter().map(|part| match part.embed {
         None => part.text,

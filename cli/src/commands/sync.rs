@@ -23,11 +23,11 @@ use crate::problem::{explain, warning};
 const POLL_PERIOD: Duration = Duration::from_millis(10);
 
 pub(super) struct Options<'a> {
-    /// Empty means all documents.
+    /// The notes to sync. An empty slice means all documents.
     pub(super) names: &'a [NoteName],
     pub(super) relay: &'a str,
     pub(super) wait: Level,
-    /// The longest time without progress.
+    /// The sync fails after this long without progress.
     pub(super) timeout: Duration,
 }
 
@@ -40,7 +40,7 @@ pub(super) struct Report {
     reached: bool,
     /// The latest connection problem.
     problem: Option<String>,
-    /// Whether waiting longer is pointless.
+    /// Whether the sync has stopped waiting, because the relay is unreachable or refused the connection.
     gave_up: bool,
     refused: bool,
 }
@@ -85,7 +85,7 @@ pub(super) async fn run(
             report.problem.get_or_insert_with(|| "no answer".into());
             break;
         }
-        // A status costs O(documents), so a large sync asks less often.
+        // `Repo::status` costs O(documents), so poll less often when there are many documents.
         tokio::time::sleep(POLL_PERIOD * (1 + total as u32 / 200)).await;
     }
     drop(bar);
@@ -132,7 +132,7 @@ impl Report {
                     (self.reached, self.problem) = (true, None);
                 }
                 Event::Connection(Connection::Offline { reason, retry_in }) => {
-                    // Only a relay that was reachable a moment ago is worth waiting for.
+                    // Wait for a reconnect only if this sync has already reached the relay and the client will retry.
                     self.gave_up |= !self.reached || retry_in.is_none();
                     self.problem = Some(reason);
                 }
@@ -184,7 +184,7 @@ impl Report {
             })
         };
         self.print_connection_problem();
-        // A closed pipe must not hide the exit code.
+        // Ignore a closed output pipe, so that the exit code still reflects the result of the sync.
         match printed {
             Err(error) if error.kind() != ErrorKind::BrokenPipe => Err(error.into()),
             _ => Ok(()),

@@ -76,7 +76,7 @@ pub(super) async fn run(
             .context("cannot connect to the relay")?;
     }
     let mut terminal = Terminal::take().context("cannot use the terminal")?;
-    let screen = terminal.0.as_mut().expect("it was just taken");
+    let screen = terminal.0.as_mut().expect("the terminal was just initialised");
     let result = event_loop(&mut app, screen, updates, token_file).await;
     // Edits are saved first, whatever ended the loop: the terminal may be gone.
     let committed = app.finish().await;
@@ -173,7 +173,8 @@ fn events() -> mpsc::UnboundedReceiver<io::Result<Event>> {
     events
 }
 
-/// With colours disabled, a colour sequence would also reset reverse video.
+/// Removes all colours from the screen buffer. When colours are disabled, the escape sequence for a colour would also
+/// reset reverse video.
 fn without_colours(buffer: &mut Buffer) {
     for cell in &mut buffer.content {
         (cell.fg, cell.bg) = (Color::Reset, Color::Reset);

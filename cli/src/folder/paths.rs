@@ -1,6 +1,7 @@
 //! Maps note names to file paths and back.
 //!
-//! Collaborators control note names. Escaping therefore ensures that every path is relative, visible and Markdown.
+//! Note names are untrusted, because collaborators choose them. Escaping ensures that every path is relative, is not
+//! hidden and has a Markdown extension.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -21,7 +22,7 @@ pub(crate) fn is_markdown(path: &str) -> bool {
     })
 }
 
-/// Removes `.md`. Other extensions stay in the name, so that the path can be restored.
+/// Converts a file path to a note name by removing `.md`. Other extensions are kept, so that the path can be restored.
 pub(crate) fn to_name(path: &str) -> &str {
     path.strip_suffix(".md")
         .filter(|name| !is_markdown(name))
@@ -78,7 +79,8 @@ pub(crate) fn sibling(path: &str, label: &str, mut is_free: impl FnMut(&str) -> 
     first_free(&stem, |stem| is_free(&format!("{stem}.md"))) + ".md"
 }
 
-/// The usual file systems of macOS and Windows ignore case, and the former also normalization.
+/// Returns a key that is equal for paths that name the same file. The usual file systems of macOS and Windows ignore
+/// case, and those of macOS also ignore Unicode normalization.
 pub(crate) fn comparison_key(path: &str) -> String {
     if cfg!(any(target_os = "macos", windows)) {
         path.to_lowercase().nfc().collect()
@@ -103,7 +105,7 @@ impl Layout {
         let mut notes = notes
             .map(|(document, name)| (document, name, to_path(name)))
             .collect::<Vec<_>>();
-        // An escaped name must not take the path of a note that came from a file.
+        // Notes whose name needs no escaping get their path first, so an escaped name cannot take an imported file's path.
         notes.sort_by_key(|(_, name, path)| to_name(path) != *name);
         let mut layout = Self::default();
         for (document, _, mut path) in notes {

@@ -1,4 +1,5 @@
-//! Detects and reproduces a file's character encoding and line ending. Unknown names mean UTF-8 and LF.
+//! Detects and reproduces a file's character encoding and line ending. An unknown encoding or line ending falls back to
+//! UTF-8 or LF.
 
 use anyhow::{Context as _, Result};
 use driftwood_client::text;
@@ -12,7 +13,7 @@ const ENCODINGS: [&str; 6] = [
     "utf-16be",
 ];
 
-/// Returns the name of the encoding that reproduces the bytes, and the text.
+/// Decodes a file. Returns the name of the encoding that reproduces its bytes, and the decoded text.
 pub(super) fn decode(bytes: &[u8]) -> Result<(&'static str, String)> {
     let text = text::decode(bytes)?.into_owned();
     let encoding = ENCODINGS
@@ -41,7 +42,8 @@ pub(super) fn encode(encoding: &str, text: &str) -> Vec<u8> {
     }
 }
 
-/// Converts uniform CRLF or CR line endings to LF, and names the original. Mixed line endings stay as they are.
+/// Converts uniform CRLF or CR line endings to LF, and also returns the name of the original line ending. Mixed line
+/// endings stay as they are.
 pub(super) fn normalize_newlines(text: &str) -> (&'static str, String) {
     for (name, ending) in [("crlf", "\r\n"), ("cr", "\r")] {
         let normalized = text.replace(ending, "\n");

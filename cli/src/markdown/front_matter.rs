@@ -66,7 +66,7 @@ fn scalar_text(value: &Json) -> Option<String> {
     }
 }
 
-/// Parses the block at the start of a text. Returns its length in bytes, which is 0 if there is none.
+/// Parses the front matter at the start of a text. Also returns its length in bytes, or 0 if the text has no front matter.
 pub(super) fn parse(text: &str) -> Result<(usize, Metadata)> {
     let mut lines = text.split_inclusive('\n');
     let Some(opening) = lines.next().filter(|line| line.trim_end() == "---") else {
@@ -87,7 +87,7 @@ pub(super) fn parse(text: &str) -> Result<(usize, Metadata)> {
 
 fn parse_yaml(yaml: &str) -> Result<BTreeMap<String, Json>> {
     ensure!(yaml.len() <= BYTES_MAX, "it exceeds {BYTES_MAX} bytes");
-    // The opening fence is line 1 of the file.
+    // The opening `---` is line 1 of the file.
     let invalid = |error: ScanError| {
         anyhow!(
             "invalid YAML at line {}: {}",
@@ -95,7 +95,7 @@ fn parse_yaml(yaml: &str) -> Result<BTreeMap<String, Json>> {
             error.info()
         )
     };
-    // The loader recurses and expands aliases, so both are checked first.
+    // The YAML loader recurses and expands aliases, so check the nesting depth and look for aliases before loading.
     let (mut parser, mut depth) = (Parser::new_from_str(yaml), 0);
     loop {
         match parser.next_token().map_err(invalid)?.0 {
@@ -128,7 +128,7 @@ fn to_field(key: &Yaml, value: &Yaml) -> Result<(String, Json)> {
         "a key exceeds {KEY_BYTES_MAX} bytes"
     );
     match value {
-        // A title such as 1.10 is text.
+        // Keep a title such as `1.10` as a string, although YAML reads it as a number.
         Yaml::Real(text) if key == TITLE => Ok((key, text.as_str().into())),
         _ => Ok((key, to_json(value)?)),
     }
@@ -152,7 +152,7 @@ fn to_json(yaml: &Yaml) -> Result<Json> {
     })
 }
 
-/// Renders a block for `metadata`, reusing the lines of `original` for all unchanged keys.
+/// Renders `metadata` as front matter, reusing the lines of `original` for all unchanged keys.
 pub(super) fn render(original: &str, metadata: &Metadata) -> String {
     let parse_block = |block: &str| {
         parse(block)

@@ -14,7 +14,7 @@ use crate::folder::paths::{to_name, Layout};
 use crate::markdown::Markdown;
 use crate::output::complain;
 
-/// A new file continues a missing one if more than this share of their distinct words is common to both.
+/// A new file counts as a rename of a missing file if they share more than this fraction of their distinct words.
 const RENAME_SIMILARITY: f64 = 0.5;
 /// With more pairs of missing and new files than this, only identical content counts as a rename.
 const RENAME_PAIRS_MAX: usize = 10_000;
@@ -24,12 +24,12 @@ struct Inbound<'a> {
     state: &'a mut State,
     log: &'a mut Log,
     layout: Layout,
-    /// The entries, and the actions to report, once the batch is stored.
+    /// The new records of the mirrored files. They take effect, and `actions` are logged, once the batch is stored.
     entries: Entries,
     actions: Vec<(&'static str, String, Option<String>)>,
 }
 
-/// Stores one batch of changes. Returns the number of files left for the next step.
+/// Applies one batch of file changes to the notes. Returns the number of files left for the next batch.
 pub(super) fn run(
     batch: &mut Batch,
     state: &mut State,
@@ -37,7 +37,8 @@ pub(super) fn run(
     log: &mut Log,
     changes: Changes,
 ) -> Result<usize> {
-    // A file that is ahead of its note must not be overwritten with the older content, so it is matched afresh.
+    // Stop tracking a file whose note has lost changes, as after a restored backup. Otherwise the older note would
+    // overwrite the file. The file is then handled like a new one.
     state.entries.retain(|document, entry| {
         batch
             .transaction
@@ -85,7 +86,8 @@ pub(super) fn run(
             continue;
         };
         if let Some((document, doc)) = merged {
-            // A failure here abandons the whole batch: a merge without its new base would be repeated.
+            // A failure here abandons the whole batch. If the merge were stored without recording the file's content as
+            // the new merge base, the same edits would be merged again.
             let entry = inbound.state.new_entry(&path, &bytes, doc.version())?;
             inbound.entries.insert(document.clone(), entry.clone());
             inbound.state.merges.insert(document, entry);
@@ -99,7 +101,8 @@ impl Inbound<'_> {
     fn store(self) -> Result<()> {
         let has_merges = !self.state.merges.is_empty();
         if has_merges {
-            // Recovery looks for the merges' dots, so no other command may use them after a crash.
+            // Crash recovery checks the note's version to see whether these merges were stored. No other command may
+            // therefore reuse this replica ID after a crash.
             self.batch.lease.set_reusable(false)?;
             self.state.save()?;
         }
@@ -138,7 +141,8 @@ impl Inbound<'_> {
                     .read(document)
                     .is_ok_and(|doc| note_hash(&doc) == entry.base)
             {
-                // A note that was edited or renamed meanwhile stays listed instead, and gets a new file.
+                // The file was deleted and its note is unchanged, so remove the note from the list. A note that was
+                // edited or renamed meanwhile would stay, and get a new file.
                 self.batch.unlist(document)?;
                 self.actions.push(("unlisted", entry.path, None));
             }
@@ -195,7 +199,8 @@ impl Inbound<'_> {
         renames
     }
 
-    /// Returns the note that now includes the file's content, if the base must advance.
+    /// Merges or imports a new or changed file. Returns the note that now includes the file's content, if that content
+    /// must be recorded as the new merge base.
     fn handle_file(
         &mut self,
         path: &str,
@@ -211,7 +216,8 @@ impl Inbound<'_> {
         }
         if let Some(document) = tracked {
             if let Some(base) = self.state.base(&self.entries[document]) {
-                // An editor that saves an outdated buffer removes text that its user has never seen.
+                // The editor may have saved an outdated buffer, removing remote text that the user never saw. Keep the
+                // previous content in the trash.
                 if self.entries[document].is_from_note && !is_subsequence(&base, bytes) {
                     self.state.folder.write(&trash_path(path), &base)?;
                 }
@@ -219,7 +225,8 @@ impl Inbound<'_> {
                 self.actions.push(("merged", path.to_owned(), None));
                 return Ok(Some((document.clone(), doc)));
             }
-            // The entry is dropped before the file moves, or a crash would look like a deletion.
+            // Stop tracking the file before it is moved to a conflict copy. After a crash, the move would otherwise
+            // look like a deletion.
             self.entries.remove(document);
             self.state.entries.remove(document);
             self.state.save()?;
@@ -237,7 +244,8 @@ impl Inbound<'_> {
         if !self.entries.contains_key(document) && note_hash(&doc) == hash(bytes) {
             return Ok(Some((document.clone(), doc)));
         }
-        // Without a common base, a difference could be an insertion on one side or a deletion on the other.
+        // The file and the note have no common ancestor, so an insertion in one cannot be distinguished from a deletion
+        // in the other. Keep the file as a conflict copy.
         self.state
             .keep_conflict(path, path, self.log)
             .map(|()| None)
@@ -247,7 +255,7 @@ impl Inbound<'_> {
         self.batch.list(document)?;
         self.batch.edit(document, |doc, now_ms| {
             let current = Markdown::of(doc);
-            // All three sides must split front matter and line endings in the same way.
+            // Render and reparse the note, so that all three merge inputs treat front matter and line endings alike.
             let mut merged = Markdown::parse(&current.render())?;
             merged.merge(base, file);
             Ok(merged.write(&mut doc.edit(now_ms), &current)?)

@@ -1,4 +1,4 @@
-//! Applies created, edited, renamed and unlisted notes to the files. It touches only files without unmerged edits.
+//! Updates the files after notes were created, edited, renamed or deleted. Files with unmerged edits are left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -17,7 +17,7 @@ use crate::markdown::Markdown;
 
 #[derive(Default)]
 pub(super) struct Outbound {
-    /// The hash of each note's file at a version, so that unchanged notes are not loaded again.
+    /// For each note, the version last rendered and the hash of the result, so that unchanged notes are not loaded again.
     rendered: BTreeMap<DocumentName, (VersionVector, String)>,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Plan {
     removals: Vec<DocumentName>,
     moves: Vec<(DocumentName, String)>,
     writes: Vec<Write>,
-    /// The number of notes left for the next step.
+    /// The number of notes that did not fit into this batch.
     pub(super) postponed: usize,
 }
 
@@ -61,8 +61,9 @@ impl Outbound {
             match layout.paths.get(document) {
                 Some(path) if is_free(path) => plan.moves.push((document.clone(), path.clone())),
                 Some(path) if *path == entry.path || !is_tracked(path) => {}
-                // The note is unlisted, or takes another note's path. In the second case a later step recreates the
-                // file, which also resolves two notes that swap names.
+                // Remove the file: its note was deleted, or was renamed to a path that another note's file still
+                // occupies. After a rename, a later pass recreates the file, which also handles two notes that swap
+                // names.
                 _ => plan.removals.push(document.clone()),
             }
         }
@@ -90,7 +91,7 @@ impl Outbound {
             {
                 continue;
             }
-            // Retries do not count, or permanent failures could fill every batch.
+            // Files that failed before do not count towards the batch size, or permanent failures could fill every batch.
             if !log.has_problem(&path) {
                 loads += 1;
                 if loads > BATCH_NOTES {
@@ -135,7 +136,7 @@ pub(super) fn apply(
         let entry = state
             .entries
             .get_mut(&document)
-            .expect("only mirrored files move");
+            .expect("only tracked files are planned to move");
         if log
             .check(&path, state.folder.relocate(&entry.path, &path))
             .is_some()

@@ -1,7 +1,8 @@
-//! Detects changed files by comparing successive listings.
+//! Detects changed files by comparing successive directory listings.
 //!
-//! Polling sees the same result for every way of saving, and needs no support from the file system. A file counts as
-//! written once two listings agree, and as missing after a grace period, because editors truncate or move it first.
+//! Polling works however an editor saves, and needs no file system notifications. A file counts as written once two
+//! listings agree. It counts as missing only after a grace period, because editors truncate or move a file while
+//! saving.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -16,7 +17,7 @@ const MISSING_GRACE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub(super) struct Scanner {
     pub(super) listing: Listing,
-    /// Files whose content equals their base.
+    /// Files that have not changed since they were last synced with their note.
     clean: BTreeSet<String>,
     /// Files that could not be read or merged.
     rejected: BTreeSet<String>,
@@ -29,9 +30,9 @@ pub(super) struct Changes {
     pub(super) written: BTreeMap<String, Fingerprint>,
     /// Notes whose file was deleted or renamed.
     pub(super) missing: Vec<DocumentName>,
-    /// Whether a file has gone, so that a note which waits for its path can be written.
+    /// Whether a file has disappeared. Its path is then free for a note that could not be written before.
     pub(super) has_freed_path: bool,
-    /// Whether further changes need another listing first.
+    /// Whether some files are still changing, and can be reported only after another scan.
     pub(super) is_unsettled: bool,
 }
 

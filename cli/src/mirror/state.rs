@@ -36,11 +36,11 @@ pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Entry {
     pub(super) path: String,
-    /// The hash of the base.
+    /// The hash of the merge base: the content that was last read from the file or written to it.
     pub(super) base: String,
-    /// Whether the base came from the note, so an editor may not have loaded it.
+    /// Whether the mirror wrote the file's last synced content from the note. An open editor may not have reloaded it.
     pub(super) is_from_note: bool,
-    /// A version of the note that includes the base.
+    /// A version vector of the note that includes the file's last synced content.
     version: Vec<(u64, u64)>,
 }
 
@@ -64,14 +64,14 @@ struct StateFile {
 pub(super) struct State {
     pub(super) folder: Folder,
     pub(super) entries: Entries,
-    /// Merges that are about to be stored.
+    /// Files whose edits are merged into their note but not yet stored. Recorded for crash recovery.
     pub(super) merges: Entries,
-    /// Staged writes, which may or may not have happened.
+    /// File writes in progress. After a crash, each may or may not have happened.
     pub(super) writes: Entries,
     saved: StateFile,
 }
 
-/// Creates the state folder, and keeps a second mirror out of it.
+/// Creates the `.driftwood` state folder and locks it against a second `driftwood mirror` process.
 pub(super) fn lock(folder: &Folder) -> Result<File> {
     let create = || -> Result<File> {
         for path in [".driftwood", BASES, STAGED] {
@@ -114,7 +114,7 @@ pub(super) fn trash_path(path: &str) -> String {
 }
 
 impl State {
-    /// Loads the state, and settles the operations that a crash interrupted.
+    /// Loads the state, and determines which of the merges and writes that a crash interrupted took effect.
     pub(super) fn recover(
         folder: &Folder,
         transaction: &Transaction,
@@ -190,7 +190,7 @@ impl State {
             .map(|entry| format!("{BASES}/{}", entry.base))
             .chain(self.writes.keys().map(staged_path))
             .collect::<BTreeSet<_>>();
-        // In sorted order, these two cover both subfolders.
+        // `needed` is sorted, so syncing the parents of its first and last path covers both `bases/` and `staged/`.
         self.folder.sync_parents(
             needed
                 .first()
@@ -217,7 +217,7 @@ impl State {
         Ok(())
     }
 
-    /// Stores a base, and returns an entry that refers to it.
+    /// Stores `base`, a file's content for later three-way merges, and returns an entry that refers to it.
     pub(super) fn new_entry(
         &self,
         path: &str,
@@ -240,7 +240,7 @@ impl State {
         Ok(entry)
     }
 
-    /// Returns `None` if the base is missing or damaged.
+    /// Reads a file's last synced content. Returns `None` if the stored copy is missing or damaged.
     pub(super) fn base(&self, entry: &Entry) -> Option<Vec<u8>> {
         self.folder
             .read(&format!("{BASES}/{}", entry.base))
@@ -248,7 +248,8 @@ impl State {
             .filter(|bytes| hash(bytes) == entry.base)
     }
 
-    /// Infers from each staged file whether its write happened, and keeps displaced content that no note has.
+    /// Completes the pending file writes. A write swaps the target with a staged file, so the staged file's content
+    /// shows whether the write happened. Replaced content that is in no note is kept.
     pub(super) fn finish_writes(&mut self, log: &mut Log) -> Result<()> {
         if self.writes.is_empty() {
             return Ok(());
@@ -266,7 +267,8 @@ impl State {
                 Ok(None) => {}
                 Ok(Some(bytes)) if hash(&bytes) == entry.base => continue,
                 Ok(Some(bytes)) if is_old_base(&bytes) => {
-                    // Fields are last-writer-wins, so a value typed here may have lost to a concurrent one.
+                    // Front matter fields are last-writer-wins, so a value from this file may have lost to a concurrent
+                    // write. If so, keep the replaced file in the trash.
                     let [old, new] = [bytes, self.base(&entry).unwrap_or_default()]
                         .map(|it| Markdown::parse(&it).unwrap_or_default());
                     if !new.keeps_front_matter_of(&old) {
@@ -292,7 +294,7 @@ impl State {
         Ok(())
     }
 
-    /// Moves `source` to the trash under the name `path`, and returns its place there.
+    /// Moves `source` to the trash under the name `path`, and returns its new path.
     pub(super) fn move_to_trash(&self, source: &str, path: &str) -> Result<String> {
         let target = trash_path(path);
         self.folder.relocate(source, &target).map(|()| target)

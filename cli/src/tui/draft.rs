@@ -13,7 +13,7 @@ const LINE: &str = "line";
 
 pub(crate) struct Draft {
     pub(crate) area: TextArea<'static>,
-    /// The shared value that the draft is based on.
+    /// The document's value that the user's input is based on.
     base: String,
 }
 
@@ -32,7 +32,7 @@ impl Draft {
         &self.base
     }
 
-    /// Merges a new shared value, and keeps the cursor at its text.
+    /// Merges a remotely changed value into the input. The cursor stays next to the same characters.
     pub(crate) fn follow(&mut self, shared: &str) {
         let shared = plain(shared);
         if shared == self.base {
@@ -47,7 +47,7 @@ impl Draft {
     }
 }
 
-/// Normalises each line break to one character, as the web demo does.
+/// Replaces each line break with one space, as the web demo does.
 fn plain(text: &str) -> String {
     text.replace("\r\n", " ").replace(['\r', '\n'], " ")
 }
@@ -77,7 +77,7 @@ pub(super) fn merge_strings(
     let _known = here.edit(0).commit();
     let changes = here
         .merge(&there.edit(0).commit())
-        .expect("both began with the same");
+        .expect("both replicas started from the same base text");
     let patches = match changes.of(&Path::root(LINE, Kind::Text)) {
         Some(ChangeKind::Text(patches)) => patches.clone(),
         _ => Vec::new(),

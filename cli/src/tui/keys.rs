@@ -12,7 +12,7 @@ pub(crate) enum Action {
     /// Toggles the help screen.
     Help,
     Redraw,
-    /// Shows the save state.
+    /// Shows whether the open note is saved.
     Save,
     /// Moves the selection down by this many rows.
     Choose(isize),
@@ -38,7 +38,7 @@ pub(crate) enum Action {
     Redo,
     /// Confirms the prompt.
     Answer,
-    /// Jumps to the previous match.
+    /// Jumps to the previous search match.
     Before,
     Copy,
     Cut,
@@ -109,7 +109,8 @@ pub(crate) fn letter(model: &Model, event: &Event) -> Option<char> {
     }
 }
 
-/// Extracts the second key if Escape and that key arrived as one Alt combination that the text area does not use.
+/// Terminals report Escape followed quickly by a key as Alt plus that key. Returns the key without Alt, unless the text
+/// area uses that Alt shortcut.
 pub(crate) fn after_escape(model: &Model, key: KeyEvent) -> Option<KeyEvent> {
     let KeyCode::Char(letter) = key.code else {
         return None;

@@ -4,7 +4,7 @@
 
 /// Where a text has CRLF line breaks.
 pub(super) struct LineEndings {
-    /// The document offset and the screen offset of each pair, ascending.
+    /// The document offset and the screen offset of each CRLF pair, in ascending order.
     pairs: Vec<(usize, usize)>,
     mostly_crlf: bool,
 }
@@ -31,7 +31,7 @@ impl LineEndings {
         offset + self.pairs.partition_point(|&(_, shown)| shown < offset)
     }
 
-    /// An offset inside a pair maps to the end of its line.
+    /// Converts a document offset to a screen offset. An offset between CR and LF maps to the end of its line.
     pub(super) fn to_screen(&self, offset: usize) -> usize {
         offset - self.pairs.partition_point(|&(stored, _)| stored < offset)
     }

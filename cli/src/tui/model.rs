@@ -48,12 +48,12 @@ impl Model {
         }
     }
 
-    /// Returns the peers in a note.
+    /// Returns the peers that have this note open.
     pub(super) fn others(&self, note: &DocumentName) -> impl Iterator<Item = &Person> {
         self.people.get(note).into_iter().flat_map(BTreeMap::values)
     }
 
-    /// Returns the peers whose presence in the notebook names this note.
+    /// Returns the peers that are viewing this note, according to their presence in the notebook (the list of notes).
     pub(super) fn visitors<'a>(
         &'a self,
         note: &'a DocumentName,
@@ -68,7 +68,7 @@ impl Model {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Listed {
     pub(crate) name: DocumentName,
-    /// Its title, or else its name.
+    /// The note's title, or its name if it has no title.
     pub(crate) title: String,
 }
 
@@ -84,17 +84,17 @@ pub(crate) enum Focus {
 /// The kinds of prompt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Prompt {
-    /// The title of a new note.
+    /// Asks for the title of a new note.
     New,
-    /// The open note's title.
+    /// Edits the open note's title.
     Title,
-    /// A new to-do. The prompt reopens for the next one.
+    /// Asks for a new to-do, and then reopens for the next one.
     Todo,
-    /// A to-do's text.
+    /// Edits the text of the to-do with this ID.
     Reword(Dot),
-    /// All tags of the open note.
+    /// Edits the tags of the open note.
     Tags,
-    /// The confirmation to unlist the open note.
+    /// Asks for confirmation before removing the open note from the note list.
     Unlist,
     /// A search in the open note.
     Find,
@@ -108,11 +108,11 @@ pub(crate) enum SaveState {
     /// Not on disk yet.
     #[default]
     Nowhere,
-    /// On this device.
+    /// Saved on this device only.
     Here,
-    /// On a relay.
+    /// Saved on one relay.
     Relay,
-    /// On two relays.
+    /// Saved on two relays.
     Replicated,
 }
 

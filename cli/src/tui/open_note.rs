@@ -1,4 +1,4 @@
-//! Binds a note's document to the text area in both directions. Remote edits keep the cursor at its text.
+//! Binds a note's document to the text area in both directions. Remote edits keep the cursor next to the same characters.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,7 +16,7 @@ use super::line_endings::LineEndings;
 use super::todos::{Reworded, Selection};
 use crate::note::{self, BODY};
 
-/// More patches than this are applied as one, because each costs O(text length).
+/// Above this number, patches are combined into one replacement, because applying each costs O(text length).
 const PATCHES_MAX: usize = 8;
 
 pub(crate) struct OpenNote {
@@ -29,7 +29,7 @@ pub(crate) struct OpenNote {
     unsent: Vec<Delta>,
     pub(super) selected: Selection,
     pub(super) reworded: BTreeMap<Dot, Reworded>,
-    /// Whether the text has had the focus. Peers see the cursor from then on.
+    /// Whether the text area has ever had the focus. The cursor is shared with peers only from then on.
     was_entered: bool,
 }
 
@@ -41,7 +41,7 @@ pub(crate) struct Left {
 }
 
 impl OpenNote {
-    /// No other writer may use the document's replica ID.
+    /// Opens `doc` for editing. No other writer may use its replica ID.
     pub(crate) fn new(name: DocumentName, doc: Doc) -> Self {
         let (line_endings, shown) = LineEndings::split(&doc.text(BODY).to_string());
         let mut note = Self {
@@ -184,7 +184,7 @@ impl OpenNote {
         let written = edit.text(BODY).replace(range, &text);
         drop(edit);
         if self.read_text() != new {
-            // The edit was refused, or it joined a lone CR with a line break.
+            // The text area and the document differ: the edit was refused, or it turned a lone CR and an LF into a CRLF.
             self.rebuild_area();
         }
         written
@@ -197,7 +197,7 @@ impl OpenNote {
         shown
     }
 
-    /// Applies document changes to the text area. The cursor keeps its place, or jumps to the change.
+    /// Applies document changes to the text area. The cursor stays next to the same characters, unless `jump_to_change` is set.
     fn follow(&mut self, changes: &Changes, jump_to_change: bool) {
         let Some(ChangeKind::Text(patches)) = changes.of(&Path::root(BODY, Kind::Text)) else {
             return;
@@ -314,12 +314,12 @@ fn area(text: &str) -> TextArea<'static> {
     area.set_selection_style(Style::new().add_modifier(Modifier::REVERSED));
     area.set_search_style(Style::new().add_modifier(Modifier::UNDERLINED | Modifier::BOLD));
     area.set_placeholder_text("this note is empty");
-    // The document handles undo, so remote edits are preserved.
+    // Disable the text area's own undo history. The CRDT's undo manager is used instead, which preserves remote edits.
     area.set_max_histories(0);
     area
 }
 
-/// Maps an offset through a patch. An insertion at that offset ends up after it.
+/// Returns the position of an offset after a patch. Text inserted exactly at the offset does not move it.
 pub(super) fn moved(place: usize, patch: &TextPatch) -> usize {
     let (at, deleted) = (patch.at.chars, patch.deleted.chars);
     if place <= at {
@@ -331,7 +331,8 @@ pub(super) fn moved(place: usize, patch: &TextPatch) -> usize {
     }
 }
 
-/// Returns the replaced character range and its new text. The cursor disambiguates repeated letters.
+/// Diffs two texts, and returns the replaced character range and its new text. Within a run of repeated letters, the
+/// cursor position determines which one changed.
 fn difference(old: &str, new: &str, cursor: usize) -> (Range<usize>, String) {
     let (old_len, new_len) = (old.chars().count(), new.chars().count());
     let behind = old.chars().rev().zip(new.chars().rev());
@@ -383,7 +384,7 @@ mod tests {
         let commits = [b.commits(2), a.commits(2)];
         for (from, to) in commits.into_iter().zip([a, b]) {
             for delta in from {
-                to.merge(&delta, 3).expect("it follows");
+                to.merge(&delta, 3).expect("the delta has no missing dependencies");
             }
         }
     }
@@ -419,7 +420,7 @@ mod tests {
             edit.text(BODY).insert(6 * line, "- ").expect("inside");
         }
         let delta = edit.commit();
-        notes[0].merge(&delta, 2).expect("it follows");
+        notes[0].merge(&delta, 2).expect("the delta has no missing dependencies");
         assert_eq!(top_line(&notes[0]), PATCHES_MAX);
         press(&mut notes[0], Key::Char('y'));
         assert_eq!(notes[0].area.lines()[PATCHES_MAX], "- Myap");
@@ -491,7 +492,7 @@ mod tests {
         );
     }
 
-    /// A random key press for editor 0 or 1. Index 2 means a sync instead.
+    /// Generates an editor index (0 or 1) and a key to press in it. Index 2 means that the editors sync instead.
     fn key_press() -> impl Strategy<Value = (usize, Input)> {
         let keys = prop::sample::select(vec![
             Key::Char('a'),

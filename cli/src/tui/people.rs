@@ -1,6 +1,7 @@
 //! The presence format, shared with the web demo.
 //!
-//! Presence in the notebook names the user's open note. Presence in a note holds the user's selection.
+//! Presence in the notebook (the document that lists the notes) holds the name of the user's open note. Presence in a
+//! note holds the user's selection.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub(crate) struct Person {
     pub(crate) name: String,
     /// Red, green and blue.
     pub(crate) colour: [u8; 3],
-    /// The open note. Only presence in the notebook has it.
+    /// The name of the peer's open note. It is set only in presence for the notebook, the document that lists the notes.
     pub(crate) note: Option<String>,
     /// The selection's anchor and head.
     pub(crate) cursor: Option<[Cursor; 2]>,
@@ -62,12 +63,12 @@ impl Identity {
         }
     }
 
-    /// Encodes the presence for the notebook.
+    /// Encodes the presence that tells peers which note this user has open.
     pub(crate) fn in_notebook(&self, note: Option<&DocumentName>) -> Vec<u8> {
         self.saying("note", json!(note.map(DocumentName::as_str)))
     }
 
-    /// Encodes the presence for a note.
+    /// Encodes the presence that shows this user's selection in a note.
     pub(crate) fn in_note(&self, cursor: Option<[Cursor; 2]>) -> Vec<u8> {
         let text = |cursor: Cursor| BASE64_STANDARD.encode(cursor.encode());
         let cursor =

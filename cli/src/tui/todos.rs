@@ -12,7 +12,7 @@ use crate::note::{self, Todo};
 #[derive(Default)]
 pub(super) struct Selection {
     id: Option<Dot>,
-    /// Its last index, in case it is deleted.
+    /// The selected to-do's last known index, used if that to-do is deleted.
     place: usize,
 }
 
@@ -45,7 +45,8 @@ impl OpenNote {
         todo.map(|todo| todo.text)
     }
 
-    /// Moves the selection. It follows the to-do's ID, so remote insertions cannot redirect a key.
+    /// Moves the selection by `by` rows. The selection is stored as an ID, so remote insertions cannot shift it to
+    /// another to-do.
     pub(crate) fn choose_todo(&mut self, by: isize) {
         let (todos, place) = self.todos();
         let place = place.saturating_add_signed(by);
@@ -88,7 +89,8 @@ impl OpenNote {
         Ok(())
     }
 
-    /// Saves a text that was edited from `base`. An empty text deletes the to-do, and a deleted to-do is recreated.
+    /// Saves a to-do's new text, which the user edited from `base`. An empty text deletes the to-do. A to-do that was
+    /// deleted meanwhile is recreated.
     pub(crate) fn reword(
         &mut self,
         id: Dot,
@@ -140,14 +142,15 @@ impl OpenNote {
         }
     }
 
-    /// Formats the tags for the prompt. Tags that contain a comma are left untouched.
+    /// Formats the tags as a comma-separated line for editing. Tags that contain a comma are omitted, so the edit
+    /// cannot change them.
     pub(crate) fn tags_line(&self) -> String {
         let mut tags = note::tags(&self.doc);
         tags.retain(|tag| !tag.contains(','));
         tags.join(", ")
     }
 
-    /// Adds and removes the tags that make `old` into `new`.
+    /// Adds and removes tags according to the difference between the comma-separated lists `old` and `new`.
     pub(crate) fn set_tags(&mut self, old: &str, new: &str, now_ms: u64) -> Result<(), EditError> {
         let (old, new) = (tags_in(old), tags_in(new));
         if old == new {

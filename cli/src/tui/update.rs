@@ -21,7 +21,7 @@ const CUT: Input = Input {
 /// The most lines that the text area can scroll through.
 const LINES_MAX: usize = u16::MAX as usize;
 
-/// An effect that the caller must carry out.
+/// A side effect that `update` asks its caller to perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Effect {
     Open(DocumentName),

@@ -17,7 +17,7 @@ use self::people::colour;
 use super::model::{Focus, Model, Prompt};
 use crate::output::one_line;
 
-/// A narrower terminal shows one pane at a time.
+/// The minimum terminal width for showing the note list and the note side by side.
 const BOTH_MIN: u16 = 64;
 const LIST_WIDTH: u16 = 28;
 /// The width of the longest save indicator.
@@ -74,7 +74,7 @@ fn draw_list(model: &Model, frame: &mut Frame<'_>, place: Rect) {
         return frame.render_widget(hint, place);
     }
     let items = model.notes.iter().map(|note| {
-        // Put the peers' dots first, because a long title would hide them.
+        // Put the coloured markers of peers before the title, because a long title would push them off the screen.
         let here = model.visitors(&note.name);
         let signs = here.map(|person| Span::styled("●", colour(person)));
         let mut line: Vec<_> = signs.collect();

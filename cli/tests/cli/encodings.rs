@@ -40,7 +40,7 @@ fn a_huge_file_is_refused_with_its_name_and_the_limit() -> std::io::Result<()> {
             "{said}"
         );
     }
-    // The invalid first byte spares the test from importing the file.
+    // The invalid first byte makes the command fail early, so the test does not have to import a huge file.
     std::fs::write(&path, b"\xe9")?;
     file.set_len(driftwood_sync::Capacity::default().document_bytes() + 1)?;
     let said = device.fails(1, &["edit", "trip", "--from", from]);

@@ -40,7 +40,7 @@ fn a_note_above_the_size_limit_is_rejected_until_content_is_deleted() {
     relay.options.max_document_bytes = Some("100000".into());
     let (relay, writer, other) = (relay.restarted(), Device::new(), Device::new());
     let sync = ["sync", "--relay", &relay.url()];
-    // Six random bits per character, so compression leaves three quarters.
+    // Each character has six random bits, so the text compresses to three quarters of its size.
     let mut state = 1u64;
     let mut line = |length| -> String {
         let letters = (0..length).map(|_| {
@@ -80,7 +80,7 @@ fn a_download_that_expands_beyond_the_limit_is_refused() -> anyhow::Result<()> {
         let blank = Value::Bytes(vec![0; 250_000]);
         doc.edit(0).map("frames").set(&frame.to_string(), blank)?;
     }
-    // A compressed delta whose header announces 300 MiB, with the padding that such a length needs.
+    // Forge a compressed delta whose header declares 300 MiB. Pad it, so that it passes the check of the compression ratio.
     let real = doc.encode_whole();
     let mut delta = [&real[..1], &[0x80, 0x80, 0x80, 0x96, 0x01], &real[5..]].concat();
     delta.resize(5 << 20, 0);

@@ -1,6 +1,6 @@
 //! Runs the real `driftwood` command, in folders of its own, against real relays.
 
-// What the tests print goes to whoever runs them.
+// The lint against `println!` protects the CLI's output. Tests may print directly.
 #![allow(clippy::disallowed_macros)]
 
 mod damage;

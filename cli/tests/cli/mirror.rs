@@ -196,7 +196,7 @@ fn killed_mirror_loses_and_repeats_nothing() {
         files.write(&format!("{in_new}.md"), format!("{in_new}\n"));
         expected.extend([in_file, in_note, in_new]);
 
-        // The kill comes shortly after the mirror records its first merge, when it is most vulnerable.
+        // Kill the process shortly after it records its first merge, when a crash is most likely to lose or repeat an edit.
         let mirror = device.start(&["mirror", files.root()]);
         mirror.says("mirroring");
         let before = state();

@@ -182,7 +182,7 @@ fn control_characters_in_output_are_escaped() {
     assert!(!said.trim_end().contains(char::is_control), "{said:?}");
 }
 
-/// `script` runs a command in a pseudo-terminal.
+/// Uses the `script` utility to run the command in a pseudo-terminal.
 #[cfg(target_os = "linux")]
 #[test]
 fn body_is_escaped_on_a_terminal() {
@@ -246,7 +246,7 @@ fn set_prints_the_stored_value() {
     assert_eq!(said, format!("trip: x is now {kept}\n"));
 }
 
-/// A saved change must exit with success, or a script would repeat it.
+/// Once a change is saved, the command must exit with success. Otherwise a script would repeat the change.
 #[cfg(target_os = "linux")]
 #[test]
 fn change_succeeds_when_stdout_fails() {
@@ -255,7 +255,7 @@ fn change_succeeds_when_stdout_fails() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full");
     let output = device
         .command(&["set", "trip", "likes", "1"])
-        .stdout(full.expect("Linux has it"))
+        .stdout(full.expect("the file exists on Linux"))
         .stderr(Stdio::piped())
         .spawn()
         .and_then(std::process::Child::wait_with_output)

@@ -85,7 +85,7 @@ fn replay_streams_to_the_relay() {
         let body = replay(&here, &session(name), &["--relay", &relay.url()]);
         watch.prints("body");
         drop(watch);
-        // The notebook was synced too, so the other device discovers the note.
+        // The list of notes was synced too, so the other device discovers the note.
         there.run(&["sync"]);
         assert_eq!(there.body("typed"), body, "{name}");
     }

@@ -89,7 +89,7 @@ impl Typing {
     }
 }
 
-/// One writer types a letter, rewords some phrases, and moves the last line to the top by cut and paste.
+/// Generates a trace in which one author writes a letter, rewords some phrases, and cuts and pastes the last line to the top.
 fn sequential() -> Value {
     let mut typing = Typing::new(1);
     typing.write(0, LETTER);
@@ -194,7 +194,7 @@ fn count_children(transactions: &mut [Value]) {
     }
 }
 
-/// A keystroke every 200 ms.
+/// Returns the timestamp of keystroke `number`, at one keystroke every 200 ms.
 fn time(number: usize) -> String {
     let (seconds, millis) = (number / 5, number % 5 * 200);
     let (hour, minute) = (7 + seconds / 3_600, seconds / 60 % 60);

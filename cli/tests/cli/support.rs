@@ -74,7 +74,7 @@ impl Device {
         self.run(&["show", name, "--body"])
     }
 
-    /// The whole document.
+    /// Returns the whole document as JSON.
     pub(crate) fn json(&self, name: &str) -> serde_json::Value {
         serde_json::from_str(&self.run(&["show", name, "--json"])).expect("it prints JSON")
     }
@@ -146,7 +146,7 @@ impl Running {
     pub(crate) fn ends(mut self) -> Option<i32> {
         let mut code = None;
         until("the command ends", || {
-            let status = self.child.try_wait().expect("it can be asked");
+            let status = self.child.try_wait().expect("the process status is readable");
             code = status.map(|status| status.code());
             code.is_some()
         });
@@ -197,7 +197,7 @@ fn wait_for(lines: &Receiver<String>, part: &str) -> String {
 pub(crate) struct Relay {
     data: TempDir,
     settings: Config,
-    /// Takes effect at the next restart.
+    /// The relay's options. A change takes effect at the next restart.
     pub(crate) options: Options,
     serving: Option<(oneshot::Sender<()>, JoinHandle<()>)>,
 }
@@ -264,7 +264,7 @@ impl Relay {
                 let server = Server::bind_with_options(&config, &options, None)
                     .await
                     .expect("the relay starts");
-                started.send(server.address()).expect("somebody waits");
+                started.send(server.address()).expect("the test is waiting for the address");
                 let shutdown = async {
                     let _ = stopped.await;
                 };

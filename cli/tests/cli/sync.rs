@@ -15,7 +15,7 @@ fn devices_converge_after_offline_edits() {
         first.contains("trip: ") && first.contains("sent"),
         "{first}"
     );
-    // The notebook tells the other device which notes there are.
+    // The other device discovers the note through the synced list of notes.
     there.run(&["sync", "--relay", &relay.url()]);
     assert_eq!(there.body("trip"), "Boots\nMap\n");
 
@@ -31,7 +31,7 @@ fn devices_converge_after_offline_edits() {
     there.run(&["set", "trip", "likes", "2"]);
     there.run(&["new", "list"]);
 
-    // From now on the relay is remembered.
+    // Each device remembers its last relay, so `--relay` is no longer needed.
     for device in [&here, &there, &here] {
         device.run(&["sync"]);
     }
@@ -266,7 +266,7 @@ fn copied_folder_gets_a_new_replica_id() {
     here.run(&["new", "trip", "--text", "Boots"]);
     here.run(&["sync", "--relay", &relay.url()]);
     copy_folder(here.folder(), copy.folder());
-    // Both edit. Under a shared replica ID, their sequence numbers would collide.
+    // Both devices edit. If they shared a replica ID, their sequence numbers would collide.
     here.write("trip", "Boots, map");
     copy.write("trip", "Socks, Boots");
     for device in [&here, &copy, &here] {
@@ -327,7 +327,8 @@ fn cloned_machine_changes_id_on_conflict() {
     );
 }
 
-/// Under the old ID, both edits would have the same dots, and the relay would silently drop the second.
+/// If the restored disk kept its replica ID, the edits before and after the rollback would have the same dots, and the
+/// relay would silently drop the second edit.
 #[cfg(target_os = "linux")]
 #[test]
 fn rolled_back_disk_gets_a_new_replica_id() {
@@ -340,7 +341,7 @@ fn rolled_back_disk_gets_a_new_replica_id() {
     here.run(&["sync"]);
 
     // Simulate a reboot from the old disk image by changing the recorded boot ID.
-    let start = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("Linux has it");
+    let start = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("the file exists on Linux");
     for id in std::fs::read_dir(before.folder().join("replicas")).expect("readable") {
         let id = id.expect("readable").path();
         let mark = std::fs::read_to_string(&id).expect("readable");
@@ -353,13 +354,14 @@ fn rolled_back_disk_gets_a_new_replica_id() {
     }
 }
 
-/// Simulates a disk clone. Hard links preserve the identity of the replica ID files and the ledger.
+/// Simulates a disk clone. The replica ID files and the sync state file are hard-linked, so they keep their inodes and
+/// the CLI cannot detect the copy.
 fn copy_disk(from: &Path, to: &Path) {
     copy_folder(from, to);
     let ids = std::fs::read_dir(from.join("replicas")).expect("readable");
     let ids = ids.map(|id| id.expect("readable").path());
     for file in ids.chain([from.join("ledger.json")]) {
-        let copied = to.join(file.strip_prefix(from).expect("it is in there"));
+        let copied = to.join(file.strip_prefix(from).expect("the file is inside the folder"));
         std::fs::remove_file(&copied).expect("it was copied");
         std::fs::hard_link(&file, &copied).expect("on one disk");
     }
@@ -369,7 +371,7 @@ fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("made");
     for entry in std::fs::read_dir(from).expect("readable") {
         let path = entry.expect("readable").path();
-        let target = to.join(path.file_name().expect("it has a name"));
+        let target = to.join(path.file_name().expect("the path has a file name"));
         if path.is_dir() {
             copy_folder(&path, &target);
         } else {

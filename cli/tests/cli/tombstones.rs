@@ -17,7 +17,7 @@ fn tombstones(device: &Device) -> Result<u64> {
     Ok(stored(device)?.collect_garbage(0, 0, &[]))
 }
 
-/// Dates the last scan back to 1970.
+/// Backdates the last garbage collection scan to 1970, so that the tombstones' grace period has expired.
 fn expire_grace_period(device: &Device) -> Result<()> {
     let mut doc = stored(device)?;
     doc.collect_garbage(0, 1, &[]);

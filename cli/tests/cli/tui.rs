@@ -105,7 +105,7 @@ impl Screen {
         (row as u16, column as u16)
     }
 
-    /// The content and style of a cell.
+    /// Returns the content and style of a terminal cell.
     fn cell(&self, (row, column): (u16, u16)) -> vt100::Cell {
         let screen = self.shown.lock().expect("no panic");
         screen.screen().cell(row, column).expect("in it").clone()
@@ -128,7 +128,7 @@ impl Screen {
         // Drop the writer. The reader thread closes the terminal after the program's next output.
         self.keys = Box::new(std::io::sink());
         until("it ends", || {
-            self.child.try_wait().expect("it can be asked").is_some()
+            self.child.try_wait().expect("the process status is readable").is_some()
         });
     }
 
@@ -136,7 +136,7 @@ impl Screen {
     fn ends(mut self) {
         let mut status = None;
         until("it ends", || {
-            status = self.child.try_wait().expect("it can be asked");
+            status = self.child.try_wait().expect("the process status is readable");
             status.is_some()
         });
         assert_eq!(status.map(|it| it.exit_code()), Some(0), "{}", self.text());
@@ -149,7 +149,7 @@ impl Screen {
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // Killing fails if the process has already exited.
         let _ = self.child.kill();
     }
 }
@@ -391,7 +391,7 @@ fn purged_note_is_not_reported_as_waiting() {
     let store = relay.folder().join("store");
     crate::guarded::relay_command(&["purge", "trip", "--data", store.to_str().expect("utf-8")]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
-    // Check this first, because any key clears the message.
+    // Check for the message before typing, because any key clears it.
     screen.shows("purged");
     screen.press("Boots");
     screen.shows("Boots");
@@ -421,7 +421,7 @@ fn notes_above_connection_limit_reach_the_relay() {
     screen.shows("saved on the relay");
 }
 
-/// A key press must not reduce the message to "offline", which suggests a temporary problem.
+/// A key press must not replace the authentication error with "offline", which suggests a temporary problem.
 #[test]
 fn token_error_stays_until_resolved() {
     let mut token = String::new();
@@ -453,7 +453,7 @@ fn token_error_stays_until_resolved() {
     screen.ends();
 }
 
-/// The text arrives as key presses, in far more than one 1,024-byte read.
+/// The text arrives as individual key presses, and is far longer than one 1,024-byte read from the terminal.
 #[test]
 fn long_typed_input_arrives_in_full() {
     let device = Device::new();
@@ -506,7 +506,7 @@ fn unsaved_text_is_kept_as_a_draft() {
     screen.shows("trying again");
     screen.press(QUIT);
     screen.shows("again quits");
-    // The program saves and exits as soon as the store is back.
+    // The program saves and exits as soon as the store's folder is restored.
     fs::remove_file(&store).expect("it is there");
     fs::rename(&away, &store).expect("it is there");
     screen.ends();

@@ -105,10 +105,10 @@ fn survives_a_long_store_lock() {
         file.expect("it is there")
     };
     let lock = open("lock");
-    lock.lock().expect("free in a moment");
+    lock.lock().expect("the store's lock is released soon");
     open("ledger.json")
         .set_modified(UNIX_EPOCH)
-        .expect("it is ours");
+        .expect("the test owns the file");
     watch.says("in use by");
     drop(lock);
     device.run(&["set", "trip", "likes", "1"]);

@@ -289,8 +289,8 @@ fn lz4_zeros(bytes: usize) -> Vec<u8> {
 
 async fn forgeries(scene: &Scene) {
     let forged = (vec![ErrorCode::ForgedReplica], Some(4403));
-    // The victim writes once and then stays idle. A member of the crowd keeps writing, so it might already have used
-    // the forged change's ID, and the relay does not treat a known change as a forgery.
+    // The victim writes once and then stays idle. A client that kept writing might already have used the forged
+    // change's ID, and the relay does not treat a change that it already has as a forgery.
     let mut author = Author::new(OWNED);
     let mut owner = Hostile::inside(scene.relay.address, address(1), &scene.owner).await;
     owner.say(&open(1, "quiet", Some(OWNED))).await;
@@ -401,8 +401,8 @@ async fn half_open(scene: &Scene) {
         }
     };
     let stalled = join_all((0..HALF_OPEN).map(one)).await;
-    // The relay's own timer is the clock, so a slow machine delays both sides alike. The `sync` suite checks on a
-    // simulated clock that a link without a Hello is closed after five seconds.
+    // Measure the deadline in the relay's own `Hello` timeouts, so that a slow machine cannot fail the test. The `sync`
+    // crate's tests check the exact timeout of five seconds on a simulated clock.
     let two_timeouts = async {
         for _ in 0..2 {
             let silent = Hostile::upgraded(relay, address(HALF_OPEN)).await;

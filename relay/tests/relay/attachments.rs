@@ -28,7 +28,7 @@ struct File {
 
 impl File {
     fn new(document: &'static str, size: usize) -> Self {
-        // The period is prime, so all parts differ.
+        // The pattern's length is prime, so no two upload parts have the same content.
         let pattern = noise(size as u32, 10_007);
         let bytes = Bytes::from(pattern.repeat(size.div_ceil(pattern.len()))).slice(..size);
         Self {

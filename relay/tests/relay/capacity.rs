@@ -12,7 +12,7 @@ use crate::operation::{get, metric};
 use crate::store_contract::{append, replay, ON_DISK};
 use crate::support::{name, noise, soon, Author, Program};
 
-/// A host that uploads one merged delta, as the npm package does.
+/// A client's `Host` implementation that uploads its changes as one merged delta, as the npm package does.
 struct Replica {
     doc: Doc,
     errors: Vec<(ErrorCode, u64)>,
@@ -279,7 +279,8 @@ async fn quotas_count_per_prefix_across_restarts_and_free_up_again() {
 #[test]
 fn compaction_leaves_only_the_current_state_and_survives_reopening() {
     for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
-        // Many small records leave a tail after a checkpoint; a large last one leaves only catch-up deltas.
+        // Cover both layouts after a checkpoint. A small last record stays in the log. A large one is absorbed, which
+        // leaves only the deltas kept for outdated replicas.
         for last in [10, 400_000] {
             let data = TempDir::new().expect("a folder");
             let reopen = || {

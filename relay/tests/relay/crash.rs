@@ -108,7 +108,7 @@ async fn what_is_kept(address: SocketAddr, documents: &[String], wanted: &[Versi
     stranger.client.close().await;
 }
 
-/// Starts a killed relay. On Linux, also checks that recovery reads the folder only a few times over.
+/// Restarts a killed relay. On Linux, also checks that recovery reads at most a few times the data folder's size.
 fn restart(folder: &Path, address: SocketAddr, more: &[&str]) -> Program {
     const PASSES_MAX: u64 = 3;
     const OTHER_BYTES_MAX: u64 = 256 << 10;

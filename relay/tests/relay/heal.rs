@@ -89,7 +89,7 @@ async fn clients_restore_a_damaged_document_after_a_restart() {
     ann.hang_up(relay.address);
     relay.stop().await.expect("a clean shutdown");
     hurt(folder.path(), "passports");
-    // Reading the whole document detects the damage, and the next start remembers it.
+    // Reading the whole document detects the damage, and the store records it for the next start.
     assert!(store(folder.path()).load(&name("trip")).is_err());
 
     let relay = Relay::start(store(folder.path())).await;

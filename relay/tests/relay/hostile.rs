@@ -37,7 +37,7 @@ pub(crate) fn open(channel: Channel, document: &str, own: Option<u64>) -> Messag
     }
 }
 
-/// A masked frame; the mask is zero, so the payload is as given.
+/// Builds a masked WebSocket frame. The mask is zero, so the payload bytes are unchanged.
 pub(crate) fn frame(first: u8, length: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![first];
     frame.extend_from_slice(length);
@@ -111,7 +111,7 @@ impl Hostile {
         self.pour_on(&vec![0; 64 << 10], bytes >> 16).await
     }
 
-    /// Sends `piece` repeatedly, at most `times` times, while it reads. Returns how the relay closed the connection.
+    /// Sends `piece` up to `times` times while reading the replies. Returns how the relay closed the connection.
     pub(crate) async fn pour_on(self, piece: &[u8], times: usize) -> Ending {
         let (read, mut write) = self.stream.into_split();
         let pouring = async {

@@ -33,8 +33,8 @@ async fn two_clients_see_each_other() {
     relay.stop().await.expect("a clean shutdown");
 }
 
-/// The client receives link states and messages on separate channels, which it polls in random order. A wrong order
-/// shows only when both are ready at once, so Bob's client is polled with pauses.
+/// The client receives connection states and messages on separate channels, which it polls in random order. A wrong
+/// order shows only when both are ready at once, so the test pauses between polls of Bob's client.
 #[tokio::test]
 async fn the_online_notice_precedes_the_synced_notice() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
@@ -144,7 +144,7 @@ async fn acknowledgements_wait_for_the_flush_and_queued_changes_share_one_flush(
     })
     .await;
 
-    // The first change blocks in its flush. The relay forwards the later ones while they queue behind it.
+    // The flush of the first change blocks. The relay still forwards the later changes while they wait for the next flush.
     let lines = 200;
     for _ in 0..lines {
         ann.write("trip", "x");

@@ -16,15 +16,16 @@ use crate::support::Program;
 
 const MEMORY: usize = 512 << 20;
 
-/// The limits that the manual derives from `--memory`.
+/// The limits that docs/relay/memory.md derives from `--memory`: per user, per decoded document, and for merging documents.
 const SHARE: usize = MEMORY / 16;
 const DECODED_MAX: usize = MEMORY / 20;
 const BUILDS: usize = MEMORY / 4;
 
-/// Each limit is tried at this multiple.
+/// The tests attempt to use this multiple of each limit.
 const EXCESS: usize = 10;
 
-/// Asserts that the relay admitted about a tenth of the attempts. Other items may hold a part of the same share.
+/// Asserts that the relay admitted about a tenth of the attempts. The bounds are loose, because earlier scenarios may
+/// still use part of the same per-user memory budget.
 #[track_caller]
 fn assert_limited(admitted: usize, attempts: usize) {
     let limit = attempts / EXCESS;
@@ -48,7 +49,7 @@ async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_u
             .await,
     );
 
-    // These fill the same share, so each needs the previous one's connections closed.
+    // These scenarios fill the same per-user memory budget, so each one's connections are closed before the next starts.
     scene
         .release(scene.item("links", state::links(scene)).await)
         .await;
@@ -63,7 +64,7 @@ async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_u
         .await;
     scene.release(transfers::resume(stalled).await).await;
 
-    // The user's shares of uploads, downloads and connection state stay full from here on.
+    // From here on, the user's memory budgets for uploads, downloads and connection state stay full.
     let _uploads = scene
         .item("unfinished deltas", transfers::parts(scene))
         .await;
@@ -105,7 +106,7 @@ async fn idle_connections_from_one_address_do_not_block_another() {
     }
     drop(Hostile::upgraded(relay.address, Ipv4Addr::LOCALHOST).await);
 
-    // In a single queue, this connection would have had its turn and timed out by now.
+    // If all addresses shared one queue, the relay would have started this connection's handshake and timed it out by now.
     let waiting = idle.swap_remove(idle.len() * 3 / 4).into_stream();
     let mut waiting = waiting.into_std().expect("a socket");
     let read = waiting.read(&mut [0]).map_err(|error| error.kind());

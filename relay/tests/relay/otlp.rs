@@ -442,7 +442,7 @@ async fn an_unresponsive_collector_blocks_neither_writes_nor_shutdown() {
     let address = silent.local_addr().expect("bound");
     let folder = TempDir::new().expect("temporary folder");
     let mut program = Command::new(env!("CARGO_BIN_EXE_driftwood-relay"));
-    // Requests time out after a month, so a relay that waited for one would never stop.
+    // The export timeout is set to a month, so a relay that waited for an export at shutdown would hang the test.
     program
         .args(["--listen", "127.0.0.1:0", "--log", "error", "--data"])
         .arg(folder.path())

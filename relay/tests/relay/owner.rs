@@ -108,7 +108,7 @@ async fn relay_starts_after_admin_commands_needs_root() {
     }
 }
 
-/// This happens when a container bind-mounts a folder of its host.
+/// The data folder and the store's files have different owners when a container bind-mounts a folder of its host.
 #[test]
 #[ignore = "needs root"]
 fn store_in_another_users_folder_keeps_its_owner_needs_root() {

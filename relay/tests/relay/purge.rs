@@ -53,7 +53,7 @@ fn with_marks() -> impl Iterator<Item = (&'static str, Open)> {
     ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled")
 }
 
-/// Writes two documents, one of them with a checkpoint and owners.
+/// Writes two documents. One of them also gets a checkpoint and records of which user owns each replica ID.
 fn fill(store: &dyn Store, author: &mut Author) {
     let mut other = Author::new(2);
     for number in 0..400 {
@@ -120,8 +120,8 @@ fn nothing_of_a_purged_document_is_left_on_disk() {
     }
 }
 
-/// The store closes between `purge` and `scrub`. The document is gone after a restart, and `tidy` removes its remaining
-/// bytes.
+/// The store closes after the purge is recorded but before `scrub` erases the data. After a restart the document is
+/// gone, and `tidy` removes its remaining bytes.
 #[test]
 fn an_interrupted_purge_completes_after_a_restart() {
     for (kind, open) in with_marks() {
@@ -241,7 +241,8 @@ async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
     .await;
 }
 
-/// A copied folder has the original's relay ID, so the purge cannot list the copy as missing.
+/// A copied data folder has the same relay ID as the original, so `purge` cannot list the copy among the relays that
+/// have not confirmed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn purge_warns_about_copied_folders_and_reaches_a_copy_once_it_is_linked() {
     let folder = TempDir::new().expect("temporary folder");

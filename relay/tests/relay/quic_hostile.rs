@@ -69,7 +69,7 @@ async fn bad_input_gets_the_same_close_codes_as_over_websocket() {
         }
         let mut lane = stranger.lane().await;
         if early {
-            // Start a message on the common stream, so that the relay sees that stream first.
+            // Start a message on the control stream (`common`), so that the relay sees that stream before the document stream.
             stranger.common.write_all(&[200, 1]).await.expect("written");
         }
         lane.write_all(&bytes).await.expect("written");
@@ -107,7 +107,8 @@ async fn streams_are_bounded() {
     let mut lanes = Vec::new();
     for _ in 1..STREAMS {
         let mut lane = stranger.lane().await;
-        // The message waits for 2^40 common-stream messages, which never arrive.
+        // The frame tells the relay to process 2^40 control-stream messages first. They never arrive, so this stream
+        // stays open.
         lane.write_all(&framed(&open(1, "trip", None), 1 << 40))
             .await
             .expect("written");

@@ -57,7 +57,8 @@ impl Team {
         relay.kill();
     }
 
-    /// The last user restores all changes alone. Her replica ID is then protected, also after a restart.
+    /// Asserts that one reconnecting user restores everyone's lost changes, and that her replica ID cannot be forged
+    /// afterwards, even after a restart.
     async fn assert_recovery(&mut self) {
         let relay = self.start();
         let mut reader = user(&self.office, 4);

@@ -14,7 +14,7 @@ use crate::support::{name, soon, until, Guest, Program};
 /// The data segment limit of the relay, in KiB.
 const CAP_KIB: u32 = 192 << 10;
 
-/// Stores a log of 100 MB of blank frames, in about 200 KB, that is due for a checkpoint.
+/// Stores a document with 100 MB of zero bytes, which compress to about 200 KB, in enough records to trigger a checkpoint.
 fn store_oversized(data: &Path) -> anyhow::Result<Doc> {
     let store = LogStore::open(data)?;
     let mut doc = Doc::new(ReplicaId::new(1));
@@ -97,7 +97,7 @@ async fn a_checkpoint_that_killed_the_relay_is_not_repeated() -> anyhow::Result<
         documents_set_aside(&relay, 1.0).await;
         assert_other_documents_work(&relay, replica).await;
         assert!(doctor_finding(data.path()).contains("stopped while it built the checkpoint"));
-        // A shutdown waits for a running checkpoint, which would have aborted.
+        // A shutdown waits for a running checkpoint, so a clean exit shows that the fatal checkpoint was not retried.
         assert!(relay.signal("TERM").await.success());
     }
     Ok(())
@@ -167,7 +167,7 @@ async fn more_memory_ends_the_state_even_if_no_checkpoint_is_due() -> anyhow::Re
         report.contains("`frames` is too large to build"),
         "{report}"
     );
-    // The refused write starts a compaction, which sets the document aside.
+    // The refused write starts a compaction, which marks the document as too large to merge.
     let mut writer = Guest::at(relay.address, 2, "frames");
     writer.write("frames", "more");
     until("refused", [&mut writer], |[it]| {

@@ -37,7 +37,7 @@ async fn a_slow_reader_does_not_block_others_and_catches_up() {
     )
     .await;
 
-    // Far more than the sockets' buffers and the queue hold.
+    // Stall the reader, then write far more than the socket buffers and the relay's send queue can hold.
     proxy.stall();
     for round in 0..16 {
         for number in 0..16 {
@@ -69,7 +69,7 @@ async fn a_slow_reader_does_not_block_others_and_catches_up() {
 /// The most relay memory that each of 100 stalled readers may use.
 const STOPPED_BYTES_MAX: u64 = 512 << 10;
 
-/// `PIECES * PIECE_BYTES` is well above `STOPPED_BYTES_MAX`.
+/// The number of writes. Their total size, `PIECES * PIECE_BYTES`, is well above the memory allowed per stalled reader.
 const PIECES: u32 = 32;
 
 const PIECE_BYTES: usize = 32 << 10;

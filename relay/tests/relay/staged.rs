@@ -7,17 +7,17 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_relay::store::{MemoryStore, Owner, Store, StoreError, Stored};
 use driftwood_sync::DocumentName;
 
-/// Keeps everything in memory, and fails or waits when told to.
+/// An in-memory store whose operations a test can make fail or block.
 #[derive(Default)]
 pub(crate) struct Staged {
     inner: MemoryStore,
-    /// Appends fail with `StoreError::Full`.
+    /// While set, appends fail with `StoreError::Full`.
     pub(crate) full: AtomicBool,
-    /// The next checkpoint fails with `StoreError::Full`.
+    /// If set, the next checkpoint fails with `StoreError::Full`.
     pub(crate) full_once: AtomicBool,
-    /// Flushes fail.
+    /// While set, flushes fail.
     pub(crate) broken: AtomicBool,
-    /// This document is damaged.
+    /// The document that the store reports as damaged, if any.
     pub(crate) damaged: Mutex<Option<DocumentName>>,
     /// The number of `flush` calls.
     pub(crate) flushes: AtomicU64,
@@ -27,7 +27,7 @@ pub(crate) struct Staged {
     pub(crate) loads: AtomicU64,
     held: Mutex<bool>,
     released: Condvar,
-    /// Loads of this document block.
+    /// The document whose loads block, if any.
     stuck: Mutex<Option<DocumentName>>,
     freed: Condvar,
 }

@@ -290,7 +290,7 @@ fn log_size_in_bytes_also_triggers_a_checkpoint() {
 fn a_checkpoint_drops_overwritten_large_values() {
     on_each(|store| {
         let mut doc = Doc::new(ReplicaId::new(1));
-        // In the second round the records are so large that the checkpoint also absorbs the last one.
+        // In the second round the records are so large that the checkpoint includes even the last record.
         for (count, len) in [(80, 100_000), (20, 400_000)] {
             for number in 0..count {
                 let mut edit = doc.edit(0);
@@ -417,7 +417,7 @@ fn agrees_with_memory(
     let mut store = Some(open(folder.path()).expect("a store"));
     let mut model: Vec<Author> = (0..3).map(|at| Author::new(at + 1)).collect();
     for act in acts {
-        let now = store.as_deref().expect("open between acts");
+        let now = store.as_deref().expect("the store is open between operations");
         match act {
             Act::Append {
                 document,

@@ -158,7 +158,7 @@ fn any_damaged_byte_is_detected_and_affects_only_its_document() {
     append(&store, "damaged", &damaged.write("last "));
     append(&store, "whole", &whole.write("last "));
     store.flush().expect("flushed");
-    // This later record tells recovery that the earlier ones were flushed, so damage in them is not a torn write.
+    // A later record proves to recovery that the earlier ones were flushed, so damage in them is not treated as a torn write.
     append(&store, "whole", &whole.write("more "));
     drop(store);
     for lost in [false, true] {

@@ -102,7 +102,7 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
         .collect();
     assert!(added.len() > 10, "{} keys", added.len());
 
-    // While the chunks are written, the document's head record still describes the old log.
+    // Simulate a crash after each chunk of the checkpoint. The document's metadata still points to the old log.
     for upto in 0..=added.len() {
         let engine = engine(before.path());
         let log = engine.open_tree("log").expect("opened");
@@ -125,7 +125,7 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
     drop(store);
     assert!(keys(&before) == new);
 
-    // Once the head record points to the checkpoint, any of the old records may still exist.
+    // Simulate crashes after the document's metadata points to the checkpoint. Any of the old records may still exist.
     let replaced: Vec<_> = old
         .iter()
         .filter(|(key, _)| !new.contains_key(*key))

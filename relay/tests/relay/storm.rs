@@ -1,7 +1,7 @@
-//! Three relay processes whose links are cut, and which are killed or stopped at random, while clients write. Once the
-//! links heal, every relay has every acknowledged change, although the writers are gone.
+//! Three relay processes are killed, stopped and disconnected at random while clients write. After reconnecting, every
+//! relay must have every acknowledged change, although the writers have left.
 //!
-//! The `sync` suite checks on a simulated clock that healing waits for no timer.
+//! The `sync` crate's tests check on a simulated clock that this recovery does not wait for a timer.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,7 +30,7 @@ const DOCUMENTS: [&str; 3] = ["plans", "notes", "trip"];
 struct Node {
     data: TempDir,
     peers: Vec<SocketAddr>,
-    /// None while it is down.
+    /// The relay process, or `None` while it is down.
     program: Option<Program>,
     address: SocketAddr,
     since: Instant,

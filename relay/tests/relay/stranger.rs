@@ -25,7 +25,7 @@ pub(crate) const PROTOCOL: &[u8] = b"driftwood/1";
 /// The receive window: how much the relay can send while this client does not read.
 const WINDOW_BYTES: u32 = 384 << 10;
 
-/// A connection with its common stream.
+/// A QUIC connection with its control stream, `common`, which carries the messages that belong to no document.
 pub(crate) struct Stranger {
     pub(crate) connection: Connection,
     pub(crate) common: SendStream,
@@ -91,7 +91,7 @@ impl Stranger {
         stranger
     }
 
-    /// Sends a message on the common stream.
+    /// Sends a message on the connection's control stream.
     pub(crate) async fn say(&mut self, message: &Message) {
         let message = message.encode();
         let bytes = [&varint(message.len() as u64)[..], &message].concat();
@@ -131,7 +131,8 @@ impl Stranger {
     }
 }
 
-/// Frames a message for a lane: its length, the number of further common-stream messages to wait for, and the message.
+/// Frames a message for a document stream: its length, the number of further control-stream messages that the relay
+/// must process first, and the message.
 pub(crate) fn framed(message: &Message, after: u64) -> Vec<u8> {
     let message = message.encode();
     [&varint(message.len() as u64)[..], &varint(after), &message].concat()

@@ -119,7 +119,7 @@ impl Author {
     }
 }
 
-/// Deltas, with the versions they lead to.
+/// Encoded deltas, each with the document's version after it.
 type Log = Vec<(VersionVector, Arc<[u8]>)>;
 
 /// A client's `Host`: keeps documents in memory and records every notice.
@@ -143,7 +143,7 @@ impl Host for Notebook {
             .authors
             .get_mut(document)
             .expect("the document is open");
-        let delta = Delta::decode(delta).expect("the node has checked it");
+        let delta = Delta::decode(delta).expect("the sync node has validated the delta");
         author.doc.merge(&delta).map(drop).map_err(|_| Refusal {
             code: ErrorCode::Gap,
             version: author.doc.version().clone(),
@@ -343,7 +343,7 @@ impl Relay {
         let address = server.address();
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(server.serve(async {
-            // Dropping the sender stops it as well.
+            // Dropping the sender also stops the relay.
             let _ = stopped.await;
         }));
         Self {
@@ -493,7 +493,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // Fails only when it has ended already.
+        // Killing fails only if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -309,7 +309,7 @@ async fn invalid_tls_settings_fail_at_startup_with_a_reason() {
         assert!(said.contains(wanted), "{said}");
     }
     let started = Server::bind_with(&good, Arc::new(MemoryStore::new())).await;
-    started.map(drop).expect("this one is good");
+    started.map(drop).expect("these TLS settings are valid");
 }
 
 #[tokio::test]

@@ -37,12 +37,12 @@ impl Told {
     }
 }
 
-/// The next request, answered with this status.
+/// Accepts the next HTTP request, responds with `status`, and returns the request.
 async fn next(server: &TcpListener, status: &str) -> Told {
     answer(server, status, "").await
 }
 
-/// The next request, answered with this status and body.
+/// Accepts the next HTTP request, responds with `status` and the body `with`, and returns the request.
 async fn answer(server: &TcpListener, status: &str, with: &str) -> Told {
     soon("a request", async {
         let (mut stream, _) = server.accept().await.expect("a connection");

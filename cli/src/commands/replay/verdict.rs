@@ -5,7 +5,7 @@ use anyhow::Result;
 use crate::trace::Trace;
 use crate::typists::Typists;
 
-/// How the text compares with the recording's end.
+/// How the replayed text compares with the recording's final text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Equal,

@@ -1,4 +1,4 @@
-//! Tracks which documents a sync covers, and records each result when the document settles.
+//! Tracks which documents a sync covers, and records each document's result when it finishes or fails.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,10 +13,11 @@ use crate::problem::{explain, refuser};
 pub(super) struct Progress {
     /// The names on the command line. Empty means all documents.
     typed: Vec<NoteName>,
-    /// The documents that those names refer to.
+    /// The documents that the note names on the command line refer to.
     requested: BTreeSet<DocumentName>,
     level: Level,
-    /// Whether the notebook has settled. It may list more notes, or resolve the requested names differently.
+    /// Whether the notebook (the list of notes) has finished syncing. Until then, more notes may appear, and the
+    /// requested names may resolve to other documents.
     has_notebook: bool,
     pub(super) documents: BTreeMap<DocumentName, Summary>,
 }
@@ -97,7 +98,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Lists the requested documents that were never started as pending.
+    /// Records the requested documents whose sync never started as pending.
     pub(super) fn finish(&mut self) {
         for name in self.requested.iter().filter(|_| !self.has_notebook) {
             self.documents.entry(name.clone()).or_default();
@@ -131,7 +132,7 @@ impl Progress {
     }
 }
 
-/// A number that grows as a sync advances.
+/// Returns a progress measure that grows as a sync advances.
 pub(super) fn work_done(status: &Status) -> u64 {
     let each = status.documents.values().map(|it| {
         let level = it.saved.map_or(0, |level| level as u64);

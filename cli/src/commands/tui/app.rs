@@ -1,7 +1,7 @@
-//! Connects the screen's model to the repo.
+//! Connects the TUI's model to the client's `Repo`.
 //!
-//! The editor works on its own copy of the open note, so remote changes never move the text between two keystrokes
-//! unnoticed. This module passes deltas between that copy and the repo's.
+//! The editor works on its own copy of the open note, so a remote change cannot shift text offsets before the editor
+//! has processed it. This module passes deltas between the editor's copy and the repo's copy.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ pub(super) struct App {
     quits: usize,
     /// The last storage error, until a write succeeds.
     storage_error: Option<String>,
-    /// An effect that needs the terminal.
+    /// A pending action that the event loop must perform on the terminal, such as copying to the clipboard.
     pub(super) effect: Option<Effect>,
 }
 
@@ -135,13 +135,13 @@ impl App {
         }
     }
 
-    /// Quitting with unsaved edits takes a second request.
+    /// Returns whether to exit. With unsaved edits, the user must ask to quit twice.
     pub(super) fn should_quit(&self) -> bool {
         let is_saved = self.model.open.is_none() || self.model.saved != SaveState::Nowhere;
         self.quits > usize::from(!is_saved)
     }
 
-    /// Lists the documents with changes that the relay can still accept, and tells whether it may be reachable.
+    /// Returns the documents with unsent changes that the relay has not refused, and whether the relay may be reachable.
     pub(super) async fn unsent(&self) -> Result<(Vec<DocumentName>, bool)> {
         let status = self.repo.status().await?;
         let has_relay = !matches!(
@@ -198,7 +198,7 @@ impl App {
         let name = DocumentName::new(&format!("{slug}-{number:08x}"))?;
         self.show(&name).await?;
         if let Some(open) = &mut self.model.open {
-            // The initial title is not an undo step.
+            // Write the initial title directly to the document, so that it cannot be undone.
             note::set_title(&mut open.doc.edit(now_ms()), title)?;
         }
         self.commit()?;
@@ -269,7 +269,7 @@ impl App {
         }
         let mut result = self.update_list();
         if self.model.open.is_none() {
-            // On a new device, the first notes come from the relay.
+            // No note is open yet, as on a new device whose first notes have just been downloaded. Open one.
             result = result.and(self.show_selected().await);
         }
         self.show_error(result);
@@ -309,7 +309,8 @@ impl App {
             document.read(|doc| (!seen.includes(doc.version())).then(|| doc.delta_since(seen)))
         {
             match open.merge(&delta, now_ms()) {
-                // The repo's copy has restored collected tombstones from the relay.
+                // The delta refers to tombstones that the editor's copy has garbage-collected. The repo's copy has
+                // fetched them from the relay again, so merge its full state.
                 Err(MergeError::MissingAnchors { .. }) => {
                     open.merge(&document.read(Doc::whole), now_ms())?;
                 }

@@ -51,7 +51,7 @@ impl Presence {
         }
     }
 
-    /// Publishes the open note's name in the notebook and the selection in the note, if they changed.
+    /// Publishes presence if it has changed: the open note's name in the note list document, and the selection in the note.
     pub(super) fn publish(
         &mut self,
         notebook: &Document,

@@ -3,7 +3,7 @@ use driftwood_crdt::{Doc, ReplicaId};
 
 use super::*;
 
-/// `N` editors of the same note, which has these to-dos.
+/// Creates `N` editors of one note that contains these to-dos.
 fn editors<const N: usize>(todos: &[&str]) -> [OpenNote; N] {
     let mut base = Doc::new(ReplicaId::new(9));
     let mut edit = base.edit(1);
@@ -28,14 +28,14 @@ fn is_synced(notes: &[OpenNote]) -> bool {
 /// Syncs the editors in turn until none has new changes.
 fn exchange(notes: &mut [OpenNote]) {
     let mut relay = Doc::new(ReplicaId::new(99));
-    // The last merge may cause another write.
+    // Merging a conflicting to-do text can itself write to the document, so repeat until nothing is uncommitted.
     while notes.iter().any(|open| open.doc.has_uncommitted()) || !is_synced(notes) {
         for open in &mut *notes {
             let _sent = open.commits(2);
             let news = open.doc.delta_since(relay.version());
-            relay.merge(&news).expect("it follows");
+            relay.merge(&news).expect("the delta has no missing dependencies");
             let news = relay.delta_since(open.doc.version());
-            open.merge(&news, 3).expect("it follows");
+            open.merge(&news, 3).expect("the delta has no missing dependencies");
         }
     }
 }

@@ -57,7 +57,7 @@ fn title_prompt_merges_remote_edits() {
     model.paste(" to Skye", 1).expect("it is short");
     note::set_title(&mut other.edit(2), "Our Trip").expect("it is short");
     let here = model.open.as_mut().expect("it is open");
-    here.merge(&other.edit(2).commit(), 2).expect("it follows");
+    here.merge(&other.edit(2).commit(), 2).expect("the delta has no missing dependencies");
     model.follow();
     act(&mut model, Action::Answer);
     let here = model.open.as_ref().expect("it is open");

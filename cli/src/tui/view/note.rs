@@ -13,7 +13,7 @@ use crate::output::one_line;
 use crate::tui::model::{Focus, Model};
 use crate::tui::OpenNote;
 
-/// A shorter pane shows either the text or the to-dos.
+/// The minimum pane height for showing both the text and the to-dos.
 const BOTH_MIN: u16 = 6;
 
 pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
@@ -55,7 +55,7 @@ pub(super) fn draw_note(model: &Model, frame: &mut Frame<'_>, place: Rect) {
     }
 }
 
-/// Returns the title or the name, followed by any concurrent titles.
+/// Returns the note's title, or its name if it has none, followed by any conflicting titles from concurrent edits.
 fn title(model: &Model, open: &OpenNote) -> String {
     let row = model.notes.iter().find(|row| row.name == open.name);
     let title = match note::title(&open.doc) {

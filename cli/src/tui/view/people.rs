@@ -72,14 +72,14 @@ pub(super) fn draw_carets<'a>(
 
 /// A line of the screen.
 struct Row {
-    /// The text position of each cell.
+    /// The line and column in the text that each terminal cell of the row shows.
     cells: Vec<(usize, usize)>,
-    /// The length of the text line.
+    /// The length in characters of the text line that this screen row belongs to.
     line_end: usize,
 }
 
 impl Row {
-    /// Finds the cell of a text position in this row. The end of a full row maps to its last cell.
+    /// Returns the screen column of a text position in this row. The end of a line that fills the row maps to the last column.
     fn column_of(&self, (line, column): (usize, usize)) -> Option<usize> {
         let found = self.cells.iter().position(|&at| at == (line, column));
         let is_beyond = column == self.line_end && column > 0;

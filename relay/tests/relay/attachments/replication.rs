@@ -79,7 +79,7 @@ async fn files_and_purges_replicate_both_ways_along_a_relay_chain() {
     let (first, head) = start(&data[0], &[]);
     let files = [0, 2 * PART + 1, 7, 2 * PART].map(|size| File::new("trip", size));
     head.upload(&files[0]).await;
-    // Limits apply to clients, not to files that another relay has acknowledged.
+    // This relay's tiny size limit and quota apply only to client uploads, not to files replicated from a peer relay.
     let (middle, _) = start(
         &data[1],
         &[
@@ -168,7 +168,7 @@ async fn only_authenticated_peers_receive_files() {
         &data[0],
         &[auth, ["--tls-cert", text(&cert), "--tls-key", text(&key)]].concat(),
     );
-    // With authentication off, a relay cannot tell who is asking and must not present its token.
+    // A relay without authentication cannot identify the caller, so its reply must not include its peer token.
     let (open, outsider) = start(&data[1], &auth[2..]);
     let reply = json(
         outsider

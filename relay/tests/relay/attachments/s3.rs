@@ -61,7 +61,8 @@ impl Seaweed {
             _data: data,
         };
         let http = Client::builder().build().expect("a client");
-        // A bucket is a directory of the filer. The write succeeds once a volume is ready.
+        // SeaweedFS stores a bucket as a directory, so writing a file creates it. The write succeeds once the server's
+        // storage is ready.
         let marker = format!("http://127.0.0.1:{}/buckets/files/ready", ports[2]);
         eventually("SeaweedFS starts", async || {
             http.get(&server.endpoint).send().await.is_ok()

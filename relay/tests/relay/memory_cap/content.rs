@@ -10,7 +10,7 @@ use super::{BUILDS, DECODED_MAX, EXCESS};
 use crate::hostile::open;
 use crate::support::soon;
 
-/// The decoded size of each write, so that a document has room for exactly one.
+/// The decoded size of each write. Exactly one such write fits within the document size limit.
 const WRITE_BYTES: usize = DECODED_MAX * 4 / 5;
 
 pub(super) async fn zeros(scene: &Scene) -> Link {
@@ -50,7 +50,7 @@ pub(super) fn decoded_size(doc: &Doc) -> usize {
     decoded.expect("a valid delta").expect("no limit").1
 }
 
-/// Offers a document ten times its limit: in concurrent writes that each fit alone, and then as one delta.
+/// Uploads ten times the document size limit: first as concurrent writes that each fit alone, and then as one delta.
 async fn overfill(scene: &Scene, document: &str, write: impl Fn(&mut Doc) -> Delta) -> Link {
     let socket = Link::connect(scene.address, &scene.token).await;
     let offer = async |replica: u64, delta: Vec<u8>| -> Replies {
@@ -85,7 +85,8 @@ async fn overfill(scene: &Scene, document: &str, write: impl Fn(&mut Doc) -> Del
     socket
 }
 
-/// Reads and writes the document of [`containers`] concurrently, with builds of ten times the budget.
+/// Sends concurrent HTTP reads and writes for the document that [`containers`] created. Each makes the relay load the
+/// document, and together they need ten times the memory budget for that.
 pub(super) async fn builds(scene: &Scene) {
     let small = r#"{"changes": [{"op": "count", "at": ["visits"], "by": 1}]}"#;
     let lists = vec!["[]"; 300_000].join(",");
@@ -107,7 +108,7 @@ pub(super) async fn builds(scene: &Scene) {
             let line = format!("{method} /api/documents/containers");
             loop {
                 match exchange(scene.address, &scene.token, &line, body.as_bytes()).await {
-                    // The request has waited too long for its turn.
+                    // The request timed out in the relay's queue. Retry it.
                     (503, text) if text.contains("overloaded") => {}
                     (status, text) => {
                         assert_eq!(status, expected, "{text}");

@@ -1,4 +1,4 @@
-//! A capped relay, the user who exceeds its limits, and a second user who must not notice.
+//! The test setup: a relay with a memory cap, a user who exceeds its limits, and a second user who must stay unaffected.
 
 use std::future::Future;
 use std::net::SocketAddr;
@@ -52,7 +52,7 @@ pub(super) fn start_capped(office: &Office, data: &Path, memory: usize, flags: &
     Program::spawn(&mut command)
 }
 
-/// Prints the peak since the last call, and asserts that it is below `memory`.
+/// Prints the relay's peak memory use since the last call, and asserts that it is below `memory`.
 pub(super) fn check_peak(relay: &Program, memory: usize, label: &str, started: Instant) {
     let (peak, data) = (relay.memory("VmHWM"), relay.memory("VmData"));
     eprintln!(
@@ -121,7 +121,8 @@ impl Scene {
         }
     }
 
-    /// Runs an item, then checks the second user and the peak while its result still holds the relay's memory.
+    /// Runs one overload scenario. While its connections are still open, checks that the second user is served and that
+    /// the relay's peak memory is below the cap.
     pub(super) async fn item<T>(&self, label: &str, attempts: impl Future<Output = T>) -> T {
         let started = Instant::now();
         let held = attempts.await;
@@ -130,7 +131,7 @@ impl Scene {
         held
     }
 
-    /// Closes links, and waits until the relay has only the second user's writer.
+    /// Closes these connections, and waits until the second user's client is the only one connected.
     pub(super) async fn release(&self, links: Vec<Link>) {
         drop(links);
         eventually("the links end", async || {
@@ -139,7 +140,7 @@ impl Scene {
         .await;
     }
 
-    /// Runs an item that fills the user's buffers, and waits until they are free again.
+    /// Runs an overload scenario that fills the user's buffers on the relay, and waits until the relay has freed them.
     pub(super) async fn release_buffers(
         &self,
         label: &str,
@@ -163,7 +164,7 @@ impl Scene {
         self.replicas.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// The second user's writer progresses. That user also connects, uploads in parts, downloads and uses HTTP.
+    /// Checks that the well-behaved second user can still write, connect, upload in parts, download and use HTTP.
     pub(super) async fn serve_second_user(&self) {
         let mut acknowledged = self.acknowledged.clone();
         let before = *acknowledged.borrow();
@@ -235,7 +236,7 @@ pub(super) async fn request(
     headers: &str,
 ) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
-    // The kernel must not take an unread response off the relay's hands.
+    // Use a small receive buffer, so that an unread response stays in the relay's memory instead of the kernel's.
     socket.set_recv_buffer_size(64 << 10).expect("a socket");
     let mut stream = soon("connected", socket.connect(relay))
         .await
@@ -271,7 +272,7 @@ pub(super) async fn body(mut stream: TcpStream) -> String {
     String::from_utf8_lossy(&body).into_owned()
 }
 
-/// A whole request, with the status and body of its response.
+/// Sends a complete HTTP request, and returns the status and body of the response.
 pub(super) async fn exchange(
     relay: SocketAddr,
     token: &str,

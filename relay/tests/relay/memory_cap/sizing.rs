@@ -1,4 +1,4 @@
-//! The manual's example of what 512 MiB serves, with all three loads at once.
+//! Checks the sizing example in docs/relay/memory.md: 512 MiB serves its tabs, documents and largest document all at once.
 
 use std::net::SocketAddr;
 use std::time::Instant;
@@ -14,7 +14,8 @@ use crate::hostile::open;
 use crate::login::Office;
 use crate::support::{name, noise, until, Author, Guest};
 
-/// Divides the memory and every load of the example, because a debug relay takes minutes for the full figures.
+/// The memory and all loads of the documented sizing example are divided by this, because a debug build would take
+/// minutes at full size.
 const SCALE: usize = 2;
 
 const MEMORY: usize = super::MEMORY / SCALE;
@@ -24,7 +25,7 @@ const OPEN_PER_TAB: usize = 4;
 const DOCUMENTS: usize = 40_000 / SCALE;
 const USERS: usize = 100 / SCALE;
 
-/// With two large writes, the largest document is first due for a checkpoint when it is complete.
+/// The number of writes that fill the largest document. With two, no checkpoint is due before the document is complete.
 const WRITES: usize = 2;
 
 fn document(number: usize) -> String {
@@ -61,13 +62,13 @@ async fn create_documents(users: &[Link]) {
     }
 }
 
-/// Writes the largest document, and waits until the relay has acknowledged them.
+/// Writes the largest document, and waits until the relay has acknowledged each write.
 async fn write_largest(relay: SocketAddr, token: &str) -> Guest {
     let mut author = Guest::with_token(1, token);
     author.open("largest");
     author.dial(relay);
     for number in 0..WRITES {
-        // Text counts twice.
+        // Each byte of text counts twice towards the decoded size, so write half as many.
         author.write("largest", &noise(number as u32, DECODED_BYTES / WRITES / 2));
         until("an acknowledgement", [&mut author], |[it]| {
             it.saved("largest", Level::Relay) || !it.problems().is_empty()
@@ -94,7 +95,7 @@ async fn the_example_of_the_sizing_rule_is_served_without_a_refusal() -> anyhow:
     create_documents(&tabs).await;
     check_peak(&relay, MEMORY, "stored documents", started);
 
-    // Each tab has its own socket, which costs more than a sublink.
+    // Give each simulated browser tab its own socket, which costs the relay more memory than multiplexing them on one.
     let started = Instant::now();
     tabs.clear();
     for tab in 0..TABS {

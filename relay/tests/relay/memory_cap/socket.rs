@@ -1,4 +1,4 @@
-//! A WebSocket with sublinks, which counts the relay's replies and otherwise follows no protocol.
+//! A minimal WebSocket client that multiplexes logical connections (sublinks) on one socket and counts the relay's replies.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -26,16 +26,16 @@ const DETACH: u8 = 0x82;
 pub(super) const SUBLINKS_MAX: usize = 64;
 pub(super) const PART_BYTES: usize = 64 << 10;
 
-/// Shorter than the relay's heartbeat.
+/// The interval between keep-alive messages. It is shorter than the relay's heartbeat interval.
 const KEEP_ALIVE: Duration = Duration::from_secs(8);
 
-/// What the relay has sent on one link.
+/// Counts of the messages that the relay has sent on one logical connection.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replies {
     pub(super) opens: usize,
     pub(super) acks: usize,
     pub(super) acknowledged: VersionVector,
-    /// `Delta` and `Part` messages.
+    /// The number of `Delta` and `Part` messages received.
     pub(super) deltas: usize,
     pub(super) wants: usize,
     pub(super) gaps: usize,
@@ -94,7 +94,7 @@ impl Replies {
     }
 }
 
-/// The replies by link number. The connection's own link is number 0.
+/// The replies for each logical connection on a socket, by its number. Number 0 is the socket's main connection.
 type Inbox = BTreeMap<u16, Replies>;
 
 struct Shared {
@@ -104,7 +104,7 @@ struct Shared {
     last_sublink: AtomicU16,
 }
 
-/// A link. Its socket closes when all its links are dropped.
+/// A logical connection to the relay. Several can share a socket, which closes when all of them are dropped.
 #[derive(Clone)]
 pub(super) struct Link {
     number: u16,
@@ -137,7 +137,7 @@ impl Link {
         link
     }
 
-    /// Logs in `count` sublinks, on as few sockets as possible.
+    /// Logs in on `count` logical connections, multiplexed on as few sockets as possible.
     pub(super) async fn many(relay: SocketAddr, token: &str, count: usize) -> Vec<Self> {
         let mut links = Vec::new();
         while links.len() < count {
@@ -154,7 +154,7 @@ impl Link {
         links
     }
 
-    /// Adds a sublink to this link's socket and sends `Hello`.
+    /// Opens another logical connection on the same socket, and sends `Hello` on it.
     pub(super) fn attach(&self, token: &str) -> Self {
         let number = self.shared.last_sublink.fetch_add(1, Ordering::Relaxed) + 1;
         self.shared
@@ -253,13 +253,13 @@ impl Shared {
     }
 
     fn send_frame(&self, payload: &[u8]) {
-        // The reader notices a closed socket.
+        // Ignore a send error: the reading task detects a closed socket.
         let _ = self
             .outgoing
             .send(frame(0x82, &long(payload.len() as u64), payload));
     }
 
-    /// Sends unsolicited pongs, so that the heartbeat does not end a link that has stopped reading.
+    /// Sends unsolicited pongs, so that the relay does not time out a connection that has stopped reading.
     async fn keep_alive(self: Arc<Self>) {
         let pong = Message::Pong { number: 0 }.encode();
         loop {

@@ -1,4 +1,4 @@
-//! The items that count as connection state.
+//! Scenarios that exhaust a user's memory budget for connection state: connections, open documents, subscriptions and presence.
 
 use driftwood_sync::{ErrorCode, Limits, Message, NodeId, WorkspaceMessage, NAME_BYTES_MAX};
 
@@ -7,19 +7,19 @@ use super::socket::{settle, total, Link, SUBLINKS_MAX};
 use super::{assert_limited, EXCESS, SHARE};
 use crate::hostile::open;
 
-/// What the manual counts for a link, and for an open document or a workspace.
+/// The memory that docs/relay/memory.md budgets per connection, and per open document or workspace subscription.
 const LINK_BYTES: usize = 16 << 10;
 const OPEN_BYTES: usize = 2 << 10;
 
-/// The attempts that are in flight at a time.
+/// The number of requests in flight at a time.
 const BATCH: usize = 2_048;
 
-/// A name of the greatest length.
+/// Returns a document name of the maximum length.
 fn long_name(number: usize) -> String {
     format!("{number:-<NAME_BYTES_MAX$}")
 }
 
-/// Spreads numbered attempts over the links in turn.
+/// Calls `attempt` `attempts` times, round-robin over the connections.
 async fn spread(links: &[Link], attempts: usize, attempt: impl Fn(&Link, usize)) {
     for (number, link) in links.iter().cycle().take(attempts).enumerate() {
         attempt(link, number);
@@ -30,7 +30,7 @@ async fn spread(links: &[Link], attempts: usize, attempt: impl Fn(&Link, usize))
     settle(links).await;
 }
 
-/// Asserts that every link is still open, and was told the user's share.
+/// Asserts that every connection is still open, and has received an error that names the per-user memory limit.
 fn assert_told(links: &[Link]) {
     for replies in links.iter().map(Link::replies) {
         let is_told = replies.names_limit(ErrorCode::LIMIT_MEMORY, SHARE);
@@ -38,7 +38,8 @@ fn assert_told(links: &[Link]) {
     }
 }
 
-/// Logs in on many sockets, then on their sublinks, and then on further sockets.
+/// Opens ten times as many connections as a user's memory budget allows: on separate sockets, then multiplexed on those
+/// sockets, then on further sockets.
 pub(super) async fn links(scene: &Scene) -> Vec<Link> {
     const SOCKETS: usize = 400;
     const LATE_SOCKETS: usize = 80;
@@ -68,7 +69,7 @@ pub(super) async fn links(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Opens names that do not exist, with a read-only token, on the sublinks of one socket.
+/// Opens many nonexistent documents with a read-only token, over logical connections that share one socket.
 pub(super) async fn documents(scene: &Scene) -> Vec<Link> {
     let attempts = EXCESS * SHARE / OPEN_BYTES;
     let links = Link::many(scene.address, &scene.read_only_token, SUBLINKS_MAX).await;
@@ -88,7 +89,8 @@ pub(super) async fn documents(scene: &Scene) -> Vec<Link> {
 
 pub(super) async fn workspaces(scene: &Scene) -> Vec<Link> {
     let attempts = EXCESS * SHARE / OPEN_BYTES;
-    // With this many links, the share is full before any link has its 64 workspaces.
+    // With this many connections, the user's memory budget runs out before any connection reaches its limit of 64
+    // workspace subscriptions.
     let links = Link::many(scene.address, &scene.token, SHARE / OPEN_BYTES / 64).await;
     spread(&links, attempts, |link, number| {
         let subscribe = WorkspaceMessage::Subscribe {
@@ -109,7 +111,7 @@ pub(super) async fn workspaces(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Fills half of the share with open documents, and keeps sending the largest presence to each.
+/// Fills half of the user's memory budget with open documents, then repeatedly sends maximum-size presence for each.
 pub(super) async fn presence(scene: &Scene) -> Vec<Link> {
     let state_bytes = Limits::default().presence_bytes;
     let documents = SHARE / 2 / OPEN_BYTES;
@@ -128,7 +130,7 @@ pub(super) async fn presence(scene: &Scene) -> Vec<Link> {
     .await;
     assert_told(&links);
 
-    // The second user is sent the presence that the relay has kept.
+    // Connect as the second user, to count how many presence states the relay has kept.
     let observers = Link::many(scene.address, &scene.second_token, SUBLINKS_MAX).await;
     spread(&observers, documents, open_one).await;
     assert_limited(total(&observers, |it| it.presences), attempts);

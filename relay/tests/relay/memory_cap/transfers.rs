@@ -19,7 +19,7 @@ use crate::support::{name, noise, soon};
 
 const LARGE_BYTES: usize = 4 << 20;
 
-/// Documents below 64 KiB go straight to a link's send queue.
+/// The size of a small document. The relay puts documents below 64 KiB directly into a connection's send queue.
 const SMALL_BYTES: usize = 56 << 10;
 const SMALL_DOCUMENTS: usize = 8;
 
@@ -62,7 +62,8 @@ pub(super) async fn stalled_sockets(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Reads the sockets of [`stalled_sockets`]. Each link gets its documents, or was closed for the user's share.
+/// Resumes reading the sockets of [`stalled_sockets`]. Each connection must receive its documents, or have been closed
+/// for exceeding the user's memory budget.
 pub(super) async fn resume(links: Vec<Link>) -> Vec<Link> {
     for link in &links {
         link.set_reading(true);
@@ -78,7 +79,7 @@ pub(super) async fn resume(links: Vec<Link>) -> Vec<Link> {
     links
 }
 
-/// Starts large deltas and withholds their last byte. Every second one resumes an interrupted transfer.
+/// Starts uploading large deltas, but withholds the last byte of each. Half of the uploads resume an interrupted transfer.
 pub(super) async fn parts(scene: &Scene) -> Vec<Link> {
     const OFFER_BYTES: usize = 64;
     let attempts = EXCESS * SHARE / LARGE_BYTES;
@@ -124,7 +125,7 @@ pub(super) async fn parts(scene: &Scene) -> Vec<Link> {
     }
     assert_eq!(running.len(), attempts / EXCESS);
 
-    // When an upload ends, the waiting ones are asked again, and one takes its place.
+    // When an upload ends, the relay asks the waiting clients to retry, and admits one of their uploads.
     running.pop().expect("an upload runs").shut(2);
     for link in &waiting {
         assert!(link.until("a gap", |it| it.gaps > 0).await.gaps > 0);
@@ -141,7 +142,7 @@ pub(super) async fn parts(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Opens a large document on many links, and never asks for its second part.
+/// Opens a large document on many connections, and stalls each download by never requesting the second part.
 pub(super) async fn downloads(scene: &Scene) -> Vec<Link> {
     let attempts = EXCESS * SHARE / LARGE_BYTES;
     let links = Link::many(scene.address, &scene.token, attempts).await;
@@ -155,7 +156,7 @@ pub(super) async fn downloads(scene: &Scene) -> Vec<Link> {
     let before = started();
     assert_limited(before, attempts);
 
-    // When a download ends, a waiting one takes its place.
+    // When a download ends, the relay starts a waiting one.
     links
         .iter()
         .find(|it| it.replies().deltas > 0)
@@ -169,8 +170,8 @@ pub(super) async fn downloads(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Keeps the requests that get the status `admitted`. The others must name the user's share, or have waited too
-/// long for their turn. Also returns how many named the share.
+/// Returns the requests that got the status `admitted`, and the number refused for exceeding the user's memory budget.
+/// Any other request must have timed out in the relay's queue.
 async fn keep_admitted(streams: Vec<TcpStream>, admitted: u16) -> (Vec<TcpStream>, usize) {
     let (mut kept, mut refused) = (Vec::new(), 0);
     for mut stream in streams {
@@ -201,7 +202,8 @@ async fn requests(
     join_all((0..count).map(send)).await
 }
 
-/// Announces bodies of ten times the share, and sends all but the last byte of those that the relay asks for.
+/// Starts HTTP requests whose bodies total ten times the user's memory budget. For each request that the relay admits,
+/// sends all of the body but the last byte.
 async fn unfinished(scene: &Scene, line: impl Fn(usize) -> String) -> Vec<TcpStream> {
     let attempts = EXCESS * SHARE / BODY_BYTES;
     let headers = format!("Content-Length: {BODY_BYTES}\r\nExpect: 100-continue\r\n");
@@ -210,7 +212,7 @@ async fn unfinished(scene: &Scene, line: impl Fn(usize) -> String) -> Vec<TcpStr
     assert_eq!(kept.len() + refused, attempts);
     assert_limited(kept.len(), attempts);
     for stream in &mut kept {
-        // The relay ends a request whose body takes too long.
+        // The write may fail, because the relay closes a request whose body takes too long.
         let _ = stream.write_all(&vec![b' '; BODY_BYTES - 1]).await;
     }
     kept
@@ -230,14 +232,14 @@ pub(super) async fn attachment_parts(scene: &Scene) -> Vec<TcpStream> {
 fn attachment_path(file: &[u8]) -> String {
     let mut path = String::from("/api/attachments/");
     for byte in digest(&SHA256, file).as_ref() {
-        write!(path, "{byte:02x}").expect("a string has room");
+        write!(path, "{byte:02x}").expect("writing to a string cannot fail");
     }
     path
 }
 
-/// Finishes as many uploads at the same moment as the share admits. Each needs a thread for the disk.
+/// Completes as many attachment uploads at once as the user's memory budget admits. Each needs a relay thread for disk I/O.
 pub(super) async fn attachment_burst(scene: &Scene) -> Vec<TcpStream> {
-    /// What a request is charged, apart from its body.
+    /// The memory that the relay counts against the user's budget for each request, excluding its body.
     const REQUEST_BYTES: usize = 64 << 10;
     let path = attachment_path(b"x");
     let line = |number| format!("PUT {path}?document=burst{number}&size=1");
@@ -261,7 +263,7 @@ pub(super) async fn attachment_burst(scene: &Scene) -> Vec<TcpStream> {
 }
 
 pub(super) async fn unread_attachments(scene: &Scene) -> Vec<TcpStream> {
-    /// What a download is charged for its chunks.
+    /// The memory that the relay counts against the user's budget for each download.
     const DOWNLOAD_BYTES: usize = 512 << 10;
     let file = vec![1; LARGE_BYTES];
     let path = attachment_path(&file);
@@ -287,7 +289,8 @@ pub(super) async fn unread_documents(scene: &Scene) -> Vec<TcpStream> {
     let attempts = EXCESS * SHARE / LARGE_BYTES;
     let mut unread = Vec::new();
     soon("a response is refused", async {
-        // On a slow machine, most requests give up waiting for their turn before the share is full.
+        // Repeat, because on a slow machine most requests time out in the relay's queue before the user's memory budget
+        // is full.
         loop {
             let streams =
                 requests(scene, attempts, |_| "GET /api/documents/large".into(), "").await;
