@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_and_trees_are_described() {
+    fn formatting_and_tree_changes_are_summarised() {
         let (mut writer, mut reader) = (Doc::new(WRITER), Doc::new(ReplicaId::new(2)));
         let mut edit = writer.edit(1);
         let root = edit.tree("outline").create(None, 0).expect("fits");
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn note_fields_are_described() {
+    fn changes_to_title_tags_todos_and_likes_are_described() {
         let (mut writer, mut reader) = (Doc::new(WRITER), Doc::new(ReplicaId::new(2)));
         let mut edit = writer.edit(1);
         crate::note::set_title(&mut edit, "Trip").expect("fits");

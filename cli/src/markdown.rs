@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn changed_field_keeps_other_lines() -> Result<()> {
+    fn changing_one_front_matter_field_preserves_other_lines() -> Result<()> {
         let mut doc = Doc::new(ReplicaId::new(1));
         store(
             &mut doc,
@@ -198,7 +198,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_survives_as_a_field(file in FILE_PATTERN, text in "[-a1:#'\" \n\r\u{85}\\[*.]{1,6}") {
+        fn any_string_round_trips_as_a_front_matter_value(file in FILE_PATTERN, text in "[-a1:#'\" \n\r\u{85}\\[*.]{1,6}") {
             let mut note = Markdown::parse(file.as_bytes()).expect("valid text");
             note.metadata.fields.insert(text.clone(), text.clone().into());
             note.metadata.tags.insert(text);

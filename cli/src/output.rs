@@ -130,7 +130,8 @@ fn escaped(json: &str) -> String {
 /// Maps a control character to a visible symbol.
 fn symbol(c: char) -> char {
     match c {
-        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c)).expect("Unicode has a symbol for each C0 control character"),
+        '\0'..='\x1f' => char::from_u32(0x2400 + u32::from(c))
+            .expect("Unicode has a symbol for each C0 control character"),
         '\x7f' => '␡',
         c if c.is_control() => char::REPLACEMENT_CHARACTER,
         c => c,
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn line_replaces_all_control_characters() {
+    fn single_line_output_replaces_all_control_characters() {
         for is_terminal in [true, false] {
             let line = printed(is_terminal, |out| out.line(EVIL));
             assert_eq!(line, "a␛[2J�2J␇␡␍b c␍⏎d\n");

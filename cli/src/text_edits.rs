@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_count_characters() {
+    fn replacement_offsets_count_characters_not_bytes() {
         assert_eq!(edit("🧭🧭 a\n", "🧭🧭 b\n"), [(3..4, "b".into())]);
     }
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn large_rewrite_produces_the_new_text() {
+    fn diff_of_a_large_rewrite_reproduces_the_new_text() {
         let line = |seed: usize| {
             (0..60)
                 .map(|at| char::from(b'a' + ((seed * 7919 + at * at * 31) % 26) as u8))

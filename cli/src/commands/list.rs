@@ -189,7 +189,7 @@ mod tests {
     use super::ago;
 
     #[test]
-    fn ago_uses_the_largest_unit() {
+    fn age_is_formatted_in_its_largest_time_unit() {
         let shown = [59_999, 60_000, 7_200_000, 200_000_000].map(ago);
         assert_eq!(shown, ["just now", "1 min ago", "2 h ago", "2 d ago"]);
     }

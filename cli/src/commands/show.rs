@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn trees_and_embeds_are_shown() {
+    fn output_includes_tree_nodes_and_embed_placeholders() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut edit = doc.edit(1);
         let mut tree = edit.tree("outline");

@@ -76,7 +76,10 @@ pub(super) async fn run(
             .context("cannot connect to the relay")?;
     }
     let mut terminal = Terminal::take().context("cannot use the terminal")?;
-    let screen = terminal.0.as_mut().expect("the terminal was just initialised");
+    let screen = terminal
+        .0
+        .as_mut()
+        .expect("the terminal was just initialised");
     let result = event_loop(&mut app, screen, updates, token_file).await;
     // Edits are saved first, whatever ended the loop: the terminal may be gone.
     let committed = app.finish().await;

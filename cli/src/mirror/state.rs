@@ -309,7 +309,7 @@ mod tests {
     use crate::folder::rename::exchange;
 
     #[test]
-    fn an_interrupted_write_is_recognised_and_a_racing_save_is_kept() -> Result<()> {
+    fn recovery_detects_interrupted_writes_and_keeps_concurrent_editor_saves() -> Result<()> {
         for (on_disk, exchanged, base, conflict) in [
             ("old", false, "old", None),
             ("old", true, "new", None),

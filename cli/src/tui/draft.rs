@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn untouched_draft_follows_remote_value() {
+    fn unedited_draft_takes_the_new_remote_value() {
         let mut draft = Draft::new("one\ntwo");
         assert_eq!(draft.text(), "one two");
         draft.follow("three");

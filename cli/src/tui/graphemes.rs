@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn selection_is_deleted_once() {
+    fn deleting_a_selection_leaves_the_next_grapheme_intact() {
         let mut area = TextArea::from(["🇨🇭🇨🇭ab"]);
         let shifted = Input {
             key: Key::Right,

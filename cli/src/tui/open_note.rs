@@ -384,7 +384,8 @@ mod tests {
         let commits = [b.commits(2), a.commits(2)];
         for (from, to) in commits.into_iter().zip([a, b]) {
             for delta in from {
-                to.merge(&delta, 3).expect("the delta has no missing dependencies");
+                to.merge(&delta, 3)
+                    .expect("the delta has no missing dependencies");
             }
         }
     }
@@ -402,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn cursor_and_scroll_survive_many_patches() {
+    fn many_remote_edits_preserve_cursor_and_scroll_position() {
         let mut notes = two(&"Map\n".repeat(3 * PATCHES_MAX));
         let top_line = |note: &OpenNote| {
             let mut lines = Buffer::empty(Rect::new(0, 0, 9, 4));
@@ -420,7 +421,9 @@ mod tests {
             edit.text(BODY).insert(6 * line, "- ").expect("inside");
         }
         let delta = edit.commit();
-        notes[0].merge(&delta, 2).expect("the delta has no missing dependencies");
+        notes[0]
+            .merge(&delta, 2)
+            .expect("the delta has no missing dependencies");
         assert_eq!(top_line(&notes[0]), PATCHES_MAX);
         press(&mut notes[0], Key::Char('y'));
         assert_eq!(notes[0].area.lines()[PATCHES_MAX], "- Myap");
@@ -444,7 +447,7 @@ mod tests {
     }
 
     #[test]
-    fn cursor_disambiguates_repeated_letters() {
+    fn diff_uses_the_cursor_to_locate_an_edit_in_repeated_letters() {
         assert_eq!(difference("balloon", "ballloon", 3), (2..2, "l".into()));
         assert_eq!(difference("balloon", "baloon", 3), (3..4, String::new()));
         assert_eq!(difference("🧭a", "🧭ba", 2), (1..1, "b".into()));

@@ -63,7 +63,7 @@ fn damaged_note_is_refetched_from_relay() {
 }
 
 #[test]
-fn error_names_the_unusable_path() {
+fn storage_error_message_includes_the_failing_path() {
     let device = Device::new();
     device.run(&["new", "books"]);
     let replicas = device.folder().join("replicas");
@@ -73,7 +73,7 @@ fn error_names_the_unusable_path() {
 }
 
 #[test]
-fn newer_store_is_left_alone() {
+fn store_in_a_newer_format_is_refused_and_not_modified() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let mark = device.folder().join("store/FORMAT");
@@ -88,14 +88,14 @@ fn newer_store_is_left_alone() {
 }
 
 #[test]
-fn relay_folder_is_rejected() {
+fn relay_data_folder_is_rejected_as_cli_data_folder() {
     let device = Device::new();
     fs::write(device.folder().join("FORMAT"), "driftwood-store 2\n").expect("written");
     assert!(device.fails(1, &["list"]).contains("folder of a relay"));
 }
 
 #[test]
-fn corrupt_ledger_loses_no_notes() {
+fn corrupt_sync_state_file_loses_no_notes() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     fs::write(device.folder().join("ledger.json"), "{").expect("written");

@@ -29,7 +29,7 @@ fn drafts(device: &Device) -> Vec<PathBuf> {
 }
 
 #[test]
-fn concurrent_edit_merges_with_the_draft() {
+fn concurrent_edit_merges_with_changes_from_the_external_editor() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots\nMap\nTent\n"]);
     // While the editor is open, another command changes the first and the last line.
@@ -48,7 +48,7 @@ fn concurrent_edit_merges_with_the_draft() {
 }
 
 #[test]
-fn editing_forgotten_note_keeps_the_draft() {
+fn draft_file_is_kept_if_the_note_is_deleted_during_editing() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(
@@ -80,7 +80,7 @@ fn edit_writes_only_what_changed() {
 }
 
 #[test]
-fn failed_editor_keeps_note_and_draft() {
+fn editor_failure_leaves_the_note_unchanged_and_keeps_the_draft_file() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "echo 'half a thought' > \"$1\"\nexit 3\n");
@@ -111,7 +111,7 @@ fn trailing_newline_is_not_an_edit() {
 }
 
 #[test]
-fn ctrl_c_goes_to_the_editor() {
+fn ctrl_c_interrupts_only_the_external_editor() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let script = device.folder().join("editor.sh");
@@ -140,7 +140,7 @@ fn ctrl_c_goes_to_the_editor() {
 }
 
 #[test]
-fn deleted_draft_is_reported() {
+fn draft_file_deleted_by_the_editor_is_reported() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "rm \"$1\"\n");

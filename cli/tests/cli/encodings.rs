@@ -65,7 +65,7 @@ fn names_match_across_normalization_forms() {
 }
 
 #[test]
-fn differently_normalized_notes_both_stay_reachable() {
+fn notes_whose_names_differ_only_in_normalization_are_both_accessible() {
     let relay = Relay::start();
     let (names, devices) = (["caf\u{e9}", "cafe\u{301}"], [Device::new(), Device::new()]);
     for (name, device) in names.iter().zip(&devices) {

@@ -4,11 +4,11 @@ use std::process::Command;
 
 /// Reruns a test in a child process, because changing this process's environment would affect the other tests.
 #[test]
-fn developer_variables_do_not_reach_the_command() {
+fn developer_environment_variables_do_not_affect_the_tested_command() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let missing = folder.path().join("missing");
     let output = Command::new(std::env::current_exe().expect("the test binary"))
-        .args(["--exact", "sync::named_sync_includes_the_notebook"])
+        .args(["--exact", "sync::syncing_one_note_also_syncs_the_note_list"])
         .env("DRIFTWOOD_TOKEN_FILE", &missing)
         .env("DRIFTWOOD_CA", &missing)
         .output()

@@ -95,7 +95,7 @@ fn sample(number: usize) -> Vec<u8> {
 }
 
 #[test]
-fn folder_reaches_another_device_unchanged() {
+fn imported_folder_exports_unchanged_on_another_device() {
     let (relay, here, there) = (Relay::start(), Device::new(), Device::new());
     let (source, copy) = (Files::new(), Files::new());
     for number in 0..scaled(260, 2_000) {
@@ -151,7 +151,7 @@ fn folder_reaches_another_device_unchanged() {
 }
 
 #[test]
-fn same_import_on_two_devices_gives_one_text() {
+fn importing_a_file_on_two_devices_does_not_duplicate_its_text() {
     let (relay, files) = (Relay::start(), Files::new());
     files.write("trip.md", "Boots\n");
     for device in [Device::new(), Device::new()] {
@@ -162,7 +162,7 @@ fn same_import_on_two_devices_gives_one_text() {
 }
 
 #[test]
-fn different_content_is_replaced_only_on_request() {
+fn differing_content_is_replaced_only_with_the_overwrite_flag() {
     let (device, files) = (Device::new(), Files::new());
     device.run(&["new", "trip", "--text", "note"]);
     files.write("trip.md", "file");
@@ -194,7 +194,7 @@ fn import_skips_and_reports_unreadable_file() {
 
 #[cfg(unix)]
 #[test]
-fn names_and_links_cannot_escape_the_folder() {
+fn note_names_and_symlinks_cannot_escape_the_folder() {
     for command in [&["export"][..], &["mirror", "--once"]] {
         let (device, files) = (Device::new(), Files::new());
         files.write("outside/private.md", "private");

@@ -85,7 +85,7 @@ fn sync_requires_token_and_certificate() {
 }
 
 #[test]
-fn named_sync_succeeds_without_notebook_access() {
+fn syncing_one_note_succeeds_without_access_to_the_note_list() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (ada, writer, ca) = (file("ada"), file("writer"), file("cert"));
@@ -138,7 +138,7 @@ fn replay_requires_access_only_to_its_note() {
 /// The relay closes the connection because the replica ID belongs to another principal. The replay must reconnect under
 /// a new ID instead of continuing offline.
 #[test]
-fn replay_stays_online_after_principal_change() {
+fn replay_stays_online_after_the_authenticated_user_changes() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, admin, ca, url) = (file("writer"), file("admin"), file("cert"), relay.url());
@@ -193,7 +193,7 @@ fn watch_reloads_the_token_file() {
 }
 
 #[test]
-fn principal_mismatch_explains_the_remedy() {
+fn error_for_another_users_token_explains_the_remedy() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (ada, writer, admin, ca) = (file("ada"), file("writer"), file("admin"), file("cert"));
@@ -226,7 +226,7 @@ fn principal_mismatch_explains_the_remedy() {
 /// The relay closes the connection for each note opened under another principal's replica ID. Changing the ID one note
 /// at a time would cost a connection per note.
 #[test]
-fn new_principal_changes_id_for_all_notes() {
+fn switching_users_changes_the_replica_id_for_all_notes_at_once() {
     let relay = Relay::start_with(settings);
     let file = |name: &str| text(&relay.folder().join(name)).to_owned();
     let (writer, admin, ca) = (file("writer"), file("admin"), file("cert"));

@@ -7,7 +7,7 @@ use driftwood_sync::DocumentName;
 use crate::support::{Device, Relay};
 
 #[test]
-fn sync_warns_at_three_quarters_of_the_replica_ids() -> anyhow::Result<()> {
+fn sync_warns_at_three_quarters_of_the_replica_id_limit() -> anyhow::Result<()> {
     let (relay, device) = (Relay::start(), Device::new());
     let mut doc = Doc::new(ReplicaId::new(0));
     for id in 1..=24_576 {

@@ -36,7 +36,7 @@ fn assert_files(files: &Files, expected: &[(&str, &str)]) {
 }
 
 #[test]
-fn file_changes_reach_another_mirror() {
+fn file_changes_sync_to_a_mirrored_folder_on_another_device() {
     let relay = Relay::start();
     let [(here, a), (there, b)] = [(); 2].map(|()| (Device::new(), Files::new()));
     let _near = here.start(&["mirror", a.root(), "--relay", &relay.url()]);
@@ -67,7 +67,7 @@ fn file_changes_reach_another_mirror() {
 }
 
 #[test]
-fn changes_on_both_sides_merge_after_a_pause() {
+fn file_and_note_edits_made_while_mirror_is_stopped_are_merged() {
     let (device, files) = mirrored(&[
         ("both.md", "---\ntags: [a]\n---\nBoots\nMap\n"),
         ("deleted.md", "one"),
@@ -154,7 +154,7 @@ fn overwritten_text_is_kept_in_the_trash() {
 }
 
 #[test]
-fn losing_the_notes_or_the_state_loses_no_file() {
+fn files_survive_loss_of_the_note_store_or_mirror_state() {
     let (_, files) = mirrored(&[("trip.md", "Boots")]);
     let device = Device::new();
     assert_eq!(mirror_once(&device, &files), "imported trip.md\n");
@@ -180,7 +180,7 @@ fn losing_the_notes_or_the_state_loses_no_file() {
 }
 
 #[test]
-fn killed_mirror_loses_and_repeats_nothing() {
+fn killing_the_mirror_process_neither_loses_nor_duplicates_edits() {
     let (device, files) = mirrored(&[("log.md", "start\n")]);
     let (mut random, mut expected) = (7u64, vec!["start".to_owned()]);
     let state = || fs::read(files.path(".driftwood/state.json")).expect("readable");

@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::support::{developer_variables, program, Device};
 
 #[test]
-fn create_change_show_and_list_a_note() {
+fn created_and_edited_note_appears_in_show_and_list() {
     let device = Device::new();
     assert!(device.run(&["list"]).contains("no notes yet"));
     device.run(&[
@@ -65,7 +65,7 @@ fn create_change_show_and_list_a_note() {
 }
 
 #[test]
-fn notebook_has_the_demo_page_schema() {
+fn note_list_uses_the_same_schema_as_the_web_demo() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let notebook = device.json("notebook");
@@ -128,7 +128,7 @@ fn invalid_commands_fail_and_change_nothing() {
 }
 
 #[test]
-fn note_can_be_unlisted_and_relisted() {
+fn note_can_be_removed_from_the_list_and_restored() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     device.run(&["set", "trip", "listed", "no"]);
@@ -185,7 +185,7 @@ fn control_characters_in_output_are_escaped() {
 /// Uses the `script` utility to run the command in a pseudo-terminal.
 #[cfg(target_os = "linux")]
 #[test]
-fn body_is_escaped_on_a_terminal() {
+fn control_characters_in_note_text_are_escaped_on_a_terminal() {
     let device = Device::new();
     let text = "Boots\u{1b}[1m\u{9b}2J\n\tMap\n";
     device.run(&["new", "trip", "--text", text]);
@@ -219,7 +219,7 @@ fn list_aligns_wide_characters() {
 }
 
 #[test]
-fn json_flag_reports_results() {
+fn json_flag_prints_command_results_as_json() {
     let device = Device::new();
     let json = |args: &[&str]| -> serde_json::Value {
         serde_json::from_str(&device.run(args)).expect("JSON")
@@ -249,7 +249,7 @@ fn set_prints_the_stored_value() {
 /// Once a change is saved, the command must exit with success. Otherwise a script would repeat the change.
 #[cfg(target_os = "linux")]
 #[test]
-fn change_succeeds_when_stdout_fails() {
+fn set_command_succeeds_even_if_writing_to_stdout_fails() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full");

@@ -61,7 +61,7 @@ fn bundled_recordings_replay_exactly() {
 }
 
 #[test]
-fn tiny_rate_is_a_usage_error() {
+fn replay_rate_below_the_minimum_is_a_usage_error() {
     let (device, path) = (Device::new(), session("one-writer.json.gz"));
     let path = path.to_str().expect("UTF-8");
     for rate in ["1e-30", "1e-19/s", "5e-324", "0"] {
@@ -92,7 +92,7 @@ fn replay_streams_to_the_relay() {
 }
 
 #[test]
-fn replay_tolerates_remote_edits() {
+fn replay_preserves_text_written_by_another_device() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     there.run(&["new", "typed", "--text", "There is text already.\n"]);
@@ -107,7 +107,7 @@ fn replay_tolerates_remote_edits() {
 }
 
 #[test]
-fn replay_continues_offline() {
+fn replay_continues_offline_when_the_relay_is_unreachable() {
     let relay = Relay::down();
     let device = Device::new();
     let path = session("one-writer.json.gz");
@@ -124,7 +124,7 @@ fn replay_continues_offline() {
 }
 
 #[test]
-fn mismatched_final_text_fails() {
+fn replay_fails_if_the_final_text_differs_from_the_recording() {
     let mut changed = recording(&session("one-writer.json.gz"));
     changed["endContent"] = "something else".into();
     let device = Device::new();
@@ -143,7 +143,7 @@ fn mismatched_final_text_fails() {
 }
 
 #[test]
-fn invalid_recording_leaves_no_note() {
+fn replaying_an_invalid_recording_creates_no_note() {
     let device = Device::new();
     let path = device.folder().join("bad.json.gz");
     let text = path.to_str().expect("UTF-8");
@@ -169,7 +169,7 @@ fn invalid_recording_leaves_no_note() {
 
 #[test]
 #[ignore = "needs the editing traces; set DRIFTWOOD_TRACES"]
-fn large_recordings_replay_needs_traces() {
+fn large_recordings_replay_to_their_final_text_needs_traces() {
     let folder = traces();
     for name in [
         "automerge-paper",
@@ -185,7 +185,7 @@ fn large_recordings_replay_needs_traces() {
 
 #[test]
 #[ignore = "needs the editing traces; set DRIFTWOOD_TRACES"]
-fn large_recording_reaches_second_device_needs_traces() {
+fn large_replayed_recording_syncs_to_a_second_device_needs_traces() {
     let folder = traces();
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());

@@ -223,7 +223,7 @@ fn check(name: &str, recording: &Value) {
 }
 
 #[test]
-fn recordings_match_their_generator() {
+fn checked_in_editing_traces_match_the_generator_output() {
     check("one-writer.json.gz", &sequential());
     check("two-writers.json.gz", &concurrent());
 }

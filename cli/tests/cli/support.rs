@@ -146,7 +146,10 @@ impl Running {
     pub(crate) fn ends(mut self) -> Option<i32> {
         let mut code = None;
         until("the command ends", || {
-            let status = self.child.try_wait().expect("the process status is readable");
+            let status = self
+                .child
+                .try_wait()
+                .expect("the process status is readable");
             code = status.map(|status| status.code());
             code.is_some()
         });
@@ -264,7 +267,9 @@ impl Relay {
                 let server = Server::bind_with_options(&config, &options, None)
                     .await
                     .expect("the relay starts");
-                started.send(server.address()).expect("the test is waiting for the address");
+                started
+                    .send(server.address())
+                    .expect("the test is waiting for the address");
                 let shutdown = async {
                     let _ = stopped.await;
                 };

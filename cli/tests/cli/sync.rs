@@ -64,7 +64,7 @@ fn devices_converge_after_offline_edits() {
 }
 
 #[test]
-fn todo_removal_beats_concurrent_tick() {
+fn removing_a_todo_wins_over_concurrently_completing_it() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip"]);
@@ -87,7 +87,7 @@ fn todo_removal_beats_concurrent_tick() {
 }
 
 #[test]
-fn named_sync_includes_the_notebook() {
+fn syncing_one_note_also_syncs_the_note_list() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "one"]);
@@ -119,7 +119,7 @@ fn unreachable_relay_is_reported_and_loses_nothing() {
 }
 
 #[test]
-fn one_relay_cannot_confirm_replication() {
+fn waiting_for_replication_fails_with_a_single_relay() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -155,7 +155,7 @@ fn sync_times_out_when_relay_stops() {
 }
 
 #[test]
-fn unknown_document_is_not_found() {
+fn syncing_an_unknown_document_fails_with_not_found() {
     let relay = Relay::start();
     let device = Device::new();
     let sync = ["sync", "--relay", &relay.url(), "nothere"];
@@ -169,7 +169,7 @@ fn unknown_document_is_not_found() {
 /// A purged note must not make every later sync of all notes fail.
 #[cfg(unix)]
 #[test]
-fn purged_note_fails_only_a_named_sync() {
+fn purged_note_fails_the_sync_only_if_requested_by_name() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -187,7 +187,7 @@ fn purged_note_fails_only_a_named_sync() {
 }
 
 #[test]
-fn closed_stdout_keeps_the_exit_code() {
+fn closed_stdout_does_not_change_the_exit_code() {
     let relay = Relay::down();
     let (reader, writer) = std::io::pipe().expect("a pipe");
     drop(reader);
@@ -298,7 +298,7 @@ fn restored_backup_gets_a_new_replica_id() {
 }
 
 #[test]
-fn cloned_machine_changes_id_on_conflict() {
+fn cloned_machine_gets_a_new_replica_id_when_the_clash_is_detected() {
     let relay = Relay::start();
     let (here, copy) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -341,7 +341,8 @@ fn rolled_back_disk_gets_a_new_replica_id() {
     here.run(&["sync"]);
 
     // Simulate a reboot from the old disk image by changing the recorded boot ID.
-    let start = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("the file exists on Linux");
+    let start = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")
+        .expect("the file exists on Linux");
     for id in std::fs::read_dir(before.folder().join("replicas")).expect("readable") {
         let id = id.expect("readable").path();
         let mark = std::fs::read_to_string(&id).expect("readable");
@@ -361,7 +362,10 @@ fn copy_disk(from: &Path, to: &Path) {
     let ids = std::fs::read_dir(from.join("replicas")).expect("readable");
     let ids = ids.map(|id| id.expect("readable").path());
     for file in ids.chain([from.join("ledger.json")]) {
-        let copied = to.join(file.strip_prefix(from).expect("the file is inside the folder"));
+        let copied = to.join(
+            file.strip_prefix(from)
+                .expect("the file is inside the folder"),
+        );
         std::fs::remove_file(&copied).expect("it was copied");
         std::fs::hard_link(&file, &copied).expect("on one disk");
     }

@@ -51,7 +51,7 @@ fn after_deletion(relay: &Relay) -> [Device; 2] {
 }
 
 #[test]
-fn returning_device_writes_inside_collected_text() -> Result<()> {
+fn offline_inserts_into_garbage_collected_text_are_kept() -> Result<()> {
     let relay = Relay::start();
     let [here, away] = after_deletion(&relay);
     assert!(tombstones(&here)? > 10_000, "the grace period applies");
@@ -77,7 +77,7 @@ fn returning_device_writes_inside_collected_text() -> Result<()> {
 }
 
 #[test]
-fn collection_waits_for_other_commands() -> Result<()> {
+fn tombstones_are_not_collected_while_another_command_runs() -> Result<()> {
     let relay = Relay::start();
     let [here, _] = after_deletion(&relay);
     expire_grace_period(&here)?;

@@ -128,7 +128,10 @@ impl Screen {
         // Drop the writer. The reader thread closes the terminal after the program's next output.
         self.keys = Box::new(std::io::sink());
         until("it ends", || {
-            self.child.try_wait().expect("the process status is readable").is_some()
+            self.child
+                .try_wait()
+                .expect("the process status is readable")
+                .is_some()
         });
     }
 
@@ -136,7 +139,10 @@ impl Screen {
     fn ends(mut self) {
         let mut status = None;
         until("it ends", || {
-            status = self.child.try_wait().expect("the process status is readable");
+            status = self
+                .child
+                .try_wait()
+                .expect("the process status is readable");
             status.is_some()
         });
         assert_eq!(status.map(|it| it.exit_code()), Some(0), "{}", self.text());
@@ -155,7 +161,7 @@ impl Drop for Screen {
 }
 
 #[test]
-fn editing_merges_with_other_commands() {
+fn tui_edits_merge_with_edits_from_other_cli_commands() {
     let device = Device::new();
     let mut screen = Screen::start(&device, &["tui"]);
     screen.shows("no notes yet");
@@ -197,7 +203,7 @@ fn editing_merges_with_other_commands() {
 }
 
 #[test]
-fn two_devices_edit_through_a_relay() {
+fn two_devices_see_each_others_edits_through_a_relay() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--title", "Trip", "--text", "Boots"]);
@@ -223,7 +229,7 @@ fn two_devices_edit_through_a_relay() {
 }
 
 #[test]
-fn previously_shown_note_stays_synced() {
+fn note_keeps_syncing_after_switching_to_another_note() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
@@ -246,7 +252,7 @@ fn previously_shown_note_stays_synced() {
 }
 
 #[test]
-fn todos_and_tags_match_other_commands() {
+fn todo_and_tag_edits_are_shared_with_other_cli_commands() {
     let device = Device::new();
     device.run(&["new", "trip", "--title", "Trip"]);
     device.run(&["set", "trip", "todo:add", "buy a tent"]);
@@ -366,7 +372,7 @@ fn reconnects_after_relay_restart() {
 }
 
 #[test]
-fn quit_waits_for_the_relay() {
+fn quit_waits_for_the_relay_to_acknowledge_edits() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -383,7 +389,7 @@ fn quit_waits_for_the_relay() {
 
 #[cfg(unix)]
 #[test]
-fn purged_note_is_not_reported_as_waiting() {
+fn purged_note_is_not_reported_as_waiting_for_upload() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
@@ -405,7 +411,7 @@ fn purged_note_is_not_reported_as_waiting() {
 
 /// A connection can have only 256 open documents.
 #[test]
-fn notes_above_connection_limit_reach_the_relay() {
+fn notes_still_sync_beyond_the_per_connection_document_limit() {
     const NOTES: usize = 260;
     let relay = Relay::start();
     let device = Device::new();
@@ -423,7 +429,7 @@ fn notes_above_connection_limit_reach_the_relay() {
 
 /// A key press must not replace the authentication error with "offline", which suggests a temporary problem.
 #[test]
-fn token_error_stays_until_resolved() {
+fn authentication_error_stays_on_screen_until_resolved() {
     let mut token = String::new();
     let relay = Relay::start_with(|folder| {
         let key = folder.join("key");
@@ -600,7 +606,7 @@ fn closing_terminal_saves_pending_title() {
 
 /// Through `tmux` or `ssh`, Escape and the next key often arrive in one read.
 #[test]
-fn escape_can_arrive_with_next_key() {
+fn escape_and_the_next_key_in_one_read_are_handled_separately() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     device.run(&["new", "books", "--text", "On maps"]);
@@ -616,13 +622,13 @@ fn escape_can_arrive_with_next_key() {
 }
 
 #[test]
-fn requires_a_terminal() {
+fn tui_refuses_to_start_without_a_terminal() {
     let device = Device::new();
     assert!(device.fails(1, &["tui"]).contains("interactive terminal"));
 }
 
 #[test]
-fn named_note_is_fetched_on_new_device() {
+fn note_given_as_argument_is_downloaded_on_a_new_device() {
     let (relay, here) = (Relay::start(), Device::new());
     here.run(&["new", "draft", "--text", "Boots"]);
     here.run(&["rename", "draft", "trip"]);

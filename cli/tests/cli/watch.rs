@@ -64,7 +64,7 @@ fn reconnects_after_relay_restart() {
 }
 
 #[test]
-fn forgotten_note_is_refetched_in_full() {
+fn locally_deleted_note_is_downloaded_again_in_full() {
     let relay = Relay::start();
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots\n"]);
@@ -80,7 +80,7 @@ fn forgotten_note_is_refetched_in_full() {
 }
 
 #[test]
-fn works_without_a_relay() {
+fn watch_prints_local_changes_without_a_relay() {
     let device = Device::new();
     // Warn about an unknown name, which may be a typo.
     device
@@ -95,7 +95,7 @@ fn works_without_a_relay() {
 
 /// Writing a large note can hold the store's lock for longer than other commands wait for it.
 #[test]
-fn survives_a_long_store_lock() {
+fn watch_keeps_running_while_the_store_is_locked_for_long() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let watch = device.start(&["watch", "trip"]);

@@ -205,7 +205,7 @@ async fn documents_are_created_and_listed() {
 
 /// Listing one page must not read the metadata of all documents.
 #[tokio::test]
-async fn listing_a_page_does_not_scan_all_documents() {
+async fn paginated_listing_does_not_scan_all_documents() {
     let store = Arc::new(Staged::default());
     let mut author = Author::new(1);
     for number in 0..200 {

@@ -172,7 +172,7 @@ async fn request(relay: &Program, method: &str, document: &str, body: &str) -> S
 }
 
 #[tokio::test]
-async fn the_size_limit_warns_then_refuses_edits_until_a_deletion() {
+async fn edits_above_the_size_limit_are_refused_until_content_is_deleted() {
     let data = TempDir::new().expect("a folder");
     let relay = start(&data, &["--max-document-bytes", "100000"]);
     let mut writer = Device::open(&relay, 1, "album").await;
@@ -239,7 +239,7 @@ async fn a_document_above_a_lowered_limit_can_be_read_and_shrunk() {
 }
 
 #[tokio::test]
-async fn quotas_count_per_prefix_across_restarts_and_free_up_again() {
+async fn quota_usage_is_per_name_prefix_survives_restarts_and_can_be_freed() {
     let data = TempDir::new().expect("a folder");
     let flags = ["--quota", "users/*/:bytes=100000,documents=2"];
     let relay = start(&data, &flags);

@@ -111,7 +111,7 @@ proptest! {
     /// Two replicas edit, sometimes diverge for long, and sometimes upload their full state. Each step is a replica
     /// index and an action code.
     #[test]
-    fn every_past_version_can_catch_up(steps in prop::collection::vec((0..2usize, 0..60u8), 1..120)) {
+    fn a_replica_at_any_past_version_can_catch_up(steps in prop::collection::vec((0..2usize, 0..60u8), 1..120)) {
         let store = MemoryStore::new();
         let mut author = Author::new(1);
         append(&store, "trip", &author.write(&noise(0, 20_000)));

@@ -34,7 +34,7 @@ fn stored(store: &dyn Store, document: &str) -> (bool, bool) {
 }
 
 #[test]
-fn a_damaged_document_restarts_empty_and_heals_as_deltas_are_resent() {
+fn a_damaged_document_is_reset_and_then_restored_from_resent_deltas() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let deltas = ["first ", "second ", "third "].map(|text| author.write(text));

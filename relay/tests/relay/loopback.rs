@@ -15,7 +15,7 @@ use crate::staged::Staged;
 use crate::support::{name, soon, until, Guest, Program, Relay};
 
 #[tokio::test]
-async fn two_clients_see_each_other() {
+async fn two_clients_receive_each_others_edits() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     let mut bob = Guest::at(relay.address, 2, "trip");
@@ -36,7 +36,7 @@ async fn two_clients_see_each_other() {
 /// The client receives connection states and messages on separate channels, which it polls in random order. A wrong
 /// order shows only when both are ready at once, so the test pauses between polls of Bob's client.
 #[tokio::test]
-async fn the_online_notice_precedes_the_synced_notice() {
+async fn a_client_reports_being_online_before_being_synced() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "work");
     let is_synced = |notice: &Notice| matches!(notice, Notice::Synced { .. });

@@ -36,7 +36,7 @@ fn assert_limited(admitted: usize, attempts: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_user() {
+async fn a_user_exceeding_every_limit_tenfold_does_not_crash_the_relay_or_block_others() {
     let scene = &Scene::start(transfers::store_documents).await;
     drop(
         scene
@@ -94,7 +94,7 @@ async fn one_user_at_ten_times_every_limit_stops_neither_the_relay_nor_another_u
 }
 
 #[tokio::test]
-async fn idle_connections_from_one_address_do_not_block_another() {
+async fn idle_connections_from_one_ip_address_do_not_block_other_addresses() {
     scene::raise_descriptor_limit();
     let memory = 64 << 20;
     let data = tempfile::tempdir().expect("temporary folder");

@@ -93,7 +93,7 @@ async fn reads(relay: &Program, replica: u64, wanted: &VersionVector) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_that_was_restored_from_an_old_copy_is_healed() {
+async fn a_relay_restored_from_an_old_copy_recovers_the_missing_changes() {
     let folder = tempfile::tempdir().expect("temporary folder");
     let [data, old, other] = ["data", "old", "other"].map(|name| folder.path().join(name));
     let first = Program::start(&data, "127.0.0.1:0", &[]);
@@ -175,7 +175,7 @@ async fn relay(peers: &[&Proxy]) -> Relay {
 }
 
 #[tokio::test]
-async fn relays_that_dial_each_other_and_a_third_in_a_ring_converge() {
+async fn three_relays_in_a_ring_with_a_duplicate_connection_converge() {
     let mut targets = Vec::new();
     let mut proxies = Vec::new();
     for _ in 0..3 {
@@ -218,7 +218,7 @@ async fn relays_that_dial_each_other_and_a_third_in_a_ring_converge() {
 }
 
 #[tokio::test]
-async fn gossip_lag_grows_while_no_peer_is_reachable() {
+async fn the_replication_lag_metric_grows_while_no_peer_is_reachable() {
     let (target, targets) = watch::channel(None);
     let proxy = Proxy::start(targets).await;
     let near = relay(&[&proxy]).await;

@@ -184,7 +184,7 @@ async fn a_backup_of_a_running_relay_restores_into_a_new_folder() {
 }
 
 #[test]
-fn a_damaged_backup_restores_nothing() {
+fn restoring_a_damaged_backup_writes_no_documents() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let store = LogStore::open(&data).expect("a store");
@@ -556,7 +556,7 @@ async fn admin_commands_work_on_a_folder_with_a_long_path() {
 }
 
 #[tokio::test]
-async fn refusals_are_counted() {
+async fn a_refused_delta_is_counted_in_the_metrics() {
     let relay = Relay::start(Arc::new(MemoryStore::new())).await;
     let mut ann = Guest::at(relay.address, 1, "trip");
     let far = name("trip");

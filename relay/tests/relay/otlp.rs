@@ -341,7 +341,7 @@ async fn exports_contain_spans_and_metrics_but_no_content_or_credentials() {
 }
 
 #[tokio::test]
-async fn peer_relays_export_gossip_spans() {
+async fn replication_between_relays_is_exported_as_trace_spans() {
     let mut collector = Collector::start().await;
     let config = collector.config();
     let first = Relay::start_with(&config, Arc::new(MemoryStore::new())).await;

@@ -35,7 +35,7 @@ fn strange(folder: &Path) -> Vec<String> {
 
 #[tokio::test]
 #[ignore = "needs root"]
-async fn relay_starts_after_admin_commands_needs_root() {
+async fn unprivileged_relay_still_starts_after_root_runs_admin_commands_needs_root() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     std::fs::create_dir(&data).expect("made");
@@ -111,7 +111,7 @@ async fn relay_starts_after_admin_commands_needs_root() {
 /// The data folder and the store's files have different owners when a container bind-mounts a folder of its host.
 #[test]
 #[ignore = "needs root"]
-fn store_in_another_users_folder_keeps_its_owner_needs_root() {
+fn admin_commands_keep_file_ownership_in_another_users_folder_needs_root() {
     let folder = TempDir::new().expect("temporary folder");
     drop(Program::start(folder.path(), "127.0.0.1:0", &[]));
     chown(folder.path(), Some(SERVICE), Some(SERVICE)).expect("chown");

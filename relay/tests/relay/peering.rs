@@ -12,7 +12,7 @@ use crate::operation::command;
 use crate::support::Program;
 
 #[test]
-fn doctor_tests_peer_links() {
+fn doctor_command_reports_whether_a_peer_accepts_the_token() {
     let folder = TempDir::new().expect("temporary folder");
     let path = |name: &str| {
         let path = folder.path().join(name);

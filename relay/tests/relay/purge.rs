@@ -244,7 +244,7 @@ async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
 /// A copied data folder has the same relay ID as the original, so `purge` cannot list the copy among the relays that
 /// have not confirmed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn purge_warns_about_copied_folders_and_reaches_a_copy_once_it_is_linked() {
+async fn purge_warns_about_cloned_relays_and_propagates_when_a_clone_connects() {
     let folder = TempDir::new().expect("temporary folder");
     let [data, copy] = ["data", "copy"].map(|name| folder.path().join(name));
     let (_, open) = with_marks().next().expect("the log");
@@ -354,7 +354,7 @@ fn an_offline_purge_survives_backup_restore_and_migration() {
 }
 
 #[test]
-fn purge_does_not_wait_for_a_relay_marked_as_gone() {
+fn purge_does_not_wait_for_a_decommissioned_relay() {
     const LOST: &str = "00000000000000a7";
     let folder = TempDir::new().expect("temporary folder");
     let (_, open) = with_marks().next().expect("the log");

@@ -81,7 +81,7 @@ async fn bad_input_gets_the_same_close_codes_as_over_websocket() {
 }
 
 #[tokio::test]
-async fn silent_clients_and_other_protocols_are_disconnected() {
+async fn clients_that_send_nothing_or_use_another_protocol_are_disconnected() {
     let authority = Authority::new();
     let relay = relay(&authority).await;
     let other = dial(&authority.ca(), relay.address, b"h3").await;
@@ -100,7 +100,7 @@ async fn silent_clients_and_other_protocols_are_disconnected() {
 }
 
 #[tokio::test]
-async fn streams_are_bounded() {
+async fn a_connection_cannot_open_more_streams_than_the_limit() {
     let authority = Authority::new();
     let relay = relay(&authority).await;
     let stranger = Stranger::greeted(&authority.ca(), relay.address).await;

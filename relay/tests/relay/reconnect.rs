@@ -26,7 +26,7 @@ fn outages(guest: &Guest) -> Vec<(&str, Duration)> {
 }
 
 #[tokio::test]
-async fn the_token_callback_is_retried_and_renews_on_the_same_connection() {
+async fn a_failed_token_callback_is_retried_and_token_renewal_keeps_the_connection() {
     let office = Office::new("eddsa");
     let relay = Relay::start_with(&office.config(), Arc::new(MemoryStore::new())).await;
     let calls = AtomicUsize::new(0);

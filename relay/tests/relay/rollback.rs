@@ -141,7 +141,7 @@ async fn one_user_restores_changes_missing_from_a_backup() {
 }
 
 #[tokio::test]
-async fn one_user_refills_a_wiped_folder() {
+async fn one_client_restores_all_changes_after_the_data_folder_is_wiped() {
     let mut team = Team::new().await;
     team.write_more().await;
     fs::remove_dir_all(team.path("data")).expect("removed");
@@ -149,7 +149,7 @@ async fn one_user_refills_a_wiped_folder() {
 }
 
 #[tokio::test]
-async fn forgery_is_refused_after_a_clean_stop_and_after_a_crash() {
+async fn forged_replica_ids_are_refused_after_a_clean_stop_or_a_crash() {
     let mut team = Team::new().await;
     team.assert_forgery_is_refused(1).await;
     team.write_more().await;

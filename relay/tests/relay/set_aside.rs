@@ -82,7 +82,7 @@ fn doctor_finding(data: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_checkpoint_that_killed_the_relay_is_not_repeated() -> anyhow::Result<()> {
+async fn a_checkpoint_that_ran_out_of_memory_is_not_retried_after_restart() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     store_oversized(data.path())?;
     // `--memory` overstates the available memory, so the relay runs out during the checkpoint.
@@ -147,7 +147,8 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
 }
 
 #[tokio::test]
-async fn more_memory_ends_the_state_even_if_no_checkpoint_is_due() -> anyhow::Result<()> {
+async fn raising_the_memory_limit_unblocks_an_oversized_document_with_no_checkpoint_due(
+) -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let store = LogStore::open(data.path())?;
     let mut doc = Doc::new(ReplicaId::new(1));
@@ -186,7 +187,7 @@ async fn more_memory_ends_the_state_even_if_no_checkpoint_is_due() -> anyhow::Re
 }
 
 #[test]
-fn doctor_reports_a_full_index() -> anyhow::Result<()> {
+fn doctor_command_warns_when_the_document_index_fills_its_memory_budget() -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let store = LogStore::open(data.path())?;
     let mut doc = Doc::new(ReplicaId::new(1));

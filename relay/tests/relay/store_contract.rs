@@ -73,7 +73,7 @@ fn deltas_load_in_append_order() {
 }
 
 #[test]
-fn single_lookups_and_name_pages_match_the_full_listing() {
+fn single_lookups_and_paginated_listings_match_the_full_listing() {
     on_each(|store| {
         for (replica, document) in [(1, "b"), (2, "a/1"), (3, "a"), (4, "c")] {
             append(store, document, &Author::new(replica).write("x"));
@@ -92,7 +92,7 @@ fn single_lookups_and_name_pages_match_the_full_listing() {
 }
 
 #[test]
-fn a_replica_keeps_its_first_owner() {
+fn a_replica_id_stays_bound_to_the_first_user_who_claims_it() {
     on_each(|store| {
         let ids = [("trip", 7, "ada"), ("trip", 8, "bob"), ("work", 7, "bob")];
         for (document, replica, principal) in ids {
@@ -394,7 +394,7 @@ proptest! {
 
     /// After any sequence of operations, an on-disk store matches an in-memory model.
     #[test]
-    fn the_store_agrees_with_documents_in_memory(acts in prop::collection::vec(act(), 1..300)) {
+    fn random_store_operations_match_an_in_memory_model(acts in prop::collection::vec(act(), 1..300)) {
         for (kind, open) in ON_DISK {
             // Skip the legacy sled store, which is only read. Run redb on a third of the cases, because its
             // transactions are slow.
@@ -417,7 +417,9 @@ fn agrees_with_memory(
     let mut store = Some(open(folder.path()).expect("a store"));
     let mut model: Vec<Author> = (0..3).map(|at| Author::new(at + 1)).collect();
     for act in acts {
-        let now = store.as_deref().expect("the store is open between operations");
+        let now = store
+            .as_deref()
+            .expect("the store is open between operations");
         match act {
             Act::Append {
                 document,

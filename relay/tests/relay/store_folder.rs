@@ -43,7 +43,7 @@ fn a_newer_format_is_not_opened_and_not_changed() {
 }
 
 #[test]
-fn a_folder_keeps_its_earlier_format_until_it_has_a_checkpoint() {
+fn an_old_store_format_is_upgraded_only_at_the_first_checkpoint() {
     for ((_, open), formats) in ON_DISK.into_iter().zip([[2, 4], [3, 5]]) {
         let [old, new] = formats.map(|format| format!("driftwood-store {format}\n"));
         let folder = TempDir::new().expect("temporary folder");

@@ -242,7 +242,7 @@ fn a_damaged_byte_in_a_long_log_never_yields_wrong_data() {
 }
 
 #[test]
-fn tidy_reclaims_space_and_keeps_live_records() {
+fn log_cleanup_reclaims_disk_space_and_keeps_live_records() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let mut still = Author::new(1);

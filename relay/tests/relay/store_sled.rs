@@ -34,7 +34,7 @@ fn first_number() -> [u8; 4] {
 }
 
 #[test]
-fn documents_survive_a_restart_even_without_head_records() {
+fn documents_survive_a_restart_even_if_their_metadata_is_lost() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let store = open(folder.path());
@@ -158,7 +158,7 @@ fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
 }
 
 #[test]
-fn a_half_written_record_at_the_end_is_dropped_and_one_in_the_middle_is_damage() {
+fn a_torn_record_is_dropped_if_last_and_reported_as_corrupt_otherwise() {
     let folder = TempDir::new().expect("temporary folder");
     let mut author = Author::new(1);
     let store = open(folder.path());
@@ -257,7 +257,7 @@ fn any_damaged_record_is_detected_and_affects_only_its_document() {
 }
 
 #[test]
-fn a_damaged_database_is_a_clear_error() {
+fn opening_a_damaged_database_returns_a_clear_error() {
     let folder = TempDir::new().expect("temporary folder");
     let store = open(folder.path());
     let mut author = Author::new(1);

@@ -185,7 +185,7 @@ async fn a_ws_or_wss_mismatch_error_suggests_the_right_scheme() {
 }
 
 #[tokio::test]
-async fn relays_link_over_tls() {
+async fn peer_relays_connect_over_tls() {
     let authority = Authority::new();
     let one = authority.relay().await;
     let config = Config {

@@ -33,9 +33,12 @@ fn exchange(notes: &mut [OpenNote]) {
         for open in &mut *notes {
             let _sent = open.commits(2);
             let news = open.doc.delta_since(relay.version());
-            relay.merge(&news).expect("the delta has no missing dependencies");
+            relay
+                .merge(&news)
+                .expect("the delta has no missing dependencies");
             let news = relay.delta_since(open.doc.version());
-            open.merge(&news, 3).expect("the delta has no missing dependencies");
+            open.merge(&news, 3)
+                .expect("the delta has no missing dependencies");
         }
     }
 }
@@ -52,7 +55,7 @@ fn reword(open: &mut OpenNote, text: &str) {
 }
 
 #[test]
-fn reword_merges_with_tick_and_move() {
+fn todo_text_edit_merges_with_concurrent_completion_and_move() {
     let mut notes: [OpenNote; 2] = editors(&["tent", "boots"]);
     reword(&mut notes[0], "a tent");
     notes[1].tick(2).expect("it is there");
@@ -66,7 +69,7 @@ fn reword_merges_with_tick_and_move() {
 }
 
 #[test]
-fn concurrent_rewords_are_merged() {
+fn concurrent_edits_of_a_todo_text_are_merged() {
     let mut notes: [OpenNote; 2] = editors(&["buy a tent"]);
     reword(&mut notes[0], "buy a large tent");
     reword(&mut notes[1], "buy a tent and pegs");
@@ -77,7 +80,7 @@ fn concurrent_rewords_are_merged() {
 }
 
 #[test]
-fn concurrent_rewords_merge_for_several_todos() {
+fn concurrent_text_edits_of_several_todos_are_merged() {
     let mut notes: [OpenNote; 2] = editors(&["tent", "map"]);
     for (open, texts) in notes
         .iter_mut()
@@ -95,7 +98,7 @@ fn concurrent_rewords_merge_for_several_todos() {
 }
 
 #[test]
-fn three_concurrent_rewords_are_merged() {
+fn three_concurrent_edits_of_a_todo_text_are_merged() {
     let texts = ["buy a large tent", "buy a tent and pegs", "soon buy a tent"];
     for order in [
         [0, 1, 2],
@@ -117,7 +120,7 @@ fn three_concurrent_rewords_are_merged() {
 }
 
 #[test]
-fn rewording_deleted_todo_recreates_it() {
+fn editing_a_deleted_todo_recreates_it() {
     let mut notes: [OpenNote; 2] = editors(&["tent"]);
     let todo = notes[0].todo().expect("there is one");
     notes[1].remove_todo(2).expect("it is there");

@@ -57,7 +57,8 @@ fn title_prompt_merges_remote_edits() {
     model.paste(" to Skye", 1).expect("it is short");
     note::set_title(&mut other.edit(2), "Our Trip").expect("it is short");
     let here = model.open.as_mut().expect("it is open");
-    here.merge(&other.edit(2).commit(), 2).expect("the delta has no missing dependencies");
+    here.merge(&other.edit(2).commit(), 2)
+        .expect("the delta has no missing dependencies");
     model.follow();
     act(&mut model, Action::Answer);
     let here = model.open.as_ref().expect("it is open");
@@ -66,7 +67,7 @@ fn title_prompt_merges_remote_edits() {
 }
 
 #[test]
-fn pasted_query_is_searched() {
+fn text_pasted_into_the_find_prompt_is_used_as_the_query() {
     let mut model = Model::default();
     model.show(open("trip", &Doc::new(ReplicaId::new(1))), 1);
     let act = |model: &mut Model, action| model.update(action, 1).expect("it is short");

@@ -90,7 +90,7 @@ fn narrow_terminal_shows_one_pane() {
 }
 
 #[test]
-fn title_prompt_uses_the_last_line() {
+fn title_prompt_is_drawn_on_the_last_screen_line() {
     let mut model = model();
     press(&mut model, Action::Ask(Prompt::Title));
     assert!(drawn(&model, 80)[5].starts_with(" Title:  Trip"));
@@ -101,7 +101,7 @@ fn title_prompt_uses_the_last_line() {
 }
 
 #[test]
-fn long_error_wraps() {
+fn long_error_message_wraps_onto_several_lines() {
     let mut model = model();
     model.trouble = Some("the disk is full, and so nothing could be written".to_owned());
     let lines = drawn(&model, 30);
@@ -147,7 +147,7 @@ fn peer_cursors_and_names_are_drawn() {
 }
 
 #[test]
-fn cursor_is_visible_after_full_row() {
+fn cursor_is_visible_at_the_end_of_a_full_width_line() {
     let mut model = model();
     press(&mut model, Action::Write);
     let _ = model.paste(&"x".repeat(50), 1);
@@ -167,7 +167,7 @@ fn cursor_is_visible_after_full_row() {
 }
 
 #[test]
-fn many_peers_render_at_any_size() {
+fn drawing_many_peers_succeeds_at_any_terminal_size() {
     let mut model = model();
     press(&mut model, Action::Write);
     for (peer, at) in (0..).zip([0, 1, 5, 10, 11, 13, 13, 13]) {

@@ -10,7 +10,7 @@ use crate::login::Office;
 use crate::support::{noise, Relay};
 
 #[tokio::test]
-async fn files_of_every_boundary_size_round_trip_within_their_document() {
+async fn files_of_boundary_sizes_round_trip_and_are_scoped_to_their_document() {
     let data = folder();
     let (_relay, client) = start(&data, &[]);
     let document = "../a b/ü?#&+%";
@@ -46,7 +46,7 @@ async fn files_of_every_boundary_size_round_trip_within_their_document() {
 }
 
 #[tokio::test]
-async fn ranges_are_served_with_headers_that_prevent_rendering() {
+async fn range_requests_are_served_with_headers_that_prevent_browser_rendering() {
     let data = folder();
     let (_relay, client) = start(&data, &[]);
     let file = File::new("trip", 100);
@@ -152,7 +152,7 @@ async fn invalid_uploads_are_refused_and_leave_nothing() {
 }
 
 #[tokio::test]
-async fn the_rights_of_the_document_apply() {
+async fn attachment_access_follows_the_document_permissions() {
     let (data, office) = (folder(), Office::new("hs256"));
     let (_relay, anonymous) = start(&data, &["--auth-key", text(office.key())]);
     let [writer, admin, reader, outsider] = ["trip:write", "*:admin", "trip:read", "work:write"]
@@ -197,7 +197,7 @@ async fn the_rights_of_the_document_apply() {
 }
 
 #[tokio::test]
-async fn attachments_share_the_quota_with_documents_until_a_purge() {
+async fn attachments_count_towards_the_document_quota_until_purged() {
     let (data, flags) = (folder(), ["--quota=team/:bytes=3MiB"]);
     let (relay, client) = start(&data, &flags);
     let (unfinished, small) = (File::new("team/a", 2 * PART), File::new("team/b", 1));

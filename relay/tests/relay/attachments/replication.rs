@@ -129,7 +129,7 @@ async fn an_empty_replacement_relay_is_refilled_by_its_peer() {
 }
 
 #[tokio::test]
-async fn a_damaged_file_neither_spreads_nor_blocks_others() {
+async fn a_damaged_file_is_not_replicated_and_does_not_block_other_files() {
     let data = [folder(), folder()];
     let (first, source) = start(&data[0], &[]);
     let [damaged, intact] = [3, 4].map(|size| File::new("trip", size));

@@ -121,7 +121,7 @@ fn assert_prints(command: &mut Command, success: bool, expected: &str) {
 
 #[tokio::test]
 #[ignore = "needs SeaweedFS: micromamba install -c conda-forge seaweedfs"]
-async fn a_bucket_stores_attachments_needs_seaweedfs() {
+async fn attachments_are_stored_in_an_s3_bucket_needs_seaweedfs() {
     let s3 = Seaweed::start().await;
     relays_share_a_bucket(&s3).await;
     maintenance_moves_files_in_and_out(&s3).await;

@@ -80,7 +80,7 @@ async fn write_largest(relay: SocketAddr, token: &str) -> Guest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_example_of_the_sizing_rule_is_served_without_a_refusal() -> anyhow::Result<()> {
+async fn the_documented_example_load_fits_within_its_memory_limit() -> anyhow::Result<()> {
     let office = Office::new("hs256");
     let data = office.folder.path().join("data");
     let relay = start_capped(&office, &data, MEMORY, &[]);
