@@ -54,14 +54,13 @@ fn sync_requires_token_and_certificate() {
     let (writer, reader, ca) = (file("writer"), file("reader"), file("cert"));
     let (here, there) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);
-    let (url, timeout) = (relay.url(), ["--timeout", "2"]);
+    let url = relay.url();
     let sync = ["sync", "--relay", &url];
 
-    let said = here.fails(
-        3,
-        &[&sync[..], &["--token-file", &writer], &timeout].concat(),
+    here.times_out(
+        &[&sync[..], &["--token-file", &writer]].concat(),
+        "certificate",
     );
-    assert!(said.contains("certificate"), "{said}");
     let said = here.fails(3, &[&sync[..], &["--ca", &ca]].concat());
     assert!(said.contains("--token-file"), "{said}");
     here.run(&[&sync[..], &["--ca", &ca, "--token-file", &writer]].concat());

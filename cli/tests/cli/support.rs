@@ -55,6 +55,20 @@ impl Device {
         errors
     }
 
+    /// Runs a sync that must time out with a message that contains `reason`. If the `--timeout` passes before the relay has
+    /// answered, as on a busy machine, the sync is repeated with a longer one.
+    pub(crate) fn times_out(&self, args: &[&str], reason: &str) {
+        let mut messages = Vec::new();
+        for seconds in ["1", "4", "16", "64"] {
+            let errors = self.fails(3, &[args, &["--timeout", seconds]].concat());
+            if errors.contains(reason) {
+                return;
+            }
+            messages.push(errors);
+        }
+        panic!("no message contains {reason:?}: {messages:?}");
+    }
+
     /// Replaces a note's text.
     pub(crate) fn write(&self, name: &str, text: &str) {
         let mut child = self
@@ -140,6 +154,11 @@ impl Running {
         let killed = Command::new("kill").args(["-INT", &pid]).status();
         assert!(killed.expect("kill starts").success());
         self.ends()
+    }
+
+    pub(crate) fn has_ended(&mut self) -> bool {
+        let status = self.child.try_wait();
+        status.expect("the process status is readable").is_some()
     }
 
     /// Waits for the process to exit, and returns its exit code.

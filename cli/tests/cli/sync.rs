@@ -123,35 +123,35 @@ fn waiting_for_replication_fails_with_a_single_relay() {
     let relay = Relay::start();
     let device = Device::new();
     device.run(&["new", "trip"]);
-    let sync = [
-        "sync",
-        "--relay",
-        &relay.url(),
-        "--wait",
-        "replicated",
-        "--timeout",
-        "1",
-    ];
-    assert!(device.fails(3, &sync).contains("two relays"));
+    let sync = ["sync", "--relay", &relay.url(), "--wait", "replicated"];
+    device.times_out(&sync, "two relays");
     device.run(&["sync"]);
 }
 
 #[test]
 fn sync_times_out_when_relay_stops() {
-    let mut relay = Relay::start();
-    let device = Device::new();
-    device.run(&["new", "trip"]);
-    let url = relay.url();
-    let wait = ["--wait", "replicated", "--timeout", "2"];
-    let sync = device.start(&[&["sync", "--relay", &url][..], &wait].concat());
-    // The relay is remembered once it is reached, even if the sync then fails.
-    let ledger = device.folder().join("ledger.json");
-    until("the relay is remembered", || {
-        std::fs::read_to_string(&ledger).is_ok_and(|text| text.contains(&url))
-    });
-    relay.stop();
-    sync.says("has not confirmed");
-    assert_eq!(sync.ends(), Some(3));
+    // On a busy machine, a short timeout can pass before the relay is reached.
+    for seconds in ["2", "8", "32"] {
+        let mut relay = Relay::start();
+        let device = Device::new();
+        device.run(&["new", "trip"]);
+        let url = relay.url();
+        let wait = ["--wait", "replicated", "--timeout", seconds];
+        let mut sync = device.start(&[&["sync", "--relay", &url][..], &wait].concat());
+        // The relay is remembered once it is reached, even if the sync then fails.
+        let ledger = device.folder().join("ledger.json");
+        let is_reached = || std::fs::read_to_string(&ledger).is_ok_and(|text| text.contains(&url));
+        until("the relay is remembered", || {
+            is_reached() || sync.has_ended()
+        });
+        if is_reached() {
+            relay.stop();
+            sync.says("has not confirmed");
+            assert_eq!(sync.ends(), Some(3));
+            return;
+        }
+    }
+    panic!("the sync never reached the relay");
 }
 
 #[test]

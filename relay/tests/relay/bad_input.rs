@@ -9,7 +9,7 @@ use driftwood_sync::{ErrorCode, Hello, Level, Message, NodeId, Role, PROTOCOL_VE
 use futures_util::{SinkExt as _, StreamExt as _};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio_tungstenite::tungstenite::Message as Frame;
+use tokio_tungstenite::tungstenite::{protocol, Message as Frame};
 use tokio_tungstenite::{connect_async, MaybeTlsStream, WebSocketStream};
 
 use crate::hostile::frame;
@@ -322,14 +322,18 @@ async fn websocket_fragments_count_towards_one_size_limit() {
     let mut stream = raw(scene.relay.address).await;
     let length = [&[127][..], &(256u64 << 10).to_be_bytes()].concat();
     let payload = vec![4; 256 << 10];
-    let mut sent = stream.write_all(&frame(0x02, &length, &payload)).await;
-    for _ in 0..40 {
-        if sent.is_ok() {
-            sent = stream.write_all(&frame(0x00, &length, &payload)).await;
-        }
+    let hello = hello().encode();
+    let mut bytes = frame(0x82, &[hello.len() as u8], &hello);
+    // Five fragments of 256 KiB exceed the limit of 1 MiB. None of them ends the message.
+    for opcode in [0x02, 0x00, 0x00, 0x00, 0x00] {
+        bytes.extend(frame(opcode, &length, &payload));
     }
-    let mut rest = Vec::new();
-    let _ = soon("the connection closes", stream.read_to_end(&mut rest)).await;
+    // The relay may close the connection before everything is sent.
+    let _ = stream.write_all(&bytes).await;
+    let stream = MaybeTlsStream::Plain(stream);
+    let socket = WebSocketStream::from_raw_socket(stream, protocol::Role::Client, None).await;
+    let expected = (vec![ErrorCode::FrameTooLarge], Some(1009));
+    assert_eq!(last_words(socket).await, expected);
     scene.check("fragments").await;
     scene.relay.stop().await.expect("a clean shutdown");
 }

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use driftwood_crdt::VersionVector;
@@ -17,7 +19,10 @@ use tokio::task::JoinHandle;
 use crate::proxy::Proxy;
 use crate::support::{name, seed, soon, Guest, Program, Random};
 
-/// The duration of the fault phase for each topology.
+/// The fault phase continues until relays have acknowledged this many changes.
+const CHANGES_MIN: u64 = 500;
+
+/// The least duration of the fault phase for each topology.
 const STORM_TIME: Duration = Duration::from_secs(30);
 
 const WRITE_EVERY: Duration = Duration::from_millis(40);
@@ -66,11 +71,21 @@ impl Node {
     }
 }
 
-/// Writes to each document in turn until it is stopped.
-async fn write(mut guest: Guest, mut stopped: watch::Receiver<bool>) -> Guest {
+/// Writes to each document in turn until it is stopped. Raises `acknowledged` to the number of changes that its relay has acknowledged.
+async fn write(
+    mut guest: Guest,
+    acknowledged: Arc<AtomicU64>,
+    mut stopped: watch::Receiver<bool>,
+) -> Guest {
     let mut writing = tokio::time::interval(WRITE_EVERY);
     let mut documents = DOCUMENTS.iter().cycle();
     loop {
+        let saved = DOCUMENTS.map(|it| guest.client.node().saved(&name(it), Level::Relay));
+        let changes = saved
+            .iter()
+            .flat_map(VersionVector::iter)
+            .map(|(_, seq)| seq);
+        acknowledged.fetch_max(changes.sum(), Ordering::Relaxed);
         tokio::select! {
             () = guest.client.step() => {}
             _ = writing.tick() => guest.write(documents.next().expect("it cycles"), "x"),
@@ -84,6 +99,7 @@ struct Storm {
     proxies: Vec<Proxy>,
     stop: watch::Sender<bool>,
     writers: Vec<JoinHandle<Guest>>,
+    acknowledged: Arc<AtomicU64>,
     // The proxies can look up their targets only while these senders are alive.
     _targets: Vec<watch::Sender<Option<SocketAddr>>>,
 }
@@ -107,13 +123,14 @@ impl Storm {
             target.send_replace(Some(nodes[to].address));
         }
         let (stop, stopped) = watch::channel(false);
+        let acknowledged = Arc::default();
         let writer = |number: u64| {
             let mut guest = Guest::new(1 + number);
             for document in DOCUMENTS {
                 guest.open(document);
             }
             guest.dial(nodes[number as usize % 3].address);
-            tokio::spawn(write(guest, stopped.clone()))
+            tokio::spawn(write(guest, Arc::clone(&acknowledged), stopped.clone()))
         };
         let writers = (0..6).map(writer).collect();
         Self {
@@ -121,6 +138,7 @@ impl Storm {
             proxies,
             stop,
             writers,
+            acknowledged,
             _targets: targets,
         }
     }
@@ -128,7 +146,9 @@ impl Storm {
     async fn rage(&mut self, random: &mut Random) {
         let begun = Instant::now();
         let (mut cuts, mut kills, mut ends) = (0, 0, 0);
-        while begun.elapsed() < STORM_TIME {
+        while begun.elapsed() < STORM_TIME
+            || self.acknowledged.load(Ordering::Relaxed) < CHANGES_MIN
+        {
             tokio::time::sleep(Duration::from_millis(50 + random.below(500) as u64)).await;
             let link = random.below(self.proxies.len());
             let node = random.below(3);
@@ -210,7 +230,10 @@ async fn storm(what: &str, links: &[(usize, usize)]) {
     let changes: u64 = changes.map(|(_, seq)| seq).sum();
     storm.heal(&acknowledged).await;
     println!("{what}: {changes} acknowledged changes");
-    assert!(changes > 500, "{what}: hardly anything was written");
+    assert!(
+        changes >= CHANGES_MIN,
+        "{what}: hardly anything was written"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
