@@ -36,7 +36,7 @@ fn corpus_stays_within_instruction_limit_needs_valgrind() {
 /// Writes the fuzzers' seed corpus: the messages from the test vectors, and a delta split into `Part` messages.
 #[test]
 #[ignore = "writes fuzz/corpus"]
-fn write_seeds() {
+fn write_seeds_to_fuzz_corpus() {
     let golden = concat!(
         include_str!("../../vectors/messages-v1.txt"),
         include_str!("../../vectors/messages-v2.txt"),

@@ -1,6 +1,5 @@
 //! Reads and generates JSON Web Keys and key sets (RFC 7517, RFC 8037).
 
-use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -276,7 +275,7 @@ fn write(path: &Path, jwk: &Jwk) -> std::io::Result<()> {
 #[cfg(unix)]
 fn warn_if_open(path: &Path) {
     use std::os::unix::fs::PermissionsExt as _;
-    let mode = fs::metadata(path).map(|meta| meta.permissions().mode());
+    let mode = std::fs::metadata(path).map(|meta| meta.permissions().mode());
     if mode.is_ok_and(|mode| mode & 0o077 != 0) {
         tracing::warn!(path = %path.display(), "private key is readable by other users; run `chmod 600` on it");
     }

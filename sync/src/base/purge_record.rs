@@ -50,7 +50,7 @@ impl fmt::Display for PurgeId {
 
 impl fmt::Debug for PurgeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "MarkId({self})")
+        write!(f, "PurgeId({self})")
     }
 }
 
