@@ -58,14 +58,14 @@ pub enum BlockOp {
     Insert(usize, String),
     /// Inserts ASCII text into the block at an index, at an offset.
     Type(usize, usize, SmolStr),
-    /// Sets the level of the block at an index.
+    /// Sets the `level` field (an integer attribute) of the block at an index.
     Level(usize, i64),
 }
 
 impl BlockOp {
     /// The value of every block's `kind` field.
     pub const KIND: &'static str = "paragraph";
-    /// The initial level of a block.
+    /// The initial value of every block's `level` field.
     pub const LEVEL: i64 = 1;
 }
 

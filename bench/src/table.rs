@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn cache_hit_rows_are_shown_but_not_counted_as_wins_or_losses() {
+    fn measurements_of_cache_hits_are_shown_but_excluded_from_the_comparison() {
         let mut table = table([1.0, 1.0, 8.0, 2.0].map(Cell::Number).to_vec());
         table.rows[0].0 = CACHED_SAVE;
         assert_eq!(table.compared(), 0);

@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn rate_and_set_key_arguments_parse_only_when_valid() {
+    fn invalid_replay_rates_and_field_names_are_rejected() {
         assert_eq!("20/s".parse(), Ok(Rate(20.0)));
         assert_eq!("0.5".parse(), Ok(Rate(0.5)));
         for bad in ["", "0", "-1/s", "fast", "inf", "nan"] {

@@ -11,10 +11,10 @@ use crate::json;
 /// The context shown on each side of a text change.
 const CONTEXT_CHARS: usize = 12;
 
-/// Longer insertions are truncated.
+/// The maximum number of characters shown of an inserted text.
 const INSERTED_CHARS_MAX: usize = 60;
 
-/// Only this many of a text's latest patches are shown.
+/// The maximum number of patches shown for one text change. Earlier patches are omitted.
 const PATCHES_MAX: usize = 8;
 
 /// Formats one line per change in `event`. `doc` must already include those changes.
@@ -144,7 +144,8 @@ fn describe(path: &Path, change: &ChangeKind, by: &[ReplicaId], doc: &Doc) -> Ve
     }
 }
 
-/// Describes a map write. The visible value may come from a concurrent or later write.
+/// Describes a write to a map key by the replicas `by`. The key's current value, `shown`, may come from another replica's
+/// concurrent or later write.
 fn describe_value(map: MapRef<'_>, key: &str, shown: &Value, by: &[ReplicaId]) -> String {
     let written = map.conflicts(key);
     let last = written.iter().max_by_key(|it| (it.stamp, it.dot));
@@ -288,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_attributed_to_their_writer() {
+    fn change_description_does_not_attribute_a_value_to_the_wrong_replica() {
         let mut reader = Doc::new(ReplicaId::new(9));
         let title = |replica, now, title| {
             let mut doc = Doc::new(ReplicaId::new(replica));
@@ -308,7 +309,7 @@ mod tests {
             told(&event, &reader),
             "00000000  meta.title = \"Harris\", concurrent with \"Skye\", which is shown"
         );
-        // A later write has replaced the value.
+        // Overwrite the title, so that the event's value is outdated by the time it is described.
         let mut edit = reader.edit(3_000);
         crate::note::set_title(&mut edit, "Mull").expect("fits");
         edit.commit();

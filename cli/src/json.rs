@@ -2,12 +2,12 @@
 
 use driftwood_crdt::Value;
 
-/// Bytes become an array of numbers, and non-finite numbers become `null`.
+/// Converts a document value to JSON. Bytes become an array of numbers, and non-finite numbers become `null`.
 pub(crate) fn from_value(value: &Value) -> serde_json::Value {
     serde_json::to_value(value).expect("all keys are strings")
 }
 
-/// Integers beyond 64 signed bits become floats.
+/// Converts JSON to a document value. Integers that do not fit in an `i64` become floats.
 pub(crate) fn to_value(json: &serde_json::Value) -> Value {
     use serde_json::Value as Json;
     match json {

@@ -28,7 +28,7 @@ pub(crate) struct Markdown {
     front_matter: String,
     metadata: Metadata,
     body: String,
-    /// A warning about the parsed file, whose content was kept nevertheless.
+    /// A non-fatal problem found while parsing the file, such as invalid front matter. No content is lost.
     pub(crate) warning: Option<String>,
 }
 
@@ -188,7 +188,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn files_round_trip(versions in prop::collection::vec((FILE_PATTERN, any::<bool>()), 2)) {
+        fn file_stored_in_a_note_renders_to_the_same_bytes(versions in prop::collection::vec((FILE_PATTERN, any::<bool>()), 2)) {
             let mut doc = Doc::new(ReplicaId::new(1));
             for (text, is_utf16) in versions {
                 let bytes = if is_utf16 { encoding::encode("utf-16be-bom", &text) } else { text.into_bytes() };

@@ -42,7 +42,7 @@ struct Session {
     state: State,
     scanner: Scanner,
     outbound: Outbound,
-    /// The storage revision that the files reflect.
+    /// The revision of the note store that the files were last updated from.
     revision: Option<Revision>,
     retried: Instant,
 }
@@ -111,8 +111,8 @@ impl Mirror {
             revision,
             retried,
         } = session;
-        // Check the files that the previous step replaced only now, so that an editor that still had one open has had
-        // time to finish writing.
+        // Check the files that the previous step replaced. The check is delayed by one step, so that an editor that still had
+        // one of them open has had time to finish writing.
         state.finish_writes(&mut self.log)?;
         let is_stale = *revision != Some(self.storage.revision())
             || (self.has_problems() && retried.elapsed() > RETRY_PERIOD);

@@ -65,8 +65,8 @@ impl Names {
     pub(crate) fn of(notebook: &Doc) -> Self {
         let recorded = note::recorded_names(notebook);
         let mut documents = note::listed(notebook).into_keys().collect::<Vec<_>>();
-        // Concurrent renames can give two notes the same name. This order makes every device add the same `~2`
-        // suffixes, and favours notes that were not renamed.
+        // Concurrent renames can give two notes the same name, and the later note in this order then gets a suffix such as
+        // `~2`. The order is the same on every device. Notes that were not renamed come first, so they keep their names.
         documents.sort_by_key(|document| recorded.contains_key(document));
         let (mut listed, mut taken) = (BTreeMap::new(), BTreeSet::new());
         for document in documents {

@@ -51,7 +51,7 @@ pub(crate) fn title(doc: &Doc) -> String {
     title.unwrap_or_default().to_owned()
 }
 
-/// Returns the concurrent titles that lost to the visible one.
+/// Returns the titles that were written concurrently with the visible title and lost the conflict.
 pub(crate) fn other_titles(doc: &Doc) -> Vec<String> {
     let shown = title(doc);
     let titles = doc.map(META).conflicts(TITLE).into_iter();
@@ -71,8 +71,8 @@ pub(crate) fn tags(doc: &Doc) -> Vec<String> {
         .collect()
 }
 
-/// Returns the to-dos in order. It skips other elements, such as the remainder of a to-do that was concurrently
-/// ticked and removed.
+/// Returns the to-dos in order. List elements that are not maps with a `text` are skipped. Such an element remains when one
+/// user marks a to-do as done while another deletes it.
 pub(crate) fn todos(doc: &Doc) -> Vec<Todo> {
     let list = doc.list(TODOS);
     (0..list.len())
@@ -92,7 +92,7 @@ pub(crate) fn todos(doc: &Doc) -> Vec<Todo> {
         .collect()
 }
 
-/// Returns whether `text` lost to a concurrent write of the to-do's text.
+/// Returns whether `text` was written to this to-do but is hidden, because a concurrent write won the conflict.
 pub(crate) fn has_other_words(doc: &Doc, todo: &Todo, text: &str) -> bool {
     let words = doc.list(TODOS).map(todo.index).conflicts("text");
     todo.text != text && words.iter().any(|other| other.value == Value::from(text))

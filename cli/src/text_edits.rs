@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn replacements_cover_only_the_changes() {
+    fn diff_leaves_unchanged_text_out_of_its_replacements() {
         assert_eq!(edit("same\n", "same\n"), []);
         assert_eq!(edit("", "all new\n"), [(0..0, "all new\n".into())]);
         assert_eq!(edit("gone\n", ""), [(0..5, String::new())]);
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn similar_words_are_replaced_whole() {
+    fn diff_replaces_a_whole_word_despite_shared_letters() {
         let found = edit("take the ferry at nine\n", "take the train at nine\n");
         assert_eq!(found.len(), 1, "{found:?}");
     }

@@ -26,11 +26,12 @@ pub(crate) struct Typists<'t> {
 }
 
 impl<'t> Typists<'t> {
-    /// Starts one author per replica ID from `base`. Each commit holds `batch` transactions.
+    /// Creates one author for each replica ID, each with a copy of `base`. In a sequential trace, a commit groups up to `batch`
+    /// transactions.
     pub(crate) fn new(trace: &'t Trace, base: &Doc, replicas: &[ReplicaId], batch: usize) -> Self {
         let copies = replicas.iter().map(|&replica| {
             let mut copy = base.clone();
-            // `base` has no uncommitted changes, so the returned delta is empty.
+            // `set_replica` returns the uncommitted changes as a delta. `base` has none, so the delta can be ignored.
             let _nothing = copy.set_replica(replica);
             copy
         });

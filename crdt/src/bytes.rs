@@ -70,7 +70,8 @@ pub struct Reader<'a> {
     elsewhere: usize,
     /// The minimum number of bytes needed by items whose count has been read but whose content has not.
     owed: usize,
-    /// The allocation budget: the maximum `weight`. It limits decompressed input, whose own length is not a safe bound.
+    /// The allocation budget, which `weight` must not exceed. Decompressed input needs it, because a small message can expand
+    /// enough that its length no longer limits allocation.
     room: usize,
     /// The memory allocated for decoded items so far, measured as the minimum encoded size of those items.
     weight: usize,
@@ -133,7 +134,8 @@ impl<'a> Reader<'a> {
         self.bytes.len() - self.offset
     }
 
-    /// Returns the number of unread bytes in all columns, minus those reserved for items whose count was already read.
+    /// Returns the number of unread bytes that are available for a new list of items. It covers all columns, and excludes the
+    /// bytes reserved for the unread items of earlier lists.
     pub(crate) fn free(&self) -> usize {
         (self.remaining() + self.elsewhere).saturating_sub(self.owed)
     }

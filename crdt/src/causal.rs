@@ -21,7 +21,7 @@ pub trait DotStore: Default {
     /// Intermediate results that [`Self::check`] passes to [`Self::join`].
     type Plan: Default;
 
-    /// Exports the live items in `interval`. O((replicas + result) log n).
+    /// Exports the live items whose dots are in `interval`. Takes O((replicas + exported items) × log n) time.
     fn collect(&self, interval: Interval<'_>) -> Self::Items;
 
     /// Returns the live dots in `interval`.

@@ -125,7 +125,8 @@ pub struct Seen {
     pub save_latencies: Vec<u32>,
     /// The time of the last delivery.
     pub last: Option<Instant>,
-    /// The marker (update number) from which updates belong to the final batch. Their deliveries are counted in `finals`.
+    /// The number of the first update in the writers' last round of sends. `finals` counts the deliveries of that update and
+    /// all later ones.
     pub final_from: Option<u32>,
     pub finals: usize,
     /// The number of acknowledged updates.

@@ -308,7 +308,8 @@ fn scale(args: &Args) -> Result<Scale> {
             passing: 10_000,
             ingest_time: Duration::from_secs(60),
             session: session(None)?,
-            // 18 seconds plus the 2-second warm-up cover two of the intervals at which Hocuspocus stores a busy document.
+            // Hocuspocus stores a busy document periodically. A run of 18 seconds plus the 2-second warm-up covers two such
+            // periods.
             cluster: cluster(500, 18),
         }
     })

@@ -55,14 +55,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn find_skips_incomplete_update_markers() {
+    fn searching_text_for_update_numbers_skips_incomplete_ones() {
         let text = format!("~~x{}{}~12{}~", word(7), word(1_234_567), word(0));
         let found: Vec<u32> = find(text.as_bytes()).collect();
         assert_eq!(found, [7, 1_234_567, 0]);
     }
 
     #[test]
-    fn insert_returns_false_for_duplicates() {
+    fn inserting_a_number_into_the_bit_set_twice_returns_false() {
         let mut bits = Bits::default();
         assert!(bits.insert(200) && bits.insert(3));
         assert!(!bits.insert(200) && !bits.insert(3));

@@ -15,8 +15,8 @@ const OWN: &str = "the engine can decode its own output";
 
 /// Maps an operation to the yrs API.
 pub trait Write {
-    /// The maximum number of operations per transaction. For list items, yrs needs quadratic memory: over 24 GB for
-    /// 100,000. A row that exceeds the limit is reported as not finished.
+    /// The maximum number of operations per transaction. A measurement that needs more is reported as not finished. The limit
+    /// exists because yrs needs quadratic memory for list items: over 24 GB for 100,000 in one transaction.
     const TOGETHER_MAX: usize = usize::MAX;
     type Root;
     fn root(doc: &Doc) -> Self::Root;

@@ -19,8 +19,8 @@ const TIMES_MAX: f64 = 12.0;
 /// The time limit for one measurement. Quadratic behaviour would never finish at a million edits.
 const LIMIT: Duration = Duration::from_secs(15);
 
-/// The number of measurements at each size. The minimum counts, because the first run is slower and other processes add
-/// noise.
+/// The number of measurements at each size. The lowest result is reported, because the first run is slower and other processes
+/// add noise.
 const ROUNDS: usize = 3;
 
 /// One metric at the base size and at ten times that size. A value of `None` means that the time ran out.
@@ -208,8 +208,8 @@ fn costs<O: Op>(ops: &[O], limit: Duration) -> Vec<Cost> {
         !all || doc.read() == other.read(),
         "who has merged all shows the same"
     );
-    // Time the save before any other full encoding, which would fill Driftwood's encoding cache. Also time it before
-    // dropping the large values, because the allocator defers their cleanup to later allocations.
+    // Time the save before any other full encoding, which would fill Driftwood's encoding cache. Also time it before dropping
+    // `other` and `updates`, because the allocator defers the work of freeing them to later allocations.
     let (save, saved) = timed(|| doc.save());
     drop((other, updates));
     let full = doc.full().expect("Driftwood can encode its full history");
@@ -272,7 +272,8 @@ fn crowd(peers: usize, limit: Duration) -> Option<f64> {
     (merged == peers).then_some(ms)
 }
 
-/// Two replicas take turns appending a character. This builds a right-leaning tree of one-character runs.
+/// Times two replicas that take turns appending a character. In the text CRDT's Fugue tree, each character becomes a separate
+/// node and the right child of the previous one.
 fn in_turn(size: usize, limit: Duration) -> Option<f64> {
     let ours = ours::<Patch>();
     let mut peers = [1, 2].map(|number| {

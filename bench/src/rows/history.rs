@@ -243,8 +243,8 @@ impl<O> Case<'_, O> {
         Ok(())
     }
 
-    /// Whether to measure local edits: the history must have one writer, and no other variant of the same engine may
-    /// already cover them.
+    /// Whether to measure local edits. They are skipped for a concurrent history, and for a contender that edits exactly like
+    /// another one (such as yrs with a different encoding).
     fn edits(&self) -> bool {
         self.history.session.is_none() && !self.contender.edits_like_another
     }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_edit_covers_about_thirty_characters() {
+    fn generated_edits_average_about_thirty_characters() {
         let edits = edit_text(5_000, &mut Random::new(1));
         let sizes = edits.iter().map(|edit| edit.deleted + edit.inserted.len());
         assert!((25..35).contains(&(sizes.sum::<usize>() / edits.len())));

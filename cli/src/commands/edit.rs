@@ -121,8 +121,8 @@ fn save(storage: &Storage, name: &NoteName, doc: &mut Doc, edits: &[Replacement]
 struct Draft {
     path: PathBuf,
     old: String,
-    /// Whether a final line break was added to the file. Editors append one, so a missing one is added before editing
-    /// and removed afterwards.
+    /// Whether a final line break was added to the draft file. Editors append one on save, which would look like an edit. If
+    /// the note has none, it is therefore added before editing and removed afterwards.
     line_break_added: bool,
 }
 

@@ -28,7 +28,7 @@ pub(super) fn run(
     if batch.names.find(name.as_str()).is_some() {
         bail!("note `{name}` already exists; open it with `driftwood edit {name}`");
     }
-    // A renamed note still occupies the document of its old name, so a new note with that name needs another document.
+    // A renamed note keeps its original document name. If a new note reuses that name, it needs a different document name.
     let recorded = batch.names.recorded.get(&name.document);
     let document = if recorded.is_some_and(|recorded| recorded != name.as_str()) {
         batch.allocate(name.as_str())

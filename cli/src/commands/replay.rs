@@ -31,10 +31,10 @@ const POLL_PERIOD: Duration = Duration::from_millis(5);
 /// After this many commits, the replay waits until they are on disk.
 const GROUP_COMMITS: usize = 2_048;
 
-/// Stays below the relay's sustained limit of 10,000 messages per second.
+/// The default commit rate while connected to a relay. It is below the relay's sustained limit of 10,000 messages per second.
 const LIVE_COMMITS_PER_SECOND: f64 = 8_000.0;
 
-/// The replay pauses while the relay has more unacknowledged changes than this.
+/// The replay pauses while more than this many changes are waiting for the relay's acknowledgement.
 const UNCONFIRMED_MAX: u64 = 32_768;
 
 /// How long to wait for an unresponsive relay.
@@ -55,7 +55,7 @@ struct Replay {
     notebook: Document,
     events: Subscription<Event>,
     connection: Connection,
-    /// The documents that the relay has not refused.
+    /// The documents to upload: the note and the note list. A document is removed when the relay refuses it.
     accepted: Vec<Document>,
 }
 

@@ -67,7 +67,8 @@ pub(super) async fn run(
         .context("cannot connect to the relay")?;
 
     let bar = progress_bar(0, "documents");
-    // A flapping connection repeats earlier states, which do not count as progress.
+    // Only a sync state that has not been seen before counts as progress. Otherwise repeated reconnects would keep resetting
+    // the timeout.
     let (mut milestones, mut advanced) = (BTreeSet::new(), Instant::now());
     loop {
         let status = repo.status().await?;

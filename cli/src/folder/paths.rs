@@ -105,7 +105,8 @@ impl Layout {
         let mut notes = notes
             .map(|(document, name)| (document, name, to_path(name)))
             .collect::<Vec<_>>();
-        // Notes whose name needs no escaping get their path first, so an escaped name cannot take an imported file's path.
+        // Assign paths first to the notes whose names need no escaping. A note imported from a file then keeps that file's
+        // path, even if another note's name escapes to the same path.
         notes.sort_by_key(|(_, name, path)| to_name(path) != *name);
         let mut layout = Self::default();
         for (document, _, mut path) in notes {
@@ -142,7 +143,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_name_gives_a_safe_path(name in "([./\\\\\0 a%]|\\.md|\\.MD|é{130}){0,8}") {
+        fn every_note_name_maps_to_a_safe_file_path(name in "([./\\\\\0 a%]|\\.md|\\.MD|é{130}){0,8}") {
             let path = to_path(&name);
             prop_assert!(is_markdown(&path));
             for component in path.split('/') {

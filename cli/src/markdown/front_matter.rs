@@ -23,7 +23,8 @@ pub(super) struct Metadata {
 }
 
 impl Metadata {
-    /// Extracts `tags`, which is a list or a string with commas or spaces. The title becomes a non-empty string.
+    /// Builds the metadata from front matter fields. `tags` may be a list, or a string separated by commas or spaces. The title
+    /// is converted to a string, and dropped if it is empty.
     pub(super) fn new(mut fields: BTreeMap<String, Json>) -> Self {
         if let Some(title) = fields
             .remove(TITLE)

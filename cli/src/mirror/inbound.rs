@@ -24,7 +24,8 @@ struct Inbound<'a> {
     state: &'a mut State,
     log: &'a mut Log,
     layout: Layout,
-    /// The new records of the mirrored files. They take effect, and `actions` are logged, once the batch is stored.
+    /// The updated sync state of each mirrored file. It replaces the old state only after the batch is stored. The `actions`
+    /// are logged at the same time.
     entries: Entries,
     actions: Vec<(&'static str, String, Option<String>)>,
 }
@@ -37,8 +38,8 @@ pub(super) fn run(
     log: &mut Log,
     changes: Changes,
 ) -> Result<usize> {
-    // Stop tracking a file whose note has lost changes, as after a restored backup. Otherwise the older note would
-    // overwrite the file. The file is then handled like a new one.
+    // If a note has lost changes, for example because a backup was restored, stop tracking its file and treat the file as new.
+    // Otherwise the outdated note would overwrite the file.
     state.entries.retain(|document, entry| {
         batch
             .transaction

@@ -61,9 +61,8 @@ impl Outbound {
             match layout.paths.get(document) {
                 Some(path) if is_free(path) => plan.moves.push((document.clone(), path.clone())),
                 Some(path) if *path == entry.path || !is_tracked(path) => {}
-                // Remove the file: its note was deleted, or was renamed to a path that another note's file still
-                // occupies. After a rename, a later pass recreates the file, which also handles two notes that swap
-                // names.
+                // Remove the file. Either its note was deleted, or the note was renamed and another note's file still occupies
+                // the new path. A later pass writes a renamed note to its new path. This also lets two notes swap names.
                 _ => plan.removals.push(document.clone()),
             }
         }

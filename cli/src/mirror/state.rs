@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! .driftwood/state.json   the mirrored files, and the merges and writes in progress
-//! .driftwood/bases/       the base of each file, named by its SHA-256
+//! .driftwood/bases/       each file's last synced content (its merge base), named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
-//! .driftwood/trash/       removed files, in one subfolder per moment
+//! .driftwood/trash/       removed files, in subfolders named by the time of removal
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,9 +38,10 @@ pub(super) struct Entry {
     pub(super) path: String,
     /// The hash of the merge base: the content that was last read from the file or written to it.
     pub(super) base: String,
-    /// Whether the mirror wrote the file's last synced content from the note. An open editor may not have reloaded it.
+    /// Whether the last sync wrote the note to the file, rather than reading the file. If so, an editor that has the file open
+    /// may still show the older content.
     pub(super) is_from_note: bool,
-    /// A version vector of the note that includes the file's last synced content.
+    /// The note's version vector at a point when the note contained the file's last synced content.
     version: Vec<(u64, u64)>,
 }
 
@@ -100,7 +101,7 @@ pub(super) fn hash(bytes: &[u8]) -> String {
     hex
 }
 
-/// Hashes the file that a note renders to.
+/// Renders a note as a Markdown file and hashes the bytes.
 pub(super) fn note_hash(doc: &Doc) -> String {
     hash(&Markdown::of(doc).render())
 }
@@ -190,7 +191,8 @@ impl State {
             .map(|entry| format!("{BASES}/{}", entry.base))
             .chain(self.writes.keys().map(staged_path))
             .collect::<BTreeSet<_>>();
-        // `needed` is sorted, so syncing the parents of its first and last path covers both `bases/` and `staged/`.
+        // Fsync the folders `bases/` and `staged/`. The paths in `needed` are sorted, so the first and the last path cover
+        // every folder in use.
         self.folder.sync_parents(
             needed
                 .first()
@@ -248,8 +250,9 @@ impl State {
             .filter(|bytes| hash(bytes) == entry.base)
     }
 
-    /// Completes the pending file writes. A write swaps the target with a staged file, so the staged file's content
-    /// shows whether the write happened. Replaced content that is in no note is kept.
+    /// Completes the pending file writes. A write swaps the target with a staged file, so the staged file's content shows
+    /// whether the write happened. If the replaced file had edits that were not merged into its note, it is kept as a conflict
+    /// copy.
     pub(super) fn finish_writes(&mut self, log: &mut Log) -> Result<()> {
         if self.writes.is_empty() {
             return Ok(());
@@ -267,8 +270,8 @@ impl State {
                 Ok(None) => {}
                 Ok(Some(bytes)) if hash(&bytes) == entry.base => continue,
                 Ok(Some(bytes)) if is_old_base(&bytes) => {
-                    // Front matter fields are last-writer-wins, so a value from this file may have lost to a concurrent
-                    // write. If so, keep the replaced file in the trash.
+                    // Front matter fields are last-writer-wins, so a concurrent write may have overwritten a value from the
+                    // replaced file. If the new file lacks any of its front matter lines, keep the replaced file in the trash.
                     let [old, new] = [bytes, self.base(&entry).unwrap_or_default()]
                         .map(|it| Markdown::parse(&it).unwrap_or_default());
                     if !new.keeps_front_matter_of(&old) {

@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn draft_merges_remote_edits() {
+    fn remote_edits_are_merged_into_unsaved_input() {
         let mut draft = Draft::new("buy a tent");
         draft.area.insert_str(" and pegs");
         draft.follow("buy a large tent");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn unedited_draft_takes_the_new_remote_value() {
+    fn unedited_input_is_replaced_by_a_new_remote_value() {
         let mut draft = Draft::new("one\ntwo");
         assert_eq!(draft.text(), "one two");
         draft.follow("three");

@@ -3,7 +3,8 @@
 use ratatui_textarea::{CursorMove, Input, Key, TextArea};
 use unicode_segmentation::UnicodeSegmentation as _;
 
-/// Passes a key to the text area, extending it to whole grapheme clusters. Returns whether the text changed.
+/// Passes a key press to the text area. Cursor moves and deletions cover whole grapheme clusters. Returns whether the text
+/// changed.
 pub(super) fn input(area: &mut TextArea<'_>, input: &Input) -> bool {
     let (before, after) = around(area);
     let is_plain = !input.ctrl && !input.alt;
@@ -58,7 +59,7 @@ fn edges<'a>(area: &'a TextArea<'_>) -> impl Iterator<Item = usize> + 'a {
 mod tests {
     use super::*;
 
-    /// Returns the resulting text and cursor.
+    /// Presses `keys` in a text area that contains `text`. Returns the resulting text and cursor position.
     fn after(text: &str, keys: &[Key]) -> (String, usize) {
         let mut area = TextArea::new(text.split('\n').map(str::to_owned).collect());
         for &key in keys {

@@ -20,7 +20,8 @@ pub(crate) enum Action {
     Write,
     /// Focuses the to-dos.
     Todos,
-    /// Returns to the text or the list. An open prompt is saved, since that can be undone.
+    /// Moves the focus back to the note's text or the note list. If a prompt is open, closes it and saves its input instead,
+    /// because the user can undo a save.
     Leave,
     /// Cancels the prompt.
     Drop,

@@ -88,7 +88,7 @@ pub(crate) enum Prompt {
     New,
     /// Edits the open note's title.
     Title,
-    /// Asks for a new to-do, and then reopens for the next one.
+    /// Asks for a new to-do's text. After each to-do, the prompt reopens for the next one.
     Todo,
     /// Edits the text of the to-do with this ID.
     Reword(Dot),

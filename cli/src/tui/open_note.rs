@@ -16,7 +16,8 @@ use super::line_endings::LineEndings;
 use super::todos::{Reworded, Selection};
 use crate::note::{self, BODY};
 
-/// Above this number, patches are combined into one replacement, because applying each costs O(text length).
+/// The maximum number of patches to apply to the text area one by one. Each costs O(text length), so a longer series is applied
+/// as a single replacement.
 const PATCHES_MAX: usize = 8;
 
 pub(crate) struct OpenNote {
@@ -225,7 +226,7 @@ impl OpenNote {
             let (range, text) = difference(&self.area.lines().join("\n"), &new, 0);
             self.replace(range.start, range.len(), &text);
         }
-        // The area drops a lone CR at the end of an inserted line.
+        // The text area widget drops a lone CR at the end of an inserted line. Rebuild the widget if its text is now wrong.
         if self.area.lines().join("\n") != new {
             self.rebuild_area();
         }
@@ -522,7 +523,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn text_area_matches_the_document(key_presses in prop::collection::vec(key_press(), 0..60), text in "one two\r?\n\r?\nthree") {
+        fn text_area_matches_the_document_after_random_keys_and_syncs(key_presses in prop::collection::vec(key_press(), 0..60), text in "one two\r?\n\r?\nthree") {
             let mut notes = two(&text);
             for (who, input) in key_presses {
                 match notes.get_mut(who) {

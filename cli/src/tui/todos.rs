@@ -16,7 +16,7 @@ pub(super) struct Selection {
     place: usize,
 }
 
-/// The last local text of a to-do, and the text that it was based on.
+/// The text that the local user last wrote to a to-do, and the to-do's text before that edit (`base`).
 pub(super) struct Reworded {
     base: String,
     text: String,
@@ -119,7 +119,8 @@ impl OpenNote {
         Ok(())
     }
 
-    /// Writes a merged text for each to-do whose local text lost to a concurrent write.
+    /// Resolves conflicts between to-do texts. Where a concurrent remote write has hidden the local user's text, this merges
+    /// the two texts and writes the result.
     pub(super) fn merge_todo_conflicts(&mut self, now_ms: u64) {
         if self.reworded.is_empty() {
             return;
@@ -133,9 +134,9 @@ impl OpenNote {
             let both = merge_strings(&own.base, &own.text, &todo.text);
             self.reworded.remove(&todo.id);
             if let Ok((text, _)) = both {
-                // If the merged text exceeds the size limit, the remote text stays.
+                // Ignore a failed write: if the merged text exceeds the size limit, the to-do keeps the remote user's text.
                 let _ = self.step(now_ms, |edit| note::reword(edit, &todo, &text));
-                // Keep tracking the text, because a third user's concurrent merge may overwrite it.
+                // Remember the merged text. A third user's concurrent write may hide it, and it must then be merged again.
                 let base = todo.text;
                 self.reworded.insert(todo.id, Reworded { base, text });
             }

@@ -139,7 +139,7 @@ fn draw_foot(model: &Model, status: Vec<String>, frame: &mut Frame<'_>, place: R
     let last = status
         .last()
         .map_or(0, |line| Line::from(line.as_str()).width());
-    // The hints keep their position while the save indicator changes.
+    // Reserve the width of the longest save indicator, so that the key hints do not shift when the indicator changes.
     let last = last.max(STATUS_WIDTH_MIN);
     let room = usize::from(place.width).saturating_sub(last + 1);
     let mut hints = Line::default();

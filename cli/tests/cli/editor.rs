@@ -64,7 +64,7 @@ fn draft_file_is_kept_if_the_note_is_deleted_during_editing() {
 }
 
 #[test]
-fn edit_writes_only_what_changed() {
+fn edit_command_stores_only_the_changed_characters() {
     let device = Device::new();
     let text = "a line that stays as it is\n".repeat(200);
     device.run(&["new", "trip", "--text", &text]);
@@ -99,7 +99,7 @@ fn editor_failure_leaves_the_note_unchanged_and_keeps_the_draft_file() {
 }
 
 #[test]
-fn trailing_newline_is_not_an_edit() {
+fn saving_unchanged_text_does_not_add_a_trailing_newline() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let output = edit(&device, "cat \"$1\" > \"$1.new\" && mv \"$1.new\" \"$1\"\n");

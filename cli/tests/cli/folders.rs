@@ -162,7 +162,7 @@ fn importing_a_file_on_two_devices_does_not_duplicate_its_text() {
 }
 
 #[test]
-fn differing_content_is_replaced_only_with_the_overwrite_flag() {
+fn import_and_export_replace_different_content_only_with_the_overwrite_flag() {
     let (device, files) = (Device::new(), Files::new());
     device.run(&["new", "trip", "--text", "note"]);
     files.write("trip.md", "file");

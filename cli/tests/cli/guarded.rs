@@ -129,7 +129,8 @@ fn replay_requires_access_only_to_its_note() {
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(code), "{said}");
         assert!(said.contains(wanted), "{said}");
-        // Waiting for a refused document would end in a timeout, which prints another line.
+        // The replay must not wait for a document that the relay refused. If it did, it would print an extra line about a
+        // timeout.
         assert_eq!(said.lines().count(), lines, "{said}");
     }
 }

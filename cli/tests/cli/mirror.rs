@@ -116,7 +116,7 @@ fn file_and_note_edits_made_while_mirror_is_stopped_are_merged() {
 }
 
 #[test]
-fn offline_edit_beats_remote_deletion() {
+fn file_edited_offline_survives_deletion_on_another_device() {
     let relay = Relay::start();
     let [(here, a), (there, b)] = [(); 2].map(|()| mirrored(&[("trip.md", "Boots\n")]));
     here.run(&["sync", "--relay", &relay.url()]);

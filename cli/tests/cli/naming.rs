@@ -6,7 +6,7 @@ use crate::folders::Files;
 use crate::support::{Device, Relay};
 
 #[test]
-fn rename_keeps_edits_and_frees_old_name() {
+fn renaming_a_note_keeps_concurrent_edits_and_frees_the_old_name() {
     let (relay, here, there) = (Relay::start(), Device::new(), Device::new());
     here.run(&["new", "draft", "--text", "Boots"]);
     for device in [&here, &there] {

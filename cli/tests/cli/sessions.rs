@@ -127,8 +127,8 @@ fn concurrent() -> Value {
     let mut transactions = vec![json!({
         "parents": [], "agent": 0, "numChildren": 0, "time": time(0), "patches": [[0, 0, RULE]],
     })];
-    // Per writer: the number of patches made, the length of their part, and their last transaction. The `seen` arrays
-    // hold the length and the transaction that they last saw of the other writer.
+    // Each array has one element per writer: the number of patches made, the length of the writer's part of the text, and the
+    // writer's last transaction. `seen_length` and `seen` hold the other writer's length and transaction as of the last sync.
     let mut made = [0, 0];
     let mut length = [0usize, 0];
     let mut last = [0, 0];

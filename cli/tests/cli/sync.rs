@@ -284,7 +284,7 @@ fn restored_backup_gets_a_new_replica_id() {
         here.run(&["new", "trip", "--text", "Boots"]);
         here.run(&["new", "old", "--text", &"Tent ".repeat(100)]);
         copy_folder(here.folder(), backup.folder());
-        // After this, the backup has more changes in total than the current folder.
+        // Delete the large note, so that the backup has more changes in total than the current folder, although it is older.
         here.run(&["forget", "old", "--unsynced"]);
         here.write("trip", "Boots, map");
         here.run(&["sync", "--relay", &relay.url()]);
@@ -298,7 +298,7 @@ fn restored_backup_gets_a_new_replica_id() {
 }
 
 #[test]
-fn cloned_machine_gets_a_new_replica_id_when_the_clash_is_detected() {
+fn cloned_machine_gets_a_new_replica_id_when_sync_detects_the_duplicate_id() {
     let relay = Relay::start();
     let (here, copy) = (Device::new(), Device::new());
     here.run(&["new", "trip", "--text", "Boots"]);

@@ -1,4 +1,5 @@
-//! Tombstones are collected across runs, and devices that still reference them lose nothing.
+//! Tombstone garbage collection works across separate CLI invocations. A device that still refers to collected tombstones loses
+//! no edits.
 
 use std::fs;
 

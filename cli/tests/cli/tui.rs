@@ -262,7 +262,7 @@ fn todo_and_tag_edits_are_shared_with_other_cli_commands() {
     screen.shows("Space done");
     screen.press("nboots\rmap\r");
     screen.shows("[ ] map");
-    // An empty to-do ends the input and leaves the last one selected.
+    // Entering an empty to-do closes the prompt and leaves the last added to-do selected.
     screen.press("\r");
     screen.shows("Space done");
     screen.press("KK x");
@@ -472,7 +472,7 @@ fn long_typed_input_arrives_in_full() {
     screen.press(&lines.join("\r"));
     screen.shows("line 499 of many");
     until("it is on disk", || device.body("trip") == lines.join("\n"));
-    // Programs send a line feed instead of a carriage return.
+    // Programs that simulate typing send Enter as a line feed instead of a carriage return.
     screen.press("\nend");
     until("it is on disk", || {
         device.body("trip").ends_with("many\nend")
@@ -500,7 +500,7 @@ fn selection_is_visible_without_colours() {
 }
 
 #[test]
-fn unsaved_text_is_kept_as_a_draft() {
+fn text_that_cannot_be_stored_is_written_to_a_draft_file() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
@@ -581,7 +581,7 @@ fn search_filters_notes_by_content() {
 }
 
 #[test]
-fn closing_terminal_saves_pending_todo() {
+fn closing_the_terminal_saves_a_todo_that_is_still_being_typed() {
     let device = Device::new();
     device.run(&["new", "trip", "--text", "Boots"]);
     let mut screen = Screen::start(&device, &["tui", "trip"]);
@@ -594,7 +594,7 @@ fn closing_terminal_saves_pending_todo() {
 }
 
 #[test]
-fn closing_terminal_saves_pending_title() {
+fn closing_the_terminal_saves_a_title_that_is_still_being_typed() {
     let device = Device::new();
     let mut screen = Screen::start(&device, &["tui"]);
     screen.shows("? help");

@@ -95,7 +95,7 @@ fn watch_prints_local_changes_without_a_relay() {
 
 /// Writing a large note can hold the store's lock for longer than other commands wait for it.
 #[test]
-fn watch_keeps_running_while_the_store_is_locked_for_long() {
+fn watch_keeps_running_while_another_process_holds_the_store_lock() {
     let device = Device::new();
     device.run(&["new", "trip"]);
     let watch = device.start(&["watch", "trip"]);

@@ -68,8 +68,8 @@ impl ColumnWriter {
         steps.write(&mut self.all[column as usize], number);
     }
 
-    /// Writes a number as a difference: from the column's previous number if all containers share the columns, and
-    /// otherwise from `start`.
+    /// Writes a number as a difference. The base is the column's previous number if all containers share the columns, and
+    /// `start` otherwise.
     pub(crate) fn count_from(&mut self, column: Column, start: u64, number: u64) {
         if self.shared {
             self.step(column, start, number);
@@ -130,7 +130,7 @@ impl Reader<'_> {
                 steps: None,
             });
         }
-        // An extra cursor saves the position after the columns.
+        // Append an extra cursor, which stores the read position in the input that follows the last column.
         cursors.push(ColumnCursor {
             bytes: &[],
             offset: 0,
@@ -178,8 +178,8 @@ impl Reader<'_> {
         self.elsewhere -= self.remaining();
     }
 
-    /// Switches to a column of differences and returns its decoder, which continues from the column's last number
-    /// or from `start`.
+    /// Switches to a delta-encoded column and returns its decoder. The first difference is relative to the last number read
+    /// from the column, or to `start` if there is none.
     #[cfg_attr(target_arch = "wasm32", inline(never))]
     pub(crate) fn switch_to_deltas(&mut self, column: Column, start: u64) -> DeltaCoder {
         self.switch_to(column);

@@ -44,11 +44,11 @@ impl RawReader<'_> {
     pub(crate) fn mixed_varint(&mut self) -> Option<u64> {
         if let Some(&next) = self.0.first_chunk() {
             let next = u32::from_le_bytes(next);
-            // The lowest set bit marks the varint's last byte.
+            // `ends` has a bit for each byte whose continuation bit is clear. The lowest one marks the varint's last byte.
             let ends = !next & 0x80_8080;
             let own = next & (ends ^ ends.wrapping_sub(1));
             let before = ends.trailing_zeros() & 0x18;
-            // The shortest form ends in a zero byte only if that is its only byte.
+            // Reject overlong encodings: the last byte may be zero only in a one-byte varint.
             let last = own >> before | u32::from(before == 0);
             if ends > 0 && last > 0 {
                 self.0 = &self.0[before as usize / 8 + 1..];

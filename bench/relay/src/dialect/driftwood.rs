@@ -11,7 +11,8 @@ use std::cell::Cell;
 /// The channel number of the client's only document.
 const CHANNEL: u64 = 1;
 
-/// The tags of the two most frequent messages: a delta, and a delta without its header. See docs/reference/protocol.md.
+/// The tags of the two most frequent messages. `DELTA` carries a complete delta. `NEXT` carries a delta that omits the header
+/// (replica ID and coarse timestamp) of the writer's previous one. See docs/reference/protocol.md.
 const DELTA: u8 = 0x04;
 const NEXT: u8 = 0x15;
 
@@ -21,10 +22,11 @@ pub struct Driftwood {
     replica: u64,
     /// The parts of a large delta received so far.
     parts: Vec<u8>,
-    /// The header of the last delta sent.
+    /// The header (the author's replica ID and a coarse timestamp) of the last delta sent. The next delta may omit an identical
+    /// header.
     sent: Cell<Option<Signature>>,
-    /// The last delta header received from each writer, for restoring omitted headers. A delta without a header
-    /// identifies its writer only by the low byte of the replica ID, which is unique per document in this benchmark.
+    /// The last delta header (replica ID and coarse timestamp) received from each writer. Later deltas may omit the header and
+    /// carry only the low byte of the replica ID. In this benchmark, that byte is unique among a document's writers.
     heard: Vec<Signature>,
 }
 
@@ -39,7 +41,7 @@ impl Driftwood {
         }
     }
 
-    /// Remembers a delta's header, for later deltas that omit it.
+    /// Remembers a delta's header (replica ID and coarse timestamp), because the writer's later deltas may omit it.
     fn note(&mut self, delta: &[u8]) {
         if let Some((signature, _)) = Signature::of(delta) {
             self.heard.retain(|old| !old.has_initial_of(signature));
@@ -47,7 +49,7 @@ impl Driftwood {
         }
     }
 
-    /// Restores the header of a single-operation delta that arrived without one.
+    /// Restores the omitted header (replica ID and coarse timestamp) of a single-operation delta from the writer's last header.
     fn sign(&self, step: &[u8]) -> Option<Vec<u8>> {
         let seen = Reader::new(step.get(2..)?).varint().ok()?;
         let mut writers = self.heard.iter();
@@ -80,7 +82,8 @@ impl Dialect for Driftwood {
     }
 
     fn change(&self, update: &[u8]) -> Vec<u8> {
-        // Omitting a repeated header is safe, because updates are sent in order and without gaps.
+        // A delta may omit its header (replica ID and coarse timestamp) if the previous delta had the same one. This is safe
+        // because updates are sent in order and without gaps.
         let signature = Signature::of(update).map(|(signature, _)| signature);
         let goes_on = self.sent.replace(signature) == signature;
         match Signature::leave_out(update).filter(|_| goes_on) {

@@ -8,7 +8,7 @@ use crate::rows::{
 };
 use std::fmt;
 
-/// The limit that a figure must meet.
+/// The limit that a benchmark result must meet.
 #[derive(Clone, Copy)]
 enum Limit {
     /// At most this multiple of the result of `raw-log`, the baseline server with a log.
@@ -18,7 +18,7 @@ enum Limit {
     /// At most this absolute value.
     AtMost(f64),
     BelowHocuspocus,
-    /// At most this multiple of Driftwood's figure in a cluster of one relay.
+    /// At most this multiple of Driftwood's result in the same cluster scenario with only one relay.
     TimesOneRelay(f64),
 }
 

@@ -15,11 +15,11 @@ const READERS: usize = 100;
 /// The initial update rate, per second. Each step of the scenario doubles it.
 const FIRST: usize = 100;
 
-/// Updates per second in the last step. Driftwood's relay allows a connection 10,000 messages per second sustained, and
+/// The highest update rate tested, per second. Driftwood's relay allows a connection 10,000 messages per second sustained, and
 /// bursts of five times that.
 const LAST: usize = 12_800;
 
-/// A server has fallen behind if its last delivery is this long after the end of a step.
+/// The update rate rises in steps. A server has fallen behind if it is still delivering this long after a step has ended.
 const LATE_MAX: Duration = Duration::from_millis(500);
 const P99_MAX_MS: f64 = 100.0;
 

@@ -18,8 +18,8 @@ use tokio::time::sleep;
 
 /// How long load runs before the measurement, so that Node.js has compiled its hot code and the connection pools are open.
 const WARM_UP_SECONDS: usize = 2;
-/// How long CPU time and database writes are still counted after the last message, for every server. Hocuspocus stores
-/// a document only two seconds after its last change.
+/// How long the benchmark keeps counting CPU time and database writes after the last message. The same period applies to every
+/// server. It is needed because Hocuspocus waits two seconds after a document's last change before storing it.
 const DEFERRED_WRITES: Duration = Duration::from_millis(2_500);
 /// Driftwood compacts a small document after 1,024 changes. The compaction scenario sends each document slightly more.
 const CHANGES_PER_COMPACTION: usize = 1_100;
@@ -28,9 +28,10 @@ const CHANGES_PER_COMPACTION: usize = 1_100;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Traffic {
     Changes,
-    /// Changes at a quarter of the rate, where batching helps less.
+    /// Document changes at a quarter of the normal message rate, so that servers gain less from batching.
     LightLoad,
-    /// Changes to so few documents that Driftwood compacts each of them.
+    /// Document changes that are concentrated on a few documents, so that each receives enough to trigger Driftwood's
+    /// compaction.
     Compaction,
     Presence,
 }
@@ -66,7 +67,7 @@ impl Load {
             Traffic::Compaction => {
                 self.documents = (self.messages() / CHANGES_PER_COMPACTION).max(1);
             }
-            // Presence has no periodic writes to average over, so a shorter run is enough.
+            // Presence causes no periodic database writes that would need averaging, so a shorter run is enough.
             Traffic::Presence => self.seconds = self.seconds.div_ceil(4),
         }
         self
@@ -165,7 +166,8 @@ pub async fn measure(
     Ok(values)
 }
 
-/// Returns the report's CPU columns, in microseconds: all server processes per delivery, then each program per message sent.
+/// Returns the report's CPU times, in microseconds. The first is the total of all server processes per delivered message. The
+/// others are each program's time per sent message.
 fn cpu_columns(cpu: Cpu, sent: usize, deliveries: usize) -> [(&'static str, f64); 5] {
     let per = |time: Duration, count: usize| time.as_secs_f64() * 1e6 / count as f64;
     [

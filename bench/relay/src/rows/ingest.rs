@@ -12,7 +12,7 @@ use bytes::Bytes;
 use std::time::{Duration, Instant};
 use tokio::time::{sleep, timeout};
 
-/// Just below the limit of Driftwood's relay, which is 10,000 messages per second and connection.
+/// The upload rate in messages per second. It is just below the 10,000 that Driftwood's relay allows each connection.
 const PER_SECOND: f64 = 9_500.0;
 
 /// The maximum number of unacknowledged updates, for servers that acknowledge.
@@ -26,7 +26,8 @@ const SILENCE: Duration = Duration::from_millis(300);
 
 const WHOLE_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// How long to wait for a third-party server to store everything. These servers acknowledge before storing, or never.
+/// How long to wait for a third-party server to store everything. These servers either acknowledge an update before storing it
+/// or send no acknowledgements.
 const PEER_STORES_WITHIN: Duration = Duration::from_secs(12);
 
 /// The number of restarts, each followed by a join. The median is reported.

@@ -17,7 +17,7 @@ use std::{env, fs, thread};
 /// No time limit, because everything is fifty times slower under callgrind.
 const LIMIT: Duration = Duration::MAX;
 
-/// A benchmark case: its name, the number by which the workload size is divided for it, and the function that runs it.
+/// A benchmark case: its name, a divisor that reduces its workload size, and the function that runs it.
 type Case = (&'static str, usize, fn(usize) -> Vec<Cost>);
 
 const CASES: [Case; 5] = [
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_timed_sections_are_counted() {
+    fn instruction_counts_cover_only_the_timed_sections() {
         let part = |total| format!("part: 1\nsummary: 5\nfn=main\n0 {total}\ntotals: {total}\n");
         let dumps = [900, 11, 800, 22, 700].map(part).concat();
         assert_eq!(timed_parts(&dumps).unwrap(), [11, 22]);

@@ -98,7 +98,7 @@ impl Progress {
         Ok(())
     }
 
-    /// Records the requested documents whose sync never started as pending.
+    /// Marks each requested document as pending if its sync never started.
     pub(super) fn finish(&mut self) {
         for name in self.requested.iter().filter(|_| !self.has_notebook) {
             self.documents.entry(name.clone()).or_default();

@@ -25,7 +25,7 @@ use crate::tui::{
 pub(super) struct App {
     pub(super) repo: Repo,
     pub(super) model: Model,
-    /// The open note, and earlier ones whose edits are not on disk yet.
+    /// The documents of the open note and of previously opened notes that still have unsaved edits.
     pub(super) documents: BTreeMap<DocumentName, Document>,
     notes: NoteList,
     presence: Presence,
@@ -141,7 +141,8 @@ impl App {
         self.quits > usize::from(!is_saved)
     }
 
-    /// Returns the documents with unsent changes that the relay has not refused, and whether the relay may be reachable.
+    /// Returns the documents that are waiting for upload, and whether the relay may be reachable. Documents that the relay has
+    /// refused are left out.
     pub(super) async fn unsent(&self) -> Result<(Vec<DocumentName>, bool)> {
         let status = self.repo.status().await?;
         let has_relay = !matches!(
@@ -194,7 +195,7 @@ impl App {
         let slug = first_free(&slug(title), |it| {
             it != note::notebook().as_str() && names.find(it).is_none()
         });
-        // The random part keeps two notes apart that were created offline with the same title.
+        // The random suffix gives distinct document names to notes that two offline devices create with the same title.
         let name = DocumentName::new(&format!("{slug}-{number:08x}"))?;
         self.show(&name).await?;
         if let Some(open) = &mut self.model.open {

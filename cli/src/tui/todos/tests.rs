@@ -132,7 +132,7 @@ fn editing_a_deleted_todo_recreates_it() {
 }
 
 #[test]
-fn each_action_is_one_undo_step() {
+fn each_todo_action_is_one_undo_step() {
     let [mut open] = editors(&["tent", "boots"]);
     open.add_todo("map", 2).expect("short");
     open.remove_todo(2).expect("it is there");

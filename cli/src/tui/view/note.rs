@@ -70,7 +70,7 @@ fn title(model: &Model, open: &OpenNote) -> String {
     }
 }
 
-/// Formats the note's peers.
+/// Formats a coloured dot for each peer that has the note open, followed by the peer's name if `has_names` is set.
 fn who(model: &Model, open: &OpenNote, has_names: bool) -> Line<'static> {
     let here = model.others(&open.name).map(|person| {
         let text = if has_names {

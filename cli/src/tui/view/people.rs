@@ -124,7 +124,7 @@ fn write_name(person: &Person, buffer: &mut Buffer, row: Rect) {
     let width = name.width() as u16 + 1;
     let is_free =
         |x: u16| buffer[(x, row.y)].symbol() == " " && buffer[(x, row.y)].modifier.is_empty();
-    // Skip other peers' names at the end of the row.
+    // Other peers' names may already occupy the end of the row. Place this name to their left.
     let taken = row.columns().rev().take_while(|cell| !is_free(cell.x));
     let taken = taken.count() as u16;
     let end = row.right().saturating_sub(taken + u16::from(taken > 0));
