@@ -125,7 +125,7 @@ impl Body {
         }
     }
 
-    /// Takes the garbage-collected elements that the last merge restored as tombstones.
+    /// Returns and clears the dots of the garbage-collected elements that the last merge brought back as tombstones.
     pub(crate) fn take_restored(&mut self) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.take_restored(),
@@ -136,8 +136,8 @@ impl Body {
         }
     }
 
-    /// Restores the garbage-collected elements in `wanted` and their ancestors from `items`, as tombstones. The version
-    /// `seen` must include all items.
+    /// Brings back garbage-collected elements as tombstones: those in `wanted` and their Fugue ancestors. They are taken from
+    /// `items`, all of which the version `seen` must include.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &BodyPayload,
@@ -172,8 +172,8 @@ impl Body {
         }
     }
 
-    /// Validates `items` for [`Self::join`]. `wanted` lists the list elements that must be known, from
-    /// [`DeltaPayload::wanted`].
+    /// Validates `items` before [`Self::join`] merges them. `wanted` comes from [`DeltaPayload::wanted`] and lists the list
+    /// elements that must exist, at least as tombstones.
     pub(crate) fn check(
         &self,
         items: &BodyPayload,
@@ -266,7 +266,7 @@ impl Body {
         }
     }
 
-    /// Inserts entries, moving them if they are owned.
+    /// Merges the unseen entries of a map or set payload. Owned entries are moved instead of cloned.
     fn take_entries(&mut self, items: Cow<'_, BodyPayload>, seen: &VersionVector) {
         match (self, items) {
             (Self::Map(map), Cow::Owned(BodyPayload::Map { values, children })) => {
@@ -420,7 +420,7 @@ impl Body {
         tombstones.is_none() && self.live_len() == 0
     }
 
-    /// Returns the parts of a deleted run that leave no tombstone.
+    /// Returns the parts of a deleted run of dots for which this container has no tombstones.
     pub(crate) fn forgotten_in(&self, run: DotRun) -> Vec<DotRun> {
         match self {
             Self::List(list) => list.cells.unknown_in(run),
@@ -514,16 +514,16 @@ impl MergePlan {
     }
 }
 
-/// The item that a deleted dot identified.
+/// What a deleted dot referred to, such as a map key or set element. `Doc::changes_since` uses it to report the deletion.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum DeletedItem {
     /// A map entry.
     Key(String),
     /// An element of a set.
     Element(Value),
-    /// The ID of the tree node that the dot had restored.
+    /// The deleted dot was an operation that restored the tree node with this ID.
     Node(Dot),
-    /// A list element that had been moved. Holds the dot of the move or restore that gave it its visible position.
+    /// The deleted dot was a moved list element. Holds the dot of the move or restore that determined the element's position.
     Moved(Dot),
     /// A list or tree item with no visible content of its own, such as a move operation.
     Nothing,

@@ -122,7 +122,7 @@ impl Change {
         self.removals.len()
     }
 
-    /// Returns the removed dot ranges, skipping the first `len` records and those of changes up to sequence number `last`.
+    /// Returns the runs of dots removed by changes after sequence number `last`. Skips the first `len` recorded runs.
     pub(crate) fn removed_after(&self, len: usize, last: u64) -> impl Iterator<Item = DotRun> + '_ {
         let payload = self.removals[len..].iter();
         let after = payload.filter(move |gone| gone.by > last);

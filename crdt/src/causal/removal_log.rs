@@ -113,7 +113,8 @@ pub(crate) struct RemovalLog {
     order: VecDeque<(Agent, usize)>,
     /// Removals by changes up to this version may be missing.
     floor: VersionVector,
-    /// The version ranges for which a merged delta omitted the removals of dots that were created within the same range.
+    /// The version ranges for which the log is missing removals. A merged delta may omit the removal of a dot that was both
+    /// created and removed within the delta's range.
     gaps: Gaps,
     /// The change at which the last eviction stopped, because `trim` was asked to keep that change's entry.
     kept: Option<Dot>,
@@ -125,7 +126,7 @@ const RECORDS_MAX: usize = 4_096;
 /// Eviction trims the log to this many entries below [`RECORDS_MAX`].
 const EVICTION_BATCH: usize = 64;
 
-/// The maximum number of changes per entry, since entries are evicted whole.
+/// The maximum number of changes per entry. It is limited because eviction cannot drop part of an entry.
 const COUNT_MAX: u64 = 256;
 
 /// The maximum number of dot ranges that [`RemovalLog::with_aliases`] collects. It is limited because `Edit::erase`
@@ -191,7 +192,7 @@ impl RemovalLog {
     fn make_room(&mut self, agent: Agent) {
         let count = usize::from(agent) + 1;
         if self.entries.is_empty() {
-            // Most documents have one author.
+            // Allocate no spare capacity at first, because most documents have only one author.
             self.entries.reserve_exact(count);
         }
         self.entries.resize_with(count, ChunkedVec::default);
@@ -204,8 +205,8 @@ impl RemovalLog {
         }
     }
 
-    /// Evicts the oldest entries if the log is over its limit. Never evicts an entry with changes that come after
-    /// the dot `kept` on the same replica.
+    /// Evicts the oldest entries if the log is over its limit. Never evicts the removals that the replica of `kept` made
+    /// after that dot.
     #[inline]
     pub(crate) fn trim(&mut self, kept: Dot) {
         let is_kept = |last: Dot| last.replica == kept.replica && last.seq > kept.seq;
@@ -214,7 +215,7 @@ impl RemovalLog {
         }
     }
 
-    /// Evicts a batch of entries, since removing adjacent entries costs no more than removing one.
+    /// Evicts the oldest entries in a batch, because removing several adjacent entries costs no more than removing one.
     #[inline(never)]
     fn drop_oldest(&mut self, is_kept: impl Fn(Dot) -> bool) {
         self.kept = None;
@@ -267,8 +268,8 @@ impl RemovalLog {
         self.entries.get(usize::from(self.names.find(replica)?))
     }
 
-    /// Calls `each` with the change, minute and removed run of every logged removal by `changes`.
-    /// Stops when `each` returns `false`.
+    /// Visits every logged removal that the changes in `changes` made. Passes `each` the removing change's dot, its minute
+    /// and the removed run. Stops when `each` returns `false`.
     pub(crate) fn each_of(
         &self,
         changes: DotRun,
@@ -294,7 +295,7 @@ impl RemovalLog {
         }
     }
 
-    /// Returns the run that the change `by` of this entry removed.
+    /// Returns the run of dots removed by the change with sequence number `by`, which must belong to `entry`.
     fn removed_by(&self, entry: &LogEntry, by: u64) -> DotRun {
         let (seq, len) = entry.nth(by - entry.by);
         let agent = entry.whose as Agent;
@@ -418,7 +419,8 @@ const GAPS_MAX: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 pub(super) struct Gaps(Vec<(VersionVector, VersionVector)>);
 
 impl Gaps {
-    /// Adds an incompletely logged version range. If there are too many, evicts the oldest range and returns its end version.
+    /// Records a version range for which the log is missing removals. If there are too many ranges, evicts the oldest and
+    /// returns its end version.
     pub(super) fn add(&mut self, interval: Interval<'_>) -> Option<VersionVector> {
         let Interval { from, to } = interval;
         let replicas = to.iter().map(|(replica, _)| (replica, from.get(replica)));
@@ -430,7 +432,7 @@ impl Gaps {
         (self.0.len() > GAPS_MAX).then(|| self.0.remove(0).1)
     }
 
-    /// Whether `version` covers some but not all changes of an incompletely logged range.
+    /// Whether `version` lies strictly inside a version range for which the log is missing removals.
     pub(super) fn have(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(from, to)| {
             let mut replicas = to.iter();
@@ -439,7 +441,7 @@ impl Gaps {
         })
     }
 
-    /// Whether an incompletely logged range has changes that `version` lacks.
+    /// Whether the log is missing removals for any version range that `version` does not fully include.
     fn are_after(&self, version: &VersionVector) -> bool {
         self.0.iter().any(|(_, to)| !version.includes(to))
     }
@@ -498,7 +500,7 @@ mod tests {
     }
 
     #[test]
-    fn trimming_keeps_entries_after_the_given_dot() {
+    fn trimming_never_evicts_removals_made_after_the_protected_dot() {
         let mut log = RemovalLog::default();
         let all = 2 * RECORDS_MAX as u64;
         for seq in 1..=all {

@@ -69,13 +69,13 @@ impl Chunk {
         unpacked.map_or(Cow::Borrowed(&self.bytes), |(plain, _)| Cow::Owned(plain))
     }
 
-    /// Returns how many bytes of decoding memory the chunk needs beyond the expansion limit for its compressed length.
+    /// Returns how many bytes of memory decoding the chunk needs on top of the decoder's limit per compressed byte.
     pub(super) fn excess(&self) -> usize {
         compression::excess(self.cost, &self.bytes)
     }
 
-    /// Returns the chunk's bytes and the rest of `free`, the memory that the decoder allows beyond its expansion limit.
-    /// If the chunk needs more than `free`, the bytes are padded or left uncompressed.
+    /// Returns the chunk's bytes and the unused part of `free`. `free` is the extra memory that the decoder allows on top of
+    /// its limit per compressed byte. If the chunk would need more than `free`, its bytes are padded or decompressed.
     pub(super) fn within(&self, free: usize) -> (Cow<'_, [u8]>, usize) {
         if let Some(left) = free.checked_sub(self.excess()) {
             return (Cow::Borrowed(&self.bytes), left);

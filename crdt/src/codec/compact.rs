@@ -63,8 +63,8 @@ const TALLY: u8 = 3;
 
 const CONTENT: u8 = SEQUENCE | PLACE;
 
-/// The path code that means "the container that holds the Fugue parent". This value would otherwise start a path with a
-/// list element or tree node, which is never valid.
+/// The code that replaces an omitted path. It means "the container that holds the Fugue parent". As an ordinary code, it
+/// would start the path with a list element or tree node, which is never valid.
 const IMPLICIT_PATH: u64 = 2;
 
 /// Whether this first byte starts a compact delta.
@@ -100,7 +100,7 @@ pub(crate) enum OpContent<'a> {
     Tally(&'a Tally),
 }
 
-/// A single operation that fits the compact encoding. Such an operation has no other canonical encoding.
+/// A single operation that fits the compact encoding. The encoder always uses that encoding for such an operation.
 pub(crate) struct CompactOp<'a> {
     context: OpContext,
     minute: Minute,
@@ -119,7 +119,7 @@ struct OpContext {
     others: SmallVec<[Dependency; 1]>,
 }
 
-/// Another replica and the last sequence number seen from it, or 0.
+/// A causal dependency: another replica's ID, and the last sequence number that the author saw from it (0 if none).
 type Dependency = (ReplicaId, u64);
 
 impl<'a> CompactOp<'a> {
@@ -226,7 +226,7 @@ impl<'a> CompactOp<'a> {
         plain(self.dependencies().chain(elements))
     }
 
-    /// Whether the operation creates containers or removes several runs. Stored data may hold such an operation in the
+    /// Whether the operation creates containers or removes several runs. Older stored data may hold such an operation in the
     /// full (non-compact) encoding, so the decoder accepts both forms.
     pub(super) fn is_new(&self) -> bool {
         self.made.len() > 0 || !self.more.is_empty()
@@ -237,8 +237,9 @@ impl<'a> CompactOp<'a> {
         dot.replica == self.context.own && self.context.knows(dot)
     }
 
-    /// Fills the dependency list with the other replicas that the operation references or that `from` includes. Returns
-    /// whether all references can be encoded. The path must not contain elements of other replicas.
+    /// Fills the dependency list with every other replica that the operation references or that occurs in `from`. Returns
+    /// whether all references can be encoded. The container path must not pass through an element that another replica
+    /// created.
     pub(crate) fn add_dependencies(&mut self, from: &VersionVector) -> bool {
         let own = self.context.own;
         if !from.is_empty() || self.dependencies().any(|dot| dot.replica != own) {
@@ -321,7 +322,7 @@ impl<'a> OpContent<'a> {
     /// Returns the content's first dot, number of dots and time in minutes. A deletion without content takes one dot.
     fn dots(self) -> Option<(Option<Dot>, u64, Option<Minute>)> {
         fn of_stamp<V>(sibling: &Sibling<V>) -> Option<(Option<Dot>, u64, Option<Minute>)> {
-            // A `Minute` saturates at `u32::MAX`, so a timestamp cannot be encoded as an offset from that minute.
+            // `Minute` saturates at `u32::MAX`. A timestamp that late cannot be encoded as an offset from its minute.
             let minute = Minute::from(sibling.stamp);
             let fits = minute.get() < u32::MAX;
             fits.then_some((Some(sibling.dot), 1, Some(minute)))
@@ -588,7 +589,7 @@ pub(crate) struct CreatedContainers {
 const _: () = assert!(limits::DEPTH_MAX <= u64::BITS as usize);
 
 impl CreatedContainers {
-    /// Creates the set from a bit mask of path segments.
+    /// Creates the set of new containers. `places` has one bit per path segment, set if the operation creates that container.
     pub(super) fn new(places: u64, stamp: Timestamp) -> Self {
         Self { places, stamp }
     }

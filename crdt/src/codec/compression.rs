@@ -39,8 +39,8 @@ pub(super) fn cost(plain: usize, weight: usize) -> usize {
     plain.saturating_add(weight.saturating_mul(WEIGHT))
 }
 
-/// Returns the part of the memory `cost` above [`FACTOR`] times the compressed length. Inputs that are decoded together
-/// share one [`FREE`] allowance for this excess.
+/// Returns by how much the decoding memory `cost` exceeds [`FACTOR`] times the compressed length. For inputs that are decoded
+/// together, the sum of these amounts must not exceed [`FREE`].
 pub(super) fn excess(cost: usize, packed: &[u8]) -> usize {
     if !is_packed(packed) {
         return 0;
@@ -65,14 +65,16 @@ pub(super) fn pack(out: &mut Vec<u8>, start: usize, weight: usize) {
 
 /// Compresses `plain`, or returns `None` if it is short or does not shrink. O(n).
 ///
-/// The output is padded with zeros until the decoding memory `cost` is within the expansion limit plus `free` bytes.
+/// The decoder allows `FACTOR` bytes of memory per compressed byte, plus `free` bytes. The output is padded with zeros
+/// until that allowance covers `cost`, the memory needed to decode it.
 pub(super) fn compress(plain: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     let least = least(cost, free);
     if plain.len() <= PLAIN_MAX.max(least) {
         return None;
     }
     let parts = split(&lz4_flex::block::compress(plain))?;
-    // Fresh memory is slow to touch, so request a size that fits into the allocation of the LZ4 block just freed.
+    // Newly mapped memory is slow on first access. Request a size that lets the allocator reuse the memory of the LZ4 block,
+    // which was just freed.
     let mut packed = Writer::after(Vec::with_capacity(parts.iter().map(Vec::len).sum()));
     packed.byte(PACKED);
     packed.varint(plain.len() as u64);
@@ -94,7 +96,8 @@ pub(super) fn pad(packed: &[u8], cost: usize, free: usize) -> Option<Vec<u8>> {
     ((len as u64) < plain).then(|| filled.into_vec())
 }
 
-/// Returns the minimum compressed length at which the decoding memory `cost` is within the expansion limit plus `free`.
+/// Returns the shortest compressed length for which the decoder allows `cost` bytes of memory. It allows `FACTOR` bytes per
+/// compressed byte, plus `free`.
 fn least(cost: usize, free: usize) -> usize {
     cost.saturating_sub(free).div_ceil(FACTOR)
 }
@@ -141,7 +144,7 @@ pub(super) fn unpack_prefix(
         None => None,
     };
     let plain = plain.ok_or_else(|| input.error("invalid compressed data"))?;
-    // Nested compression would multiply the expansion limit.
+    // Reject nested compression: each layer would multiply the memory that a small input can expand to.
     if is_packed(&plain) {
         return Err(input.error("compressed twice"));
     }

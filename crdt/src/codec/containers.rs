@@ -211,14 +211,14 @@ fn read_place(
 /// Checks that a delta's containers are in path order and that none is unused. O(depth) per container.
 #[derive(Default)]
 pub(crate) struct OrderCheck {
-    /// The indexes on the path from the root to the last container, inclusive.
+    /// The table indexes of the most recently added container and its ancestors, root first.
     way: Vec<u32>,
-    /// Whether the last container has content: a payload in the delta, or a snapshot chunk.
+    /// Whether the most recently added container has content: a payload in the delta, or a snapshot chunk.
     used: bool,
 }
 
 impl OrderCheck {
-    /// Returns the ancestor `levels` levels above the last container.
+    /// Returns the table index of the ancestor that is `levels` levels above the most recently added container.
     fn around(&self, levels: u32) -> Option<u32> {
         let way = if self.way.is_empty() {
             &[0]

@@ -411,7 +411,8 @@ fn read(input: &mut Reader<'_>, chunked: &[u32]) -> Result<Delta, DecodeError> {
         complete: flags & COMPLETE != 0,
     };
     validate::check(&delta, base, &names.replicas).map_err(|reason| input.error(reason))?;
-    // A single operation must use the compact encoding, except for the kinds that stored data may hold in the full encoding.
+    // A single operation must use the compact encoding. The exceptions create containers or remove several runs: older stored
+    // data may hold those in the full encoding.
     if chunked.is_empty() && CompactOp::of(&delta).is_some_and(|step| !step.is_new()) {
         return Err(input.error("non-canonical delta: compact encoding required"));
     }

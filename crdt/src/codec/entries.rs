@@ -207,7 +207,8 @@ mod tests {
             let mut bytes = out.into_vec();
             let read = |bytes: &[u8]| read_key(&mut Reader::new(bytes), Some(&before)).ok();
             prop_assert_eq!(read(&bytes), Some(key.clone()));
-            // If the suffix has two or more bytes, the last one does not affect the shared prefix.
+            // Corrupt the last byte only if the key's suffix has at least two bytes. The length of the prefix shared with the
+            // previous key then stays the same.
             if bytes.len() > 3 {
                 let mut expected = key.as_bytes().to_vec();
                 for bytes in [&mut bytes, &mut expected] {

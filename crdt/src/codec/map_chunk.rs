@@ -56,8 +56,8 @@ pub(crate) struct LoadedMap {
 }
 
 impl LoadedMap {
-    /// Reads the next chunk. Returns its decoding memory beyond the expansion limit (see [`Chunk::excess`]), and
-    /// whether `version` covers its dots.
+    /// Reads the next chunk. Returns the memory that it needs on top of the decoder's limit per compressed byte (see
+    /// [`Chunk::excess`]), and whether `version` covers its dots.
     pub(crate) fn read(
         &mut self,
         replicas: Vec<ReplicaId>,

@@ -130,7 +130,7 @@ pub(super) fn read_values_of(
 }
 
 impl ChunkContent for Cells {
-    /// Writes plain values in the same layout as a delta.
+    /// Writes a list's plain values into a snapshot chunk, in the layout that a delta uses for them.
     fn write(out: &mut Writer, all: &Sequence<Self>) {
         let views: Vec<_> = all.contents().collect();
         let names = ReplicaTable {

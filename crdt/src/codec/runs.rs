@@ -59,8 +59,9 @@ struct RunWriter<'a> {
     names: &'a ReplicaTable,
     runs: usize,
     pieces: usize,
-    /// The replica index of the previous run. `free` is one past that run's last dot.
+    /// The index of the previous run's replica in the replica table.
     number: u64,
+    /// The dot that follows the last dot of the previous run.
     free: Option<Dot>,
 }
 
@@ -148,8 +149,9 @@ pub(crate) struct RunColumns {
 }
 
 impl RunColumns {
-    /// Attaches the content. `skip` advances a raw offset by a number of elements.
-    // Browsers recompile a function with a hot loop, including everything inlined around it.
+    /// Combines the decoded runs with their content. `skip(offset, count)` returns the offset in the content's storage
+    /// (bytes, for a text) that lies `count` elements after `offset`.
+    // Not inlined: browsers recompile a WebAssembly function that has a hot loop, which would include the whole caller.
     #[inline(never)]
     pub(super) fn with<C: Content>(
         self,

@@ -85,8 +85,8 @@ impl SizeLimit {
     }
 }
 
-/// Whether a delta or a snapshot has a [decoded size](Delta::decode_within) above `max`. It decodes
-/// only input that is long enough for that, and returns `false` for malformed input.
+/// Whether a delta or a snapshot has a [decoded size](Delta::decode_within) above `max`. Input that is too short to reach
+/// `max` is not decoded. Returns `false` for malformed input.
 pub fn exceeds_decoded_size(bytes: &[u8], max: usize) -> bool {
     let (state, removals) = snapshot::split(bytes).unwrap_or((bytes, None));
     let plain_len = removals.map_or(0, Delta::uncompressed_len);

@@ -27,7 +27,7 @@ const MAGIC: &[u8; 4] = b"DWD\x1a";
 /// The first byte of a whole-state delta that stores its large containers in separate chunks.
 const CHUNKED: u8 = 0x20;
 
-/// The minimum size of a chunk.
+/// The minimum encoded size of a chunk, in bytes.
 const CHUNK_BYTES: usize = CHUNK_MIN / 256;
 
 /// The chunked content of one container, with its table index.
@@ -223,7 +223,8 @@ fn read_parts(
     if whole.items.bodies.iter().any(is_twice) {
         return Err(input.error("invalid snapshot chunk"));
     }
-    // Child containers affect the visibility of elements, so a chunked list cannot have any.
+    // A list that is stored as a chunk cannot have nested containers, because their content can keep a deleted element
+    // visible.
     let in_elements = |place: &TableEntry| {
         matches!(place.segment.key, Key::Element(_))
             && containers.binary_search(&place.parent).is_ok()

@@ -7,7 +7,7 @@ use crate::sequence::content::even;
 use crate::sequence::{Content, Extent, RunItems, Sequence, Unit};
 use crate::util::{plain, ChunkedVec};
 
-/// One element of the sequence under a list or a tree.
+/// An item in the sequence that backs a list or a tree: an element, a node, a move or a restore.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Cell {
     /// An element of a list: a plain value.
@@ -22,7 +22,8 @@ pub(crate) enum Cell {
     Restore(Box<RestoreOp>),
 }
 
-/// An operation that moves the list element or tree node `of` to the position at which the operation is stored.
+/// An operation that moves the list element or tree node `of`. The operation is itself inserted into the sequence, and its
+/// position there is the destination.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct MoveOp {
     pub(crate) of: Dot,
@@ -112,13 +113,13 @@ impl MoveIndex {
 }
 
 impl Sequence<Cells> {
-    /// Returns the cell with this dot, if it still has content.
+    /// Returns the list or tree item with this dot, or `None` if it is unknown or a tombstone.
     pub(crate) fn cell(&self, dot: Dot) -> Option<CellRef<'_>> {
         self.content_of(dot, 1)?.iter().next()
     }
 
-    /// Iterates over the list elements or tree nodes that removing the dots in `cells` would delete, because no other
-    /// live dot creates or restores them. `again` indexes the restore operations.
+    /// Iterates over the list elements or tree nodes that would be deleted if the dots in `cells` were removed. An element is
+    /// not included if another live dot creates or restores it. `again` is the index of restore operations.
     pub(super) fn made_by<'a>(
         &'a self,
         cells: &'a DotSet,
@@ -136,17 +137,17 @@ impl Sequence<Cells> {
 }
 
 impl RunItems<Cells> {
-    /// Iterates over the live cells.
+    /// Iterates over the live list or tree items.
     fn cells(&self) -> impl Iterator<Item = CellRef<'_>> + Clone + '_ {
         plain(self.contents().flat_map(|cells| cells.all().iter()))
     }
 
-    /// Iterates over the live cells with their dots.
+    /// Iterates over the live list or tree items with their dots.
     pub(crate) fn living(&self) -> impl Iterator<Item = (Dot, CellRef<'_>)> {
         plain(self.live().flat_map(DotRun::dots).zip(self.cells()))
     }
 
-    /// Like [`Self::living`], with each cell's minute of insertion.
+    /// Iterates over the live list or tree items, each with its dot and the minute in which it was inserted.
     pub(crate) fn inserted_cells(&self) -> impl Iterator<Item = (Minute, (Dot, CellRef<'_>))> {
         let dots = self.inserted();
         let dots = dots.flat_map(|(minute, run)| run.dots().map(move |dot| (minute, dot)));
@@ -154,7 +155,7 @@ impl RunItems<Cells> {
         plain(cells.map(|((minute, dot), cell)| (minute, (dot, cell))))
     }
 
-    /// Iterates over the live cells that are not stored as unboxed integers.
+    /// Iterates over the live list or tree items, except those stored compactly as plain integers.
     pub(super) fn others(&self) -> impl Iterator<Item = &Cell> + '_ {
         plain(self.contents().flat_map(|cells| cells.all().others()))
     }
@@ -178,7 +179,7 @@ pub(crate) fn stamps(cells: &Cells) -> impl Iterator<Item = Timestamp> + '_ {
     plain(places.filter_map(|cell| Some(cell.place()?.stamp)))
 }
 
-/// Iterates over the elements and nodes that the cells reference: move targets, restore targets and parents.
+/// Iterates over the IDs of the elements and nodes that these items reference: move targets, restore targets and parents.
 pub(crate) fn named(cells: &Cells) -> impl Iterator<Item = Dot> + '_ {
     let cells = cells.all().others().iter();
     plain(cells.flat_map(|cell| cell.about().into_iter().chain(cell.under())))
@@ -199,7 +200,7 @@ pub(crate) enum CellsView<'a> {
     Any(&'a [Cell]),
 }
 
-/// A borrowed cell.
+/// A borrowed list or tree item: a compactly stored integer, or a reference to a `Cell`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CellRef<'a> {
     Int(i64),
@@ -207,7 +208,7 @@ pub(crate) enum CellRef<'a> {
 }
 
 impl<'a> CellRef<'a> {
-    /// Returns the cell unless it is an unboxed integer. Moves and tree cells are never unboxed.
+    /// Returns the item as a `Cell`, or `None` if it is stored as a plain integer. Moves and tree items are always `Cell`s.
     pub(crate) fn other(self) -> Option<&'a Cell> {
         match self {
             Self::Int(_) => None,
@@ -267,7 +268,7 @@ impl<'a> CellsView<'a> {
         plain((0..self.len()).map(move |at| self.get(at)))
     }
 
-    /// Whether all are plain values.
+    /// Whether every item is a plain list value, as opposed to a nested container, tree node, move or restore.
     pub(crate) fn are_values(self) -> bool {
         let mut others = self.others().iter();
         others.all(|cell| matches!(cell, Cell::Value(_)))
@@ -288,7 +289,7 @@ impl<'a> CellsView<'a> {
 }
 
 impl Cells {
-    /// Whether all are plain values.
+    /// Whether every item is a plain list value, as opposed to a nested container, tree node, move or restore.
     pub(crate) fn are_values(&self) -> bool {
         self.all().are_values()
     }
@@ -319,7 +320,7 @@ impl Default for Cells {
 }
 
 impl PartialEq for Cells {
-    /// Compares the cells regardless of their representation.
+    /// Compares the items, regardless of whether they are stored as plain integers or as `Cell`s.
     fn eq(&self, other: &Self) -> bool {
         self.all().iter().eq(other.all().iter())
     }
@@ -488,7 +489,7 @@ mod tests {
         ) {
             let (mut cells, mut model) = (Cells::default(), Vec::<Cell>::new());
             for (what, at, codes) in steps {
-                // Use mostly integers, or the unboxed representation would rarely occur.
+                // Generate mostly integers. Otherwise the test would rarely reach the integer-only storage, `Cells::Ints`.
                 let new: Vec<Cell> = codes.iter().map(|&code| cell(if at % 4 > 0 { code % 10 } else { code })).collect();
                 let at = at.min(model.len());
                 match what {

@@ -123,8 +123,8 @@ impl From<Patch<Cells>> for ListPatch {
 /// Paths share their prefixes, so an event's size does not depend on the container's depth.
 #[derive(Clone, Default, Debug)]
 pub struct Changes {
-    /// The changed containers and their ancestors, sorted by parent and path segment.
-    /// Most edits change one root container, whose node needs no allocation.
+    /// The changed containers and their ancestors, sorted by parent and path segment. One entry is stored inline, because
+    /// most edits change a single root container.
     entries: SmallVec<[EventNode; 1]>,
 }
 
@@ -146,11 +146,12 @@ impl EventNode {
 /// The ID of a container within one [`Changes`].
 type EventNodeId = u32;
 
-/// The ID of the document root, which has no entry.
+/// The `EventNodeId` of the document root. The root has no `EventNode` in `Changes::entries`.
 const TOP: EventNodeId = 0;
 
 impl Changes {
-    /// Creates the change events from one `EventNode` per changed container and per ancestor of one.
+    /// Builds the change events from `entries`, which has one `EventNode` for each changed container and each of its
+    /// ancestors.
     pub(crate) fn new(mut entries: Vec<EventNode>) -> Self {
         // Sort in place, because a delta may change many containers.
         ordered::sort_unstable_by(&mut entries, |a, b| a.place().cmp(&b.place()));
@@ -241,7 +242,7 @@ impl Changes {
         }
     }
 
-    /// Binary-searches the entries for a container.
+    /// Binary-searches `entries` for the container at `segment` under `parent`.
     fn find(&self, parent: EventNodeId, segment: &PathSegment) -> Result<usize, usize> {
         let place = (parent, segment);
         self.entries

@@ -1,5 +1,5 @@
-//! Lazy container bodies. An empty body allocates nothing. A frozen text or list holds its visible
-//! content and builds its sequence on demand.
+//! Lazily built container contents. An empty container allocates nothing. A *frozen* text or list stores its visible content
+//! and encoded runs, and builds its full `Sequence` only on demand.
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -30,7 +30,8 @@ pub(crate) struct Chunk {
 #[derive(Clone, Debug)]
 pub(crate) struct MapChunk {
     pub(crate) first: KeyString,
-    /// The number of keys, and of values including concurrent ones.
+    /// `keys` is the number of keys in the chunk. `values` is the number of values, which is higher if a key has concurrent
+    /// values.
     pub(crate) keys: usize,
     pub(crate) values: usize,
     pub(crate) chunk: Arc<Chunk>,
@@ -158,7 +159,7 @@ impl<B: SequenceBody> Lazy<B> {
         });
     }
 
-    /// Returns the chunk that the body was loaded from, if the body is unchanged since.
+    /// Returns the snapshot chunk that this text or list was loaded from, if the content has not changed since loading.
     pub(crate) fn chunk(&self) -> Option<&Arc<Chunk>> {
         match self {
             Self::Frozen(frozen) => match &frozen.source {
@@ -281,8 +282,8 @@ fn outlined<T>(call: impl FnOnce() -> T) -> T {
     call()
 }
 
-/// A box that allocates on the first write, so that a peer cannot allocate much by naming empty
-/// containers.
+/// A box that allocates on the first write. Otherwise a small delta that lists many empty containers could make the receiver
+/// allocate a lot of memory.
 #[derive(Clone, Debug)]
 pub(crate) struct LazyBox<T>(Option<Box<T>>);
 

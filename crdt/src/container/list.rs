@@ -204,7 +204,8 @@ impl ListBody {
         all.flat_map(DotSet::dots).filter(is_hidden)
     }
 
-    /// Describes a live but hidden sequence item that is about to be deleted, so that later diffs can report the deletion.
+    /// Describes a hidden sequence item, such as a losing move or a moved element's original position. Call it before
+    /// deleting the item, so that `Doc::changes_since` can report the deletion later.
     pub(super) fn deleted_item(&self, dot: Dot) -> DeletedItem {
         let place = self.place_of(dot);
         place.map_or(DeletedItem::Nothing, DeletedItem::Moved)
@@ -230,7 +231,8 @@ impl ListBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// Returns the moves of the elements that would disappear if the dots in `cells` were removed.
+    /// Finds the elements that would disappear if the dots in `cells` were removed, and returns the dots of those elements'
+    /// move operations.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let elements = self.cells.made_by(cells, &self.again);
         let gone = elements.filter(|&element| self.kept_kind(element).is_none());
@@ -302,7 +304,8 @@ impl ListBody {
         patches
     }
 
-    /// Indexes the new moves and restores in `items`, and returns the elements whose visibility must be recomputed.
+    /// Adds the new moves and restores in `items` to the list's indexes. Returns the elements whose visibility must be
+    /// recomputed.
     fn learn(&mut self, items: &RunItems<Cells>, wanted: &[Dot], seen: &VersionVector) -> Vec<Dot> {
         // Fast path: most lists have no moves, no restores and no nested containers with live content.
         let is_new = items.links().all(|run| !seen.contains(run.dots.start));
@@ -397,7 +400,7 @@ impl ListBody {
             self.inside.remove(place);
         }
         let mut patches = Vec::new();
-        // A live element is visible regardless of its content.
+        // Nested content affects only the visibility of a deleted element. A live element is always visible.
         if !self.is_alive(element) {
             self.settle(element, &mut patches);
         }

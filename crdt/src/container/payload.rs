@@ -56,8 +56,8 @@ impl DeltaPayload {
         plain(self.bodies.iter().map(|(_, items)| items))
     }
 
-    /// Returns the elements that each list must contain for the merge, at least as tombstones, by container index.
-    /// These are the restored elements and those whose containers have live content.
+    /// Returns, by container index, the list elements that the receiver needs for the merge, at least as tombstones. It needs
+    /// each element that the delta restores, and each element whose nested container has live content in the delta.
     pub(crate) fn wanted(&self) -> BTreeMap<u32, Vec<Dot>> {
         let mut wanted: BTreeMap<u32, Vec<Dot>> = BTreeMap::new();
         for (number, items) in &self.bodies {
@@ -308,7 +308,7 @@ impl BodyPayload {
         }
     }
 
-    /// Adds the tombstones that the given elements depend on.
+    /// Adds the tombstones that a receiver at version `from` needs to position the elements `dots` in the Fugue tree.
     pub(crate) fn add_tombstones(&mut self, body: &Body, dots: &[Dot], from: &VersionVector) {
         fn add<C: Content>(runs: &mut RunItems<C>, tombstones: Vec<RunItem<C>>) {
             runs.change(|runs| {

@@ -36,7 +36,7 @@ pub(crate) enum RunsView<'a, C: Content> {
     /// Several runs with their live content.
     Many(&'a RunStructure, &'a C),
     Dense(&'a PackedRuns, &'a C),
-    /// A whole sequence from the document, with an interval that includes all its dots.
+    /// A whole sequence borrowed from the document, and a version interval that includes all its dots.
     Stored(&'a Sequence<C>, Interval<'a>),
 }
 
@@ -167,8 +167,8 @@ impl<'a> From<&'a BodyPayload> for PayloadView<'a> {
 }
 
 impl Body {
-    /// Whether all dots of the container are known to lie in `interval`. Only maps and packed short texts are checked,
-    /// because documents with many containers consist mostly of those.
+    /// Whether all dots of the container are known to lie in `interval`. This is checked only for maps and for short texts in
+    /// packed form, which are the most common containers in documents that have many.
     pub(crate) fn is_in(&self, interval: Interval<'_>) -> bool {
         match self {
             Self::Map(map) => map.values.is_in(interval) && map.children.is_in(interval),
@@ -220,7 +220,7 @@ pub(crate) enum EntriesView<'a, K, V> {
     Items(&'a [MapItem<K, V>]),
     /// A whole map.
     Stored(&'a LwwMap<K, V>),
-    /// A range of a map.
+    /// The entries of one key range of a map.
     Listed(&'a [EntryRef<'a, K, V>]),
 }
 

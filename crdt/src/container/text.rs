@@ -80,8 +80,8 @@ pub(crate) struct TextBody {
     pub(crate) marks: LwwMap<MarkSpan, Value>,
     /// The marks, indexed by anchor character.
     anchored: AnchorIndex,
-    /// The sequence number of the last locally typed character. While the cached insertion cursor after it is valid, no
-    /// mark ends among the following tombstones, so typing can use the fast path.
+    /// The sequence number of the last locally typed character. Typing directly after that character can take the fast path
+    /// while the cached insertion cursor is valid, because no mark ends at a tombstone there.
     typed: u64,
 }
 
@@ -118,8 +118,8 @@ impl TextBody {
         self.anchored.is_empty().then_some(&mut self.chars)
     }
 
-    /// Replaces a range and returns its start and length. Text typed at the end of a non-growing
-    /// mark goes outside it, even next to tombstones.
+    /// Replaces a range and returns its start and length. Text typed at the end of a mark that does not expand, such as a
+    /// link, is placed outside that mark, even if there are tombstones at that position.
     pub(crate) fn replace(
         &mut self,
         unit: Unit,
@@ -178,7 +178,7 @@ impl TextBody {
         (left, right)
     }
 
-    /// Returns the tombstones that anchor marks between `left` and the next visible character, in order.
+    /// Looks at the tombstones between `left` and the next visible character. Returns those that anchor a mark, in order.
     fn anchored_in_gap(&self, left: Option<Dot>) -> Vec<Dot> {
         let runs = self.chars.gap_after(left);
         runs.flat_map(|run| self.anchored.within(run)).collect()
@@ -191,7 +191,7 @@ impl TextBody {
         marks.filter_map(|mark| self.marks.key_of(mark))
     }
 
-    /// Returns the marks that are empty after a deletion at `offset`.
+    /// Returns the formatting marks that no longer cover any character after a deletion at `offset`.
     fn empty_marks(&self, offset: usize) -> BTreeSet<MarkSpan> {
         if self.anchored.is_empty() {
             return BTreeSet::new();
@@ -297,7 +297,7 @@ impl TextBody {
 
     /// Compares two anchors in document order, including tombstones.
     fn compare(&self, a: Anchor, b: Anchor) -> Ordering {
-        // Equal anchors are common: all marks that grow at the end of the text share one.
+        // Equal anchors are common: all expanding marks that reach the end of the text have the same end anchor.
         if a == b {
             return Ordering::Equal;
         }
@@ -370,7 +370,7 @@ impl TextBody {
             let Some((start, end)) = ends.filter(|_| count < REACH_MAX) else {
                 return Some(self.whole());
             };
-            // An empty mark may end before it starts.
+            // If all characters of a mark are deleted, its end can precede its start.
             let (from, to): (Extent, Extent) = reach.unwrap_or((start, start));
             reach = Some((from.min(start.min(end)), to.max(start.max(end))));
         }

@@ -122,8 +122,8 @@ impl TreeBody {
         Ok(())
     }
 
-    /// Whether undo may reinsert the move `place`. A move into the node's own subtree is allowed only if the
-    /// cycle contains an older move, which then loses.
+    /// Whether undo may reinsert the move operation `place`. Moving a node into its own subtree forms a cycle. That is
+    /// allowed only if the cycle contains an older move, because the older move is then the one that is skipped.
     pub(crate) fn may_put(&self, node: Dot, place: &MoveOp) -> bool {
         let shape = self.shape();
         if !shape.is_within(place.under, node) {
@@ -159,8 +159,8 @@ impl TreeBody {
         let own = own.and_then(|node| siblings.iter().position(|&sibling| sibling == node));
         let len = siblings.len() - usize::from(own.is_some());
         let Some(before) = index.checked_sub(1) else {
-            // In the sequence that orders siblings, an only child goes right after its parent. Any other first child
-            // goes at the start.
+            // All nodes share one sequence, which orders siblings. Insert a node without siblings right after its parent.
+            // Insert a node that precedes existing siblings at the start of the sequence.
             return Ok(under
                 .filter(|_| len == 0)
                 .and_then(|under| shape.cell_of(under)));
@@ -191,7 +191,7 @@ impl TreeBody {
         self.made(node).next().is_some()
     }
 
-    /// Iterates over the dots of the live operations that create or restore a node. The last one wins.
+    /// Iterates over the dots of the live operations that create or restore a node. The last dot takes precedence.
     fn made(&self, node: Dot) -> impl Iterator<Item = Dot> + '_ {
         let first = matches!(self.cell(node), Some(Cell::Node { .. }));
         first.then_some(node).into_iter().chain(self.again.of(node))
@@ -227,7 +227,8 @@ impl TreeBody {
         cells.dots().filter(counts).collect()
     }
 
-    /// Returns the moves of the nodes that would disappear if the dots in `cells` were removed.
+    /// Finds the nodes that would disappear if the dots in `cells` were removed, and returns the dots of those nodes' move
+    /// operations.
     pub(crate) fn places_with(&self, cells: &DotSet) -> DotSet {
         let nodes = self.cells.made_by(cells, &self.again);
         let gone = nodes.filter(|node| !self.inside.contains(node));
@@ -307,8 +308,8 @@ impl TreeBody {
         touched
     }
 
-    /// Records whether a node's data map has live content. Returns the node if it is deleted, because its
-    /// visibility then depends on that content.
+    /// Records whether a node's data map has live content, which keeps a deleted node visible. If the node is deleted,
+    /// returns it as changed.
     pub(crate) fn keep(&mut self, node: Dot, lives: bool) -> Option<Touched<Dot>> {
         if lives {
             self.inside.insert(node);

@@ -42,8 +42,8 @@ impl Doc {
             let (start, len) = (Dot::new(replica, seen + 1), last - seen);
             let removals = self.inner.removals();
             removals.each_of(DotRun { start, len }, &mut |by, _, old| {
-                // A move also logs older dots as removed. Those dots are the element's earlier moves, so a move is
-                // not a restoration.
+                // Both a restore and a move log older dots as removed. For a move, those dots are the element's earlier moves
+                // and not its old ID, so skip moves.
                 let is_element = |cells: &Sequence<Cells>| {
                     let cell = cells.cell(by);
                     cell.is_some_and(|cell| cell.place().is_none())

@@ -86,8 +86,8 @@ impl Doc {
         }
     }
 
-    /// Reports items that existed at `since` and were later overwritten and then deleted. The deletion itself lists
-    /// only the newer dot.
+    /// Reports items that existed at `since`, were then overwritten, and were finally deleted. They need a separate pass,
+    /// because the deletion's removal record lists only the dot of the overwriting value.
     fn gone_after_writes<'a>(
         &self,
         removals: impl Iterator<Item = (&'a Dot, &'a Removal)>,
@@ -240,8 +240,8 @@ impl DocState {
             for (dot, id, what) in self.recent_deletes.of(run) {
                 event.insert(dot);
                 if let DeletedItem::Moved(start) = *what {
-                    // The deleted element had been moved to the position `start`. If that move existed at `since`,
-                    // the removal of the move reports the deletion, so skip it here.
+                    // The deleted element had been moved, and `start` is the dot of that move. If the move already existed at
+                    // `since`, its own removal is reported as the deletion. Report the deletion here only for a newer move.
                     let list = NodeRef::at_id(self, Some(id)).as_list();
                     if !since.contains(start) && list.index_of(dot).is_none() {
                         let gone = self.gone_elements(id, DotRun { start, len: 1 }, by, minute);

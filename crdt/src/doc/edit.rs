@@ -212,7 +212,8 @@ impl<'a> Edit<'a> {
         }
     }
 
-    /// Ends an edit that erased content. Also erases the earlier dots that the erased dots overwrote or restored.
+    /// Ends an edit that erased content. Extends each erasure to older versions of that content: overwritten values, and the
+    /// original dots of content that undo restored.
     #[cold]
     fn close_erasing(&mut self) {
         let own = self.inner.replica();
@@ -343,7 +344,8 @@ impl NodeEdit<'_> {
         Ok(result.expect("a successful write sets the result"))
     }
 
-    /// Whether a write can take the fast path: it needs no change events, no undo record and no check of ancestor containers.
+    /// Whether a write can take the fast path. It can if it needs no change events, no undo record and no check of its
+    /// ancestors.
     #[inline(always)]
     pub(super) fn is_plain(&self) -> bool {
         self.state.containers.is_ready(self.at)
@@ -405,8 +407,8 @@ impl NodeEdit<'_> {
             for (parent, segment) in unmarked {
                 marks.extend(self.mark(parent, segment).map(RecordedWrite::from));
             }
-            // Cache the container as writable only if it has content. Emptying it may have hidden a deleted
-            // ancestor that stayed visible only because of that content.
+            // Cache the container as writable only if it has content. A deleted ancestor stays visible only while it has live
+            // content, so emptying this container may have hidden that ancestor.
             if self.state.containers.has_live_dots(self.at) {
                 self.state.containers.set_ready(self.at);
             }

@@ -417,7 +417,7 @@ mod tests {
         }
     }
 
-    /// Makes an edit, usually in the first text.
+    /// Makes the edit that the code `what` selects. Most codes edit the root text `t`.
     fn write(edit: &mut Edit<'_>, (what, at, len): (u8, usize, usize)) {
         let name = if what % 24 == 15 { "u" } else { "t" };
         let mut text = edit.text(name);
@@ -631,8 +631,8 @@ mod tests {
         for doc in &mut docs {
             doc.merge(&start).unwrap();
         }
-        // A delta omits the dependencies that its author's previous delta listed. On a repeated turn, it therefore
-        // names another replica only if it overwrites that replica's value.
+        // Replica 1 writes twice in a row to cover deltas with few dependencies. A delta omits those that its author's
+        // previous delta listed, so in the second round it references another replica only to overwrite that replica's value.
         let turns = [1, 1, 0]
             .into_iter()
             .flat_map(|who| changes.map(|change| (who, change)));
@@ -749,7 +749,7 @@ mod tests {
         }
     }
 
-    /// When replicas create the same container concurrently, all of their deltas except the first to arrive merge
+    /// When several replicas create the same container concurrently, every such delta except the first to arrive must merge
     /// on the fast path.
     #[test]
     fn creating_a_container_takes_the_fast_path() {

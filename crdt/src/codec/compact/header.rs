@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn stripping_and_restoring_header_preserves_corrupt_deltas() {
+    fn corrupt_delta_is_unchanged_by_stripping_and_restoring_its_header() {
         for step in compact_deltas() {
             for (at, bit) in (0..step.len()).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
                 let mut bytes = step.clone();

@@ -33,8 +33,8 @@ pub(crate) struct RemovalBuffer {
 }
 
 impl<'a, 'r> Keystroke<'a, 'r> {
-    /// Reads a keystroke that directly follows `version`, by a replica that `version` already includes.
-    /// [`Delta::decode`](crate::Delta::decode) accepts every input that this accepts, with the same result.
+    /// Reads a keystroke if it is its author's next change after `version`, and `version` already has a change by that
+    /// author. [`Delta::decode`](crate::Delta::decode) accepts every input that this accepts, with the same result.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(crate) fn read(
         bytes: &'a [u8],
@@ -221,7 +221,8 @@ struct KeystrokeContext<'a> {
     seen: Dot,
     /// The encoded dependency list.
     others: &'a [u8],
-    /// A bit for each replica in the dependency list that is not used yet. A delta with an unused entry is not canonical.
+    /// One bit per replica in the dependency list, set until the delta uses that entry. A delta with an unused entry is not
+    /// canonical.
     unused: u64,
 }
 
@@ -333,7 +334,7 @@ impl<'a> HeaderWriter<'a> {
     #[inline(always)]
     fn signed(bytes: &'a mut [u8; KEYSTROKE_BYTES], seen: Dot, minute: Minute) -> Option<Self> {
         let minute = minute.get().checked_sub(EPOCH)?;
-        // A replica's first change needs the `FIRST` layout, which this encoder does not write.
+        // A replica's first change must set the `FIRST` flag and use its layout, which this encoder does not support.
         if minute >= MINUTES || seen.seq == 0 {
             return None;
         }
@@ -379,7 +380,7 @@ mod tests {
     use crate::Delta;
 
     #[test]
-    fn keystroke_encoder_round_trips_large_numbers_or_writes_nothing() {
+    fn keystroke_with_large_numbers_either_round_trips_or_is_not_encoded() {
         let (own, minute) = (
             ReplicaId::new(0x0123_4567_89ab_cdef),
             Minute::new(EPOCH + 9),

@@ -410,7 +410,7 @@ fn read_path(
             parent: table.len() as u32,
             segment: PathSegment { key, kind },
         };
-        // A path of one root container needs no order check.
+        // A path that consists of one root container is always valid, so skip `OrderCheck`.
         if is_last && table.is_empty() && matches!(place.segment.key, Key::Name(_)) {
             return Ok((vec![place], made));
         }

@@ -56,7 +56,7 @@ impl CodeLengths {
     pub(super) fn each_code(&self, mut each: impl FnMut(u8, u32, usize)) {
         let (mut all, mut lens) = ([[0; 256]; 16], [0; 16]);
         for (eighth, some) in (0u8..).zip(self.0.as_chunks::<8>().0) {
-            // In text and in small numbers, most byte values have no code.
+            // Skip eight unused byte values at once. In text and in small numbers, most byte values never occur.
             if *some == [0; 8] {
                 continue;
             }
@@ -152,7 +152,8 @@ pub(super) fn bits_min(counts: &[u32; 256]) -> usize {
         squares += count * count;
         different += u32::from(count > 0);
     }
-    // The size of a uniform alphabet with the same order-2 entropy, in fixed point. It is at most 256.
+    // `even` is the number of equally likely symbols that would have the same order-2 entropy as the input. It is a
+    // fixed-point number of at most 256.
     let even = (u64::from(all * all) << FRACTION).checked_div(squares.into());
     let eighths = even.map_or(0, |even| u128::from(even).pow(8).ilog2() - 8 * FRACTION);
     (all * eighths / 8 + 4 * different) as usize
@@ -196,8 +197,8 @@ fn lengths(leaves: &[u32]) -> [usize; BITS as usize + 1] {
         }
         made[new] = both;
     }
-    // Going top-down, each inner node splits one code into two longer ones. A node beyond the length limit
-    // splits the longest code that can still grow instead.
+    // Walk the Huffman tree from the root. Each inner node replaces one code with two codes that are one bit longer. If that
+    // would exceed the length limit, split the longest code that is still below the limit instead.
     let (mut lengths, mut depths) = ([0; BITS as usize + 1], [0u8; 256]);
     lengths[0] = 1;
     for node in (0..nodes).rev() {
@@ -274,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn uniform_bytes_need_eight_bits_each() {
+    fn equally_frequent_bytes_need_eight_bits_each() {
         assert_eq!(bits_min(&[0; 256]), 0);
         assert_eq!(bits_min(&[64; 256]), 8 * COUNT_MAX + 4 * 256);
     }

@@ -9,13 +9,14 @@ const BLOCK_BYTES: usize = 16 << 10;
 
 const _: () = assert!(BLOCK_BYTES <= code_lengths::COUNT_MAX);
 
-/// The contexts that have their own code table. A context is the high bits of the two previous bytes, with
-/// the nearer one lowest. This separates the continuation bytes of varints and UTF-8 from other bytes.
+/// The contexts that have their own code table. A byte's context has two bits: bit 0 is the top bit of the previous byte, and
+/// bit 1 is the top bit of the byte before that. This gives the continuation bytes of varints and UTF-8 separate tables.
 const KINDS: [usize; 3] = [0b00, 0b01, 0b11];
 
 const KINDS_END: usize = 4;
 
-/// The context (high bits of the two previous bytes) after the end of a multi-byte varint. It shares the table of context 0.
+/// The context (the top bits of the two previous bytes) that follows a multi-byte varint. It uses the code table of context
+/// 0.
 const AFTER_END: usize = 0b10;
 
 /// The number of independent bit streams in a block. Decoding interleaves them, because within a stream each
@@ -63,10 +64,10 @@ pub(super) fn read(
     Ok(out)
 }
 
-/// A table indexed by context kind (high bits) and byte (low bits).
+/// One row of 256 entries per Huffman code table. An index is `table * 256 + byte`.
 type SymbolTable<T> = [T; KINDS_END * 256];
 
-/// Returns the table offset of the context that follows the symbol at index `place`.
+/// Given the `SymbolTable` index `place` of one byte, returns the offset of the code table to use for the next byte.
 #[inline]
 fn row_after(place: usize) -> usize {
     (place << 1) & ((KINDS_END - 1) << 8)
@@ -242,7 +243,7 @@ fn decode(
     Ok(())
 }
 
-/// The decoding table, indexed by context kind and the next input bits.
+/// The Huffman decoding tables. An index consists of the table number and the next [`BITS`] input bits.
 type Codes = [Code; KINDS_END * WHOLE];
 
 /// A decoding table entry. From the lowest bit up, it packs the code length, the decoded byte and, at bit [`AFTER`],

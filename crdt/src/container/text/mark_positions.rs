@@ -13,7 +13,7 @@ type MarkRange = ((usize, usize), MarkSpan);
 #[derive(Clone, Default, Debug)]
 pub(crate) struct MarkPositions {
     parts: Vec<MarkGroup>,
-    /// The number of merges since the last query.
+    /// The number of merges since these cached positions were last read.
     pub(crate) unused_for: u32,
 }
 
@@ -22,7 +22,8 @@ pub(crate) struct MarkPositions {
 struct MarkGroup {
     /// A range that contains all marks of the group.
     bounds: (usize, usize),
-    /// An offset not yet added (with wrapping) to the ranges in `marks`. It lets an edit before the group shift it in O(1).
+    /// A pending offset that applies to every range in `marks`, with wrapping addition. It lets an edit earlier in the text
+    /// shift the whole group in O(1).
     further: usize,
     marks: Vec<MarkRange>,
 }
@@ -34,7 +35,7 @@ impl MarkGroup {
     fn new(marks: Vec<MarkRange>) -> Self {
         let mut bounds = (usize::MAX, 0);
         for &((start, end), _) in &marks {
-            // An empty mark may end before it starts.
+            // If all characters of a mark are deleted, its end can precede its start.
             bounds = (start.min(end).min(bounds.0), start.max(end).max(bounds.1));
         }
         Self {
@@ -184,7 +185,8 @@ impl TextBody {
         inserted: usize,
     ) {
         let gone = at + deleted;
-        // Cache the last resolved anchor, because all marks that grow at the end of the text share one.
+        // Cache the last resolved anchor. It often repeats, because all expanding marks that reach the end of the text have
+        // the same end anchor.
         let mut last: Option<(Anchor, usize)> = None;
         let mut place = |old: &mut usize, anchor: Anchor| {
             if *old > gone {
@@ -214,7 +216,8 @@ impl TextBody {
             }
             *part = MarkGroup::new(std::mem::take(&mut part.marks));
         }
-        // A deletion may have removed empty marks, at the edit or at either end of the text.
+        // A deletion also removes marks that no longer cover any character. Such marks lie at the edit or at either end of
+        // the text, so check only the groups there.
         let ends = [at, at + inserted, 0, len];
         let parts = places.parts.iter_mut().filter(|part| {
             let is_near = |&end: &usize| part.is_near((end, end));

@@ -73,7 +73,8 @@ impl TextBody {
             self.anchored.insert(&span, by);
             self.drop_marks(covered, by, change);
         } else if !covered.is_empty() {
-            // Every overlapping mark is fully covered. Removing them is enough, so no null mark is written.
+            // The range being unformatted fully covers every overlapping mark. Removing those marks is enough, so no mark
+            // with a null value is needed to override them.
             let by = change.dot();
             self.drop_marks(covered, by, change);
         }
@@ -269,7 +270,7 @@ impl AnchorIndex {
             .filter(move |&at| last.replace(at) != Some(at))
     }
 
-    /// Iterates over all pairs in order.
+    /// Iterates over all (anchor character, mark) pairs in sorted order.
     #[cfg(any(test, debug_assertions))]
     pub(in crate::container) fn iter(&self) -> impl Iterator<Item = (Option<Dot>, Dot)> + '_ {
         self.ends.iter().copied()

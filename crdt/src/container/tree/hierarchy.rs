@@ -23,7 +23,7 @@ const LINEAR_SCAN_MAX: usize = if cfg!(debug_assertions) { 2 } else { 32 };
 pub(crate) struct Hierarchy {
     spots: BTreeMap<Dot, NodePosition>,
     children: BTreeMap<Option<Dot>, ChildList>,
-    /// The nodes on a cycle that a skipped move would have closed, and their ancestors. Moving one of them
+    /// A move that would form a cycle is skipped. These are the nodes on such cycles, and their ancestors. Moving one of them
     /// may change which move is skipped. Moving any other node cannot, because it leaves those cycles intact.
     contested: BTreeSet<Dot>,
     /// Maps each orphan to its deleted parent. An orphan is at the top level until that parent is restored.
@@ -178,7 +178,8 @@ impl TreeBody {
                 continue;
             }
             let under = shape.under(node, under);
-            // The node has no parent yet, so it is the root of all its descendants.
+            // Skip an edge that would form a cycle. `node` has no parent yet, so it is the union-find root of all its
+            // descendants.
             if under.is_some_and(|under| roots.of(under) == node) {
                 refused.push(under);
                 continue;
@@ -274,8 +275,8 @@ impl TreeBody {
         true
     }
 
-    /// Returns the sibling index at which the operation with dot `cell` positions `node`, whether or not the node is
-    /// already there. The search starts at `guess`. O(log² n).
+    /// Returns the index that `node` should have among its siblings, given the dot `cell` of the operation that positions it.
+    /// The node may already be among the siblings. The search starts at `guess`. O(log² n).
     fn index_of(
         &self,
         shape: &Hierarchy,

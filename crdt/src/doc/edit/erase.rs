@@ -162,8 +162,8 @@ impl NodeEdit<'_> {
 }
 
 impl MapEdit<'_> {
-    /// Erases a key like [`Edit::erase`], and returns whether there was anything to erase. A
-    /// journal that holds the key's last value also drops its earlier values.
+    /// Erases a key like [`Edit::erase`], and returns whether there was anything to erase. If a [`Journal`](crate::Journal)
+    /// holds the key's last value, it also drops the key's earlier values.
     ///
     /// # Errors
     /// See [`Self::set`].
@@ -203,8 +203,8 @@ impl ListEdit<'_> {
         known.extend(&self.0.known_at(gap.dots().map(Key::from)));
         known.extend(&gap);
         let mut known = known.difference(self.0.state.erased_dots());
-        // Erase the requested elements even if their IDs are already erased, which is possible for an element that
-        // was restored.
+        // Erase the requested elements even if their IDs are already marked as erased. A restored element keeps its original
+        // ID, which an earlier erasure may cover.
         known.extend(&elements.into_iter().collect());
         self.0.erased(first, known)?;
         Ok(())

@@ -72,7 +72,7 @@ impl Edit<'_> {
         done.then_some(RecordedWrite { parts })
     }
 
-    /// Whether the write removed only map entries of child containers, and those containers are currently visible.
+    /// Whether the write removed only map entries that link child containers, and those containers are currently visible.
     pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
         let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
             return false;
@@ -303,7 +303,8 @@ pub(super) fn back(
     }
 }
 
-/// Reinserts removed map entries, except those that were already restored or whose key was written again after a deletion.
+/// Reinserts removed map entries. Skips an entry if it was already restored, or if its key was deleted and then written
+/// again.
 fn reinsert_entries(
     map: &mut MapBody,
     entries: &[RemovedEntry],
@@ -317,8 +318,8 @@ fn reinsert_entries(
     }
     let mut keys = BTreeSet::new();
     for (key, entries) in by_key {
-        // Undoing a write replaces it and leaves concurrent values alone. Undoing a deletion restores the
-        // entry only if the key has not been written since.
+        // Undoing an overwrite brings back the previous value and leaves concurrent values alone. Undoing a deletion brings
+        // back the value only if the key has not been written since.
         let beside = entries.iter().flat_map(|entry| &entry.beside);
         let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
         let is_new = |dot: Dot| !beside.contains(&dot);
@@ -428,7 +429,8 @@ fn reinsert_marks(
         let renamed = |anchor: Anchor| {
             let at = anchor.at.map(|dot| names.now(dot));
             let now = Anchor { at, ..anchor };
-            // Keep the original anchor if the character's restored copy was deleted again and lies at a different position.
+            // If undo restored the anchor's character, use the restored copy. The exception is a copy that was deleted again
+            // and lies at a different offset: then keep the original anchor.
             let visibility = at.and_then(|dot| text.chars.visibility_of(dot));
             let is_gone = visibility.is_some_and(|visibility| !visibility.is_alive());
             let old = text.resolve(anchor).filter(|_| is_gone);
@@ -461,7 +463,8 @@ fn reinsert_marks(
 
 /// Decides whether undo may move a list element or tree node back to its previous position.
 struct Moves {
-    /// The moves that existed right after the write being undone. Undo must not override any other move, because it is newer.
+    /// The moves that existed right after the write that is being undone. Any other move is newer, and undo must not override
+    /// it.
     known: DotSet,
     /// Whether an element that is currently hidden may be moved too. Such an element reappears when undo restores its content.
     of_gone: bool,

@@ -188,8 +188,8 @@ impl NodeEdit<'_> {
         if is_seen(self) {
             return;
         }
-        // Another container at the key still wins, because its entry has a timestamp from a fast clock. Rewrite the
-        // entries of all containers at the key, the wanted one last.
+        // Another container at the key is still the visible one, because a replica whose clock runs ahead wrote its map
+        // entry. Rewrite the entries of all containers at the key, and write the wanted one last so that it wins.
         let marked = others.into_iter().filter(|segment| self.now().has(segment));
         let marked: Vec<PathSegment> = marked.collect();
         for segment in marked.into_iter().chain(wanted) {
@@ -285,7 +285,8 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Returns the ranges in which the marks differ from `then`, with their earlier values.
+    /// Returns the ranges whose formatting marks differ from those in the earlier text `then`, each with the mark's earlier
+    /// value.
     fn unlike(&self, then: &TextBody) -> MarkDiff {
         let (was, is) = (then.segments(), text(self).segments());
         let mut differences = MarkDiff::new();
@@ -432,8 +433,10 @@ impl NodeEdit<'_> {
         element.map(kind_of) == Some(kind)
     }
 
-    /// Whether the element still exists and can be reverted in place. A deleted element that is visible only
-    /// because it has live content must already be equal, because changing that content could hide it.
+    /// Whether the element still exists and can be reverted in place.
+    ///
+    /// A deleted element stays visible while it has live content, so reverting that content could hide it. Such an element
+    /// qualifies only if its content already equals the earlier content.
     fn is_same(&self, then: PastContainer<'_>, element: Dot, kind: Option<Kind>) -> bool {
         let Some(now) = list(self.now()) else {
             return false;
@@ -594,9 +597,10 @@ impl NodeEdit<'_> {
         }
     }
 
-    /// Returns the nodes of the old tree that still exist, each mapped to itself. A deleted node that is visible
-    /// only because it has live data counts only if it was in that state in the old tree too, with equal data.
-    /// Changing its data could hide it.
+    /// Returns the nodes of the old tree that still exist, each mapped to itself.
+    ///
+    /// A deleted node stays visible while it has live data, so reverting that data could hide it. Such a node is included
+    /// only if it was also deleted but visible in the old tree, with equal data.
     fn names_now(&self, then: PastContainer<'_>, was: &TreeBody) -> NodeAliases {
         let now = tree(self.now()).expect("the container is a tree");
         let same = |node: Dot| {
@@ -689,7 +693,8 @@ impl NodeEdit<'_> {
             .collect()
     }
 
-    /// Returns the index of the child `next`, or the number of children for `None`, ignoring `node`.
+    /// Returns the index of `next` among the children of `under`, or the number of children if `next` is `None`. The child
+    /// `node` is not counted.
     fn index_before(&self, next: Option<Dot>, under: Option<Dot>, node: Option<Dot>) -> usize {
         let others = self.shape().children(under).iter();
         let mut others = others.filter(|&&other| Some(other) != node);
