@@ -284,8 +284,8 @@ impl Journal {
         dots
     }
 
-    /// Drops old history: all versions before the last recorded version that `before` includes, and their names.
-    /// Returns the number of dropped versions.
+    /// Drops old history. The latest recorded version that is covered by `before` becomes the new base. All earlier versions
+    /// and their names are dropped. Returns the number of dropped versions.
     ///
     /// # Errors
     /// [`JournalError::Merge`] if the journal is inconsistent.
@@ -340,7 +340,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Decodes all recorded deltas and fills in their implicit container paths. `tip` is the state after the last one.
+    /// Decodes all recorded deltas, and adds the container path to those that were encoded without one. `tip` is the document
+    /// after the last delta.
     fn with_explicit_path(&self, tip: &Doc) -> Result<Vec<Delta>, MergeError> {
         let mut deltas = Vec::with_capacity(self.entries.len() + 1);
         for entry in std::iter::once(&self.base).chain(&self.entries) {

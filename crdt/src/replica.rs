@@ -1,4 +1,4 @@
-//! The general paths for committing, exporting and merging deltas, for any dot store.
+//! Commits, exports and merges deltas for any `DotStore`. This is the general code that the fast paths fall back to.
 
 mod delta;
 
@@ -43,7 +43,8 @@ pub struct Replicated<S> {
     change: Change,
 }
 
-/// The sequence numbers that must remain below the limit for an edit to start: an upper bound on the dots of one edit.
+/// An upper bound on the number of dots that one edit uses. An edit may start only if this many sequence numbers remain below
+/// `SEQ_MAX`.
 const SEQ_ROOM: u64 = 1 << 40;
 
 impl<S: DotStore> Replicated<S> {
@@ -155,7 +156,8 @@ impl<S: DotStore> Replicated<S> {
         self.trim();
     }
 
-    /// If the edit made a change, moves `late` into `news`: the change depends on all remote changes merged before it.
+    /// If the edit made a change, that change depends on all remote changes merged so far. This moves them from `late`
+    /// (merged after the last local change) to `news` (merged before it).
     #[inline(never)]
     fn imply_late(&mut self) {
         if self.change.last() > self.version.get(self.replica) {
@@ -218,7 +220,7 @@ impl<S: DotStore> Replicated<S> {
         (len > 0).then_some(DotRun { start, len })
     }
 
-    /// Returns the next delta's dependencies, unless remote changes arrived after the last edit.
+    /// Returns the remote changes that the next delta depends on, or `None` if any were merged after the last local change.
     pub(crate) fn news(&self) -> Option<&VersionVector> {
         self.late.is_empty().then_some(&self.news)
     }
@@ -247,7 +249,7 @@ impl<S: DotStore> Replicated<S> {
         self.removals.since(since, &self.version)
     }
 
-    /// Replaces the removal log with the removals of `head`, a delta without payload from a snapshot. Returns
+    /// Restores the removal log from a snapshot. `head` is a delta that has no payload and holds the saved removals. Returns
     /// whether `head` ends at the current version.
     pub(crate) fn recall(&mut self, head: &Delta<S::Items>) -> bool {
         let mut end = head.from.clone();
@@ -361,8 +363,8 @@ impl<S: DotStore> Replicated<S> {
         }
         let mut removed = DotSet::new();
         for run in delta.removals.values().flat_map(|removal| &removal.runs) {
-            // Reject the removal of a dot that is in neither this replica nor the delta. It would discard that
-            // change when it arrives.
+            // Reject a delta that removes a dot which neither this replica nor the delta contains. Otherwise the change with
+            // that dot would be discarded when it arrives.
             let (replica, last) = (run.start.replica, run.start.seq + run.len - 1);
             if last > self.version.get(replica).max(delta.to.get(replica)) {
                 return Err(MergeError::Gap {
@@ -423,7 +425,7 @@ impl<S: DotStore> Replicated<S> {
         self.version.merge(&delta.to);
     }
 
-    /// Logs a delta's removals after `seen`, which defaults to the current version.
+    /// Adds to the removal log the delta's removals that are newer than `seen`, which defaults to the current version.
     fn note_removals(&mut self, delta: &Delta<S::Items>, seen: Option<&VersionVector>) {
         let seen = seen.unwrap_or(&self.version);
         self.removals.extend(&delta.removals, seen);

@@ -97,16 +97,16 @@ pub struct Sequence<C> {
     index: SpanTree<C>,
     /// Maps element IDs to span tree leaves. It is built for lookups by ID, and dropped when it goes unused.
     id_index: LazyIdIndex,
-    /// The offset of the last local insertion minus its sequence number. This hint lets the delta
-    /// encoder find the insertion without `id_index`.
+    /// The offset of the last local insertion minus its sequence number. Adding a recent element's sequence number gives its
+    /// likely offset, so the delta encoder can find the element without `id_index`.
     shift: usize,
-    /// The number of runs inserted locally since an edit last looked up an element by ID. It decides when to drop
-    /// `id_index`, and is also spent as a budget for long tombstone scans.
+    /// The number of runs inserted locally since an edit last looked up an element by ID. `id_index` is dropped when this
+    /// count gets high. Long scans over tombstones use the count as their step budget and reduce it.
     idle: usize,
     /// The number of runs inserted since the parent-to-children index in `runs` was last used.
     unused_for: usize,
-    /// The left neighbour and first element of a series of insertions at one position. It lets
-    /// repeated prepending find its parent without climbing the tree.
+    /// For the latest series of insertions at one position: their left neighbour and the first element inserted. With it,
+    /// repeated prepending finds the Fugue parent without climbing the tree.
     last_insert: Option<Box<(Option<LocalId>, LocalId)>>,
     /// The garbage-collected tombstones that the last merge restored.
     restored: Vec<DotRun>,

@@ -1,4 +1,4 @@
-//! Seeds: deterministic initial content that takes effect once across all replicas.
+//! Seeds: initial content that every replica may write, but that appears only once in the merged document.
 
 use super::edit::Edit;
 use super::Doc;
@@ -40,8 +40,8 @@ impl Doc {
         })
     }
 
-    /// Like [`Self::seed`], for bindings that cannot hold an [`Edit`]. `fill` receives an empty
-    /// document, edits it at time 0 without committing, and returns it.
+    /// Like [`Self::seed`], for language bindings that cannot hold a borrowed [`Edit`]. `fill` receives an empty document,
+    /// edits it at time 0 without committing, and returns it.
     ///
     /// # Errors
     /// See [`Self::seed`].
@@ -82,10 +82,11 @@ fn hash(bytes: &[u8]) -> u64 {
     mix(bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold))
 }
 
-/// The mask of the replica ID bits that are a hash of the seed's name. The low 32 bits are a hash of its content.
+/// A seed's replica ID has a hash of the seed's name in its high 32 bits and a hash of its content in the low 32 bits. This
+/// mask selects the name hash.
 ///
-/// Ordinary replica IDs are random. Even with 32,768 replicas, one of them matches a given seed's name bits in only
-/// about 1 of 130,000 documents.
+/// Ordinary replica IDs are random, so they rarely match a given name hash: in about 1 of 130,000 documents that have 32,768
+/// replicas each.
 const NAME_HALF: u64 = 0xffff_ffff_0000_0000;
 
 /// An error from [`Doc::seed`]. The document is unchanged.

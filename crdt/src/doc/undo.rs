@@ -115,13 +115,13 @@ pub struct UndoManager {
     redo: Vec<UndoStep>,
     names: Aliases,
     data: Vec<u8>,
-    /// The erased dots known to this manager, including their IDs from before or after a restoration.
+    /// The erased dots known to this manager. For content that undo restored, this can include both the old and the new dot.
     erased: DotSet,
     /// The version up to which `erased` is complete.
     erased_by: VersionVector,
     /// The time of the last recorded change, or `None` if the next change must start a new undo step.
     open: Option<u64>,
-    /// Maps the dot of a map value to the index of the write that set it in the last step.
+    /// For each map value written in the latest undo step: its dot, and the index of that write within the step.
     setters: BTreeMap<Dot, usize>,
 }
 
@@ -214,8 +214,8 @@ impl UndoManager {
         steps.for_each(|step| step.forget(&self.erased));
     }
 
-    /// Adds the document's new erasures to `self.erased`. If an erased dot was restored under a new dot, that dot
-    /// counts as erased too, unless it is still live.
+    /// Adds the document's new erasures to `self.erased`. If undo restored erased content under a new dot, the new dot also
+    /// counts as erased, unless it is still live.
     pub(crate) fn learn_erased(&mut self, doc: &Doc) {
         if !doc.has_erasures() {
             return;
@@ -305,8 +305,8 @@ impl UndoManager {
         let mut data = None;
         while let Some(mut step) = steps(self).0.pop() {
             step.forget(&self.erased);
-            // Track whether undoing the step has a visible effect. If another replica overwrote the write, undo may
-            // only remove the map entry of a container that stays visible.
+            // Track whether undoing the step has a visible effect. For example, undoing the creation of a container has none
+            // if another replica's writes keep the container visible.
             let (mut writes, mut is_seen) = (Vec::new(), false);
             for write in step.writes.iter().rev() {
                 let was_there = edit.has_marked(write, &self.names);
@@ -354,7 +354,7 @@ impl UndoManager {
     }
 }
 
-/// The number of old-to-new dot mappings in `Aliases` up to which unused ones are never pruned.
+/// Unused old-to-new dot mappings are pruned only if `Aliases` holds more than this many mappings.
 const ALIASES_PRUNE_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
 /// Maps each restored dot to the dot that replaced it.
@@ -367,7 +367,8 @@ pub(crate) struct Aliases {
     news: Vec<(Dot, DotRun)>,
     /// The version up to which restorations were read from the document's removal log.
     pub(super) seen: VersionVector,
-    /// The number of mappings after the last pruning or full read of the removal log. `are_many` measures growth against it.
+    /// The number of mappings after the last pruning or full read of the removal log. The next pruning is due when that
+    /// number has more than doubled.
     then: usize,
 }
 
@@ -490,8 +491,8 @@ impl Aliases {
         self.len() > 2 * self.then + ALIASES_PRUNE_MIN
     }
 
-    /// Prunes the table to the list element mappings and the mapping from each of `dots` to its latest replacement.
-    /// Other mappings are read from the removal log again when needed.
+    /// Drops most mappings. Keeps those of list elements, and one from each of `dots` to its latest replacement. Dropped
+    /// mappings are read from the removal log again when needed.
     pub(crate) fn keep(&mut self, dots: &BTreeSet<Dot>) {
         let mut kept = Self::default();
         for &dot in dots {
@@ -518,7 +519,7 @@ mod tests {
 
     /// Dropping one step at a time would shift the whole undo stack on each edit.
     #[test]
-    fn undo_steps_above_depth_limit_are_dropped_in_batches() {
+    fn oldest_undo_steps_are_dropped_in_batches_when_stack_is_full() {
         let mut doc = Doc::new(ReplicaId::new(1));
         let mut undo = UndoManager::new(UndoOptions {
             depth: 10,
@@ -596,7 +597,7 @@ mod tests {
     }
 
     #[test]
-    fn restored_id_mapping_that_forms_a_cycle_is_ignored() {
+    fn cyclic_mapping_from_deleted_to_restored_ids_is_ignored() {
         let dot = |replica| Dot::new(ReplicaId::new(replica), 5);
         let mut names = Aliases::default();
         for (old, new) in [(1, 2), (2, 3), (3, 1), (4, 4)] {

@@ -15,8 +15,9 @@ use crate::util::ordered::BTreeSet;
 #[derive(Debug, Default)]
 pub(super) struct Redaction {
     dots: DotSet,
-    /// The dots of earlier erasures, except elements that still have live content. Concurrent writes inside those
-    /// elements may have been deleted since, and must be removed although no new erasure lists them.
+    /// The dots of earlier erasures, except list elements and tree nodes that still contain live content. A concurrent write
+    /// can keep an erased element visible. Once that write is deleted, it must be removed from the history too, although no
+    /// new erasure lists it.
     earlier: DotSet,
     /// The erased map keys. A kind of `None` covers everything at the key.
     keys: BTreeSet<(Path, String, Option<Kind>)>,
@@ -24,7 +25,7 @@ pub(super) struct Redaction {
     values: BTreeSet<(Path, Value)>,
     /// The dots that are still live. They were written after the erasure or concurrently with it, so they are not removed.
     alive: DotSet,
-    /// The containers that still exist, if only as tombstones.
+    /// The containers that the current document still has, including those that hold only tombstones.
     there: BTreeSet<Path>,
 }
 
@@ -106,8 +107,8 @@ impl Redaction {
         for (number, body) in &mut delta.items.bodies {
             let (path, gone) = (&paths[*number as usize], gone[*number as usize]);
             if gone && !self.there.contains(path) {
-                // No later delta needs this container's tombstones. Empty its payload, so that its key is removed
-                // from the delta too.
+                // No later delta needs this erased container's tombstones. Empty its payload, so that `tidy` also removes its
+                // path, which may contain an erased map key.
                 *body = BodyPayload::none(body.kind());
                 continue;
             }

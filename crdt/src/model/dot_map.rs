@@ -43,14 +43,15 @@ const COUNT_MAX: u64 = (1 << COUNT_BITS) - 1;
 
 const STEP: u32 = if cfg!(debug_assertions) { 5 } else { 14 };
 
-/// The longest run length that an entry stores exactly, without a shift. Small in debug builds, for test coverage.
+/// The longest run that always fits in one entry. Longer lengths are stored with reduced precision, so such a run may need
+/// several entries. Small in debug builds, for test coverage.
 const LEN_MAX: u64 = if cfg!(debug_assertions) {
     32
 } else {
     COUNT_MAX
 };
 
-/// Input that consists of up to this many ascending sequences is merge-sorted. Other input is radix-sorted.
+/// `sort` uses merge sort if its input consists of at most this many already sorted stretches, and radix sort otherwise.
 const PARTS_MAX: usize = 4;
 
 /// A bulk insertion reinserts up to this many existing entries one by one. With more, it sorts them
@@ -74,7 +75,7 @@ impl PackedRun {
         Self(Self::before(start) | PackedDot::from(number) << LEN_BITS | PackedDot::from(len))
     }
 
-    /// Returns a search key that is greater than exactly those entries that start before `dot`.
+    /// Returns a search key for `dot`. An entry is less than the key if and only if it starts before `dot`.
     fn before(dot: PackedDot) -> u128 {
         dot << (u32::BITS + LEN_BITS)
     }
@@ -114,7 +115,7 @@ fn seq(dot: PackedDot) -> u64 {
 }
 
 impl DotMap {
-    /// Builds a map from dots in any order, each with its number.
+    /// Builds a map from (dot, value) pairs in any order.
     pub(crate) fn of(mut dots: Vec<(Dot, u32)>) -> Self {
         dot::sort_dots(&mut dots, |&(dot, _)| dot);
         let mut map = Self::default();
@@ -347,8 +348,8 @@ impl DotMap {
         }
         let skip = (gone.start - whole.start()) as u64;
         let rest = whole.end().saturating_sub(gone.end) as u64;
-        // `room` caches the free dots after the last written entry. It stays valid only if the removal leaves the
-        // entry's end unchanged.
+        // `room` caches the unmapped dots after the last written entry. It stays valid only if this removal trims the start
+        // of a short entry and leaves its end unchanged.
         if skip > 0 || rest == 0 || whole.len() > LEN_MAX {
             self.room = None;
         }
@@ -387,7 +388,7 @@ impl DotMap {
         Some(Self::part_of(*entry, &dots, run)?.1)
     }
 
-    /// Iterates in order over the mapped parts of `run`, each with its number.
+    /// Iterates in order over the parts of `run` that are in the map, each with its value.
     pub(crate) fn parts_in(&self, run: DotRun) -> impl Iterator<Item = (DotRun, u32)> + '_ {
         let dots = self.keys(run);
         let place = self.seek_after(dots.start);
@@ -439,7 +440,7 @@ impl DotMap {
         (len > 0).then_some((DotRun { start, len }, entry.number()))
     }
 
-    /// Iterates in dot order over the runs and their numbers.
+    /// Iterates in dot order over the runs and the values that they map to.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (DotRun, u32)> + '_ {
         let of_replica = |agent| {
             let start = Dot::new(self.agents.replica(agent), 1);

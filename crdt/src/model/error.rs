@@ -79,7 +79,7 @@ pub enum EditError {
     /// [`Edit::keep_values`](crate::Edit::keep_values).
     #[error("the key holds a plain value, not a container; delete it first")]
     ValueThere,
-    /// The element or node, or one that encloses the container, was deleted.
+    /// The list element or tree node was deleted, or the container is inside one that was deleted.
     #[error("the element, tree node or its parent container was deleted")]
     Deleted,
     /// The path uses a name outside a map, or addresses tree node data that is not a map.

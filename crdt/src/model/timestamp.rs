@@ -63,8 +63,8 @@ impl Timestamp {
     }
 }
 
-/// A Unix time in minutes. It dates insertions and deletions, for which a full timestamp would
-/// outweigh the content, and never affects ordering.
+/// A Unix time in minutes, which records when an insertion or deletion happened. A full timestamp would take more space than
+/// the content. This time never affects ordering.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub struct Minute(u32);
 

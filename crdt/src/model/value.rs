@@ -34,7 +34,7 @@ pub enum Value {
 
 /// A map of plain values, sorted by key.
 ///
-/// It is stored as a vector, because a B-tree node would let five bytes of input allocate hundreds.
+/// It is stored as a vector. With a B-tree, decoding a five-byte map would allocate a node of hundreds of bytes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct ValueMap {
     entries: Vec<(String, Value)>,

@@ -297,7 +297,7 @@ mod tests {
 
     /// Without clamping, computing the next sequence number would overflow.
     #[test]
-    fn sequence_numbers_are_clamped_to_the_limit() {
+    fn oversized_sequence_numbers_are_clamped_to_seq_max() {
         let all = (0..3_000).map(|id| (ReplicaId::new(id), u64::MAX));
         let version: VersionVector = all.collect();
         assert_eq!(version.get(ReplicaId::new(1)), limits::SEQ_MAX);

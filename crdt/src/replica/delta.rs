@@ -19,12 +19,13 @@ pub struct Delta<I = DeltaPayload> {
     pub(crate) complete: bool,
 }
 
-/// The lower and upper bound on how many removal records a delta keeps for dots that it both creates and removes.
-/// With those records, the receiver can update a peer at an intermediate version without sending its whole state.
+/// A dot is *transient* if one delta both creates and removes it. These are the lower and upper bound of the limit on a
+/// delta's removal records for transient dots. With those records, the receiver can update a peer at an intermediate version
+/// without sending its whole state.
 const TRANSIENT: (u64, u64) = (4, 128);
 
-/// A delta may keep one removal record for dots that it both creates and removes per this many changes in the
-/// document, within the bounds of `TRANSIENT`.
+/// Limits a delta's removal records for transient dots (created and removed within the delta). The limit is the document's
+/// number of changes divided by this constant, clamped to the bounds in `TRANSIENT`.
 const CHANGES_PER_TRANSIENT: u64 = 128;
 
 impl<I> Delta<I> {

@@ -21,11 +21,11 @@ use cursor::{Finger, InsertCursors, LeafPrefix};
 /// small tests split nodes.
 pub(super) const FANOUT: usize = if cfg!(debug_assertions) { 6 } else { 32 };
 
-/// The maximum number of content elements per leaf. A keystroke shifts half of them on average.
+/// The maximum number of characters or list elements per leaf. On average, an insertion moves half of them in memory.
 const CONTENT_MAX: usize = if cfg!(debug_assertions) { 48 } else { 2_048 };
 
-/// The maximum span capacity of a leaf. Inserting within a span adds two spans before the leaf is
-/// split.
+/// The most spans that a leaf ever holds. An insertion in the middle of a span can add two spans to a full leaf before the
+/// leaf is split.
 const LEAF_CAPACITY: usize = FANOUT + 2;
 
 /// The null index for nodes and leaves.
@@ -487,7 +487,7 @@ impl<C: Content> Leaf<C> {
         self.lead(LeafPrefix::default(), slot).shown
     }
 
-    /// Computes the lengths that precede the span at `slot`, continuing from `from`, the known lengths before an earlier span.
+    /// Returns the total lengths of the spans before `slot`. The sum continues from `from`, the totals for an earlier slot.
     pub(super) fn lead(&self, from: LeafPrefix, slot: usize) -> LeafPrefix {
         let (spans, mut at) = (&self.spans[from.slot..slot], from.at);
         if self.is_even() {

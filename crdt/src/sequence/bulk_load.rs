@@ -73,7 +73,8 @@ struct BuildPlan<'a> {
 struct PlannedRun {
     seq: u64,
     len: u32,
-    /// For each `ChildSlot`, the index of this run's first child. Its children end where those of the next run start.
+    /// For each `ChildSlot` (side of the parent), the index of this run's first child in `BuildPlan::child_runs`. The range
+    /// ends at the next run's first child.
     child_runs: [u32; 3],
     /// The storage offset (in bytes for text) of the run's live content.
     at: u32,
@@ -144,7 +145,8 @@ fn is_continuation(before: &RunHeader, run: &RunHeader) -> bool {
 }
 
 impl<'a> BuildPlan<'a> {
-    /// Returns `None` if a parent is missing or a run is too long.
+    /// Groups the runs by parent in preparation for the traversal. Returns `None` if a parent is missing or a run is too
+    /// long.
     fn new<C: Content>(items: &'a RunTableView<'_, C>) -> Option<Self> {
         let heads = joined(&items.heads);
         let mut agents = Agents::default();
@@ -182,7 +184,8 @@ impl<'a> BuildPlan<'a> {
 
     /// Groups runs by parent, with one pass per `ChildSlot` (side of the parent). Returns `None` if a parent is missing.
     fn attach(&mut self) -> Option<()> {
-        // Most runs are left children, as typing within a text produces those.
+        // Preallocate only for left children. Most runs are left children, because typing in the middle of a text creates
+        // them.
         let mut edges = [Vec::with_capacity(self.heads.len()), Vec::new(), Vec::new()];
         let mut roots = Vec::new();
         for ((run, head), planned) in (0..).zip(&*self.heads).zip(&self.runs) {
@@ -209,7 +212,8 @@ impl<'a> BuildPlan<'a> {
         self.child_runs.extend(roots);
         let end = self.child_runs.len() as u32;
         self.roots = ChildRange { start, end };
-        // Append a sentinel, so that the last run's children in each `ChildSlot` end where those of the next slot begin.
+        // A run's range of children ends where the next run's range starts. Append a sentinel run that provides these ends
+        // for the last run.
         let ends = [1, 2].map(|slot| self.runs.first().map_or(0, |run| run.child_runs[slot]));
         self.runs.push(PlannedRun {
             seq: 0,
@@ -328,14 +332,14 @@ struct Visit {
     run: u32,
     /// The offset of the next element in the run.
     next: u32,
-    /// The unvisited left children (`left`), and the right children that sort before their parent's successor in the
-    /// run (`before`).
+    /// The unvisited children of this run's elements. `left` holds the left children. `before` holds the right children whose
+    /// dot is less than the dot that follows their parent's.
     left: ChildRange,
     before: ChildRange,
-    /// The right children that sort after their parent's successor in the run. They are visited after the whole run,
-    /// starting with the children of the last element.
+    /// The right children whose dot is greater than the dot that follows their parent's. They are visited after all elements
+    /// of this run, starting with the children of its last element.
     after: ChildRange,
-    /// The right children currently being visited after the run. They all have the same parent element.
+    /// The right children of one element that are currently being visited, once all elements of this run have been output.
     group: ChildRange,
     place: PayloadPos,
 }
@@ -384,7 +388,7 @@ impl VisitStack {
     }
 }
 
-/// An in-order traversal and its output.
+/// The state and output of an in-order traversal of the Fugue tree.
 pub(super) struct Traversal<'a, C: Content> {
     items: &'a RunTableView<'a, C>,
     plan: &'a BuildPlan<'a>,

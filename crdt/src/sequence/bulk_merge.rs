@@ -10,10 +10,11 @@ use super::{Patch, Sequence};
 use crate::model::{ReplicaId, VersionVector};
 use crate::util::ordered;
 
-/// The minimum number of incoming runs for a rebuild. Small in debug builds, for test coverage.
+/// A merge rebuilds the whole sequence only if it has at least this many incoming runs. Small in debug builds, for test
+/// coverage.
 const REBUILD_MIN: usize = if cfg!(debug_assertions) { 3 } else { 64 };
 
-/// The number of runs that can be rebuilt in the time it takes to integrate one.
+/// Inserting one run into a sequence takes about as long as processing this many runs in a full rebuild.
 const REBUILD_RATIO: usize = 4;
 
 impl<C: Content> Sequence<C> {
@@ -67,7 +68,8 @@ impl<C: Content> Sequence<C> {
         build(&table.frame().columns(table.content())).map(Box::new)
     }
 
-    /// Whether every element has its initial visibility. A rebuild would lose the effect of moves.
+    /// Whether every element that is not a tombstone still has the visibility that it was inserted with. Moves change
+    /// visibility, and a rebuild would lose those changes.
     fn is_rebuildable(&self) -> bool {
         let is_plain = |visibility| matches!(visibility, Visibility::Shown | Visibility::Dead);
         let is_shown = |content: &C| {

@@ -157,9 +157,10 @@ impl RunStore {
     }
 }
 
-/// Topologically sorts the runs for which `new` returns `Some`, and returns their indexes, parents first. The error
-/// lists the parents that are neither `known` nor in those runs. If there are none, it lists the parents in or below a
-/// cycle.
+/// Topologically sorts the runs for which `new` returns `Some`, and returns their indexes, parents first.
+///
+/// On failure, returns the missing parents, which are neither `known` nor in those runs. If no parent is missing, the runs
+/// contain a cycle, and the error lists the parents of the runs that could not be sorted.
 fn in_order(
     count: u32,
     new: &dyn Fn(u32) -> Option<RunLink>,
@@ -200,7 +201,7 @@ fn in_order(
     if left.is_empty() {
         return Ok(ready);
     }
-    // A partly seen run supplies only its unseen elements.
+    // If a run was partly merged before, count only its new elements as supplied by this delta.
     let brought = left.iter().filter_map(|&&(_, item)| new(item));
     let brought: DotSet = brought.map(|run| run.dots).collect();
     let mut missing: Vec<Dot> = left.iter().map(|(parent, _)| *parent).collect();

@@ -116,8 +116,8 @@ pub trait Content: Clone + PartialEq + Debug + Default {
     }
     /// Appends a view to the inserted content of a patch.
     fn tell(view: Self::View<'_>, event: &mut Self::Told);
-    /// Returns the number of leading elements with the same initial visibility, and whether they
-    /// are visible.
+    /// Returns how many elements at the start of the range have the same visibility when inserted, and whether they are
+    /// visible. Text is always inserted visible, but a list operation such as a move is not.
     fn fate(&self, elements: Range<usize>) -> (usize, bool) {
         (elements.len(), true)
     }
@@ -284,7 +284,7 @@ impl Chars {
     }
 }
 
-/// Slices a string. The panic message of `text[bytes]` would add 5 KB to WebAssembly.
+/// Slices a string. It replaces `text[bytes]`, whose panic message would add 5 KB to the WebAssembly build.
 #[cfg_attr(target_arch = "wasm32", inline)]
 #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
 pub(crate) fn part(text: &str, bytes: impl SliceIndex<str, Output = str>) -> &str {
@@ -354,7 +354,7 @@ impl From<String> for Chars {
     }
 }
 
-/// Returns the capacity for a split-off part, with room for further typing.
+/// Returns the capacity to allocate for `len` bytes of text split off a string, with room for further typing.
 fn with_room(len: usize) -> usize {
     len + len.min(256)
 }

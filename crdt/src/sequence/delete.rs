@@ -146,8 +146,8 @@ impl<C: Content> Sequence<C> {
         }
     }
 
-    /// If the element at `offset` is live and in `delete_set`, returns the position where the deletion starts in its
-    /// span: the span's first element that is in the same run of `delete_set`.
+    /// Finds where to start deleting, if the element at `offset` is live and in a run of `delete_set`. Returns the element's
+    /// span, and the offset of the span's first element that belongs to that run.
     fn target_at(&self, offset: usize, delete_set: &DeleteSet<'_>) -> Option<(SpanPos, u64)> {
         let (place, before) = self.index.find(Unit::Chars, offset)?;
         let (within, span) = ((offset - before.chars) as u64, self.index.span(place));
@@ -211,8 +211,8 @@ impl<'a> DeleteSet<'a> {
         self.runs[at].contains(dot).then_some(at)
     }
 
-    /// Extends one element of the delete set to the largest contiguous visible range of the set's elements in `leaf`.
-    /// Returns that range and counts it as deleted.
+    /// Starting from one element of the delete set, finds the longest contiguous range of visible elements in `leaf` that are
+    /// all in the set. Returns that range and counts it as deleted.
     fn take_around(
         &mut self,
         leaf: &[Span],

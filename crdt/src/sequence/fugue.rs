@@ -87,7 +87,8 @@ impl RunStore {
     /// amortized steps for any insertion order, each costing O(log runs).
     pub(super) fn place(&self, start: LocalId, parent: Option<LocalId>, side: Side) -> Neighbour {
         let mut left = self.walk_before(start, parent, side);
-        // Take one step before starting the second search. It usually succeeds, because the parent ends a childless run.
+        // Take one step of the left search before starting the right search. That step usually finds the neighbour, because
+        // the parent is usually the last element of a run that has no children.
         left = self.step(left);
         if let Walk::Done(found) = left {
             return found;
@@ -120,8 +121,9 @@ impl RunStore {
         }
     }
 
-    /// Takes one step towards the last element of `id`'s subtree. It skips to the end of the run,
-    /// unless an element on the way has a right child that sorts after the run's next element.
+    /// Takes one step towards the last element of `id`'s subtree. The step normally jumps to the end of `id`'s run. If an
+    /// element on the way has a right child that sorts after the run's next element, the step descends into that child
+    /// instead.
     fn step_to_last(&self, id: LocalId) -> Walk {
         let run = self.run(id);
         let end = LocalId {
@@ -144,9 +146,9 @@ impl RunStore {
         turn.map_or(Walk::Done(Neighbour::After(end)), Walk::Last)
     }
 
-    /// Takes one step towards the successor of `id`'s subtree. It searches the run backwards for an
-    /// element with a right child that sorts after the run's next element, and otherwise leaves the
-    /// run.
+    /// Takes one step towards the element that follows `id`'s subtree in document order. The step searches `id`'s run
+    /// backwards for a right child that sorts after the run's own next element. If there is none, the step moves up to the
+    /// run's parent.
     fn step_after(&self, id: LocalId) -> Walk {
         let run = self.run(id);
         let start = LocalId { seq: run.seq, ..id };
@@ -255,7 +257,7 @@ impl RunStore {
         next: Option<LocalId>,
         right: Option<LocalId>,
     ) -> (Option<LocalId>, Side) {
-        // Within one replica, a parent is older than its children.
+        // An element that is older than `left` and from the same replica cannot be a descendant of `left`.
         let is_older = |right: LocalId| {
             left.is_some_and(|left| left.agent == right.agent && right.seq < left.seq)
         };
@@ -287,8 +289,9 @@ impl RunStore {
         // The runs visited while climbing from `right`. Each is paired with the earliest element, in document order,
         // that the climb had passed at that point.
         let mut passed: Vec<(VisitedRun, LocalId)> = Vec::new();
-        // If the climb reaches `left`, then `right` is a right descendant of `left`. `first` tracks the climbed path's
-        // earliest element in document order, which is the topmost one whose right child is on the path.
+        // Climb from `right` towards the root. If the climb reaches `left`, then `right` is a right descendant of `left`.
+        // `first` is the element on the climbed path that comes first in document order. That is the topmost element whose
+        // right child is also on the path.
         let (mut at, mut first) = (right, right);
         for _ in 0..steps {
             let run = self.run(at);
@@ -298,7 +301,7 @@ impl RunStore {
                     return Some((Some(if top == at { first } else { top }), Side::Left));
                 }
                 if run.seq < left.seq {
-                    // Within one replica, a parent is older than its children.
+                    // `left` is newer than this run and from the same replica, so it cannot be an ancestor of the run.
                     return Some((Some(left), Side::Right));
                 }
             }
@@ -353,11 +356,12 @@ impl RunStore {
     }
 }
 
-/// The maximum number of runs that an [`Ascent`] climbs. It is bounded because each of them is compared with every run
-/// on the climb from the right neighbour.
+/// The maximum number of runs that an [`Ascent`] visits on its way to the root. The limit bounds the cost of comparing each
+/// of them with every ancestor run of the insertion's right neighbour.
 const ASCENT_MAX: usize = if cfg!(debug_assertions) { 4 } else { 256 };
 
-/// How many runs the parent search first climbs from the right neighbour alone, before it climbs from both sides.
+/// The search for an insertion's Fugue parent first checks this many ancestor runs of the right neighbour. If that fails, it
+/// climbs the tree from both sides of the insertion.
 const FIRST_CLIMB_MAX: usize = if cfg!(debug_assertions) { 1 } else { 6 };
 
 /// A run that was visited while climbing towards the root of the Fugue tree.
@@ -372,14 +376,15 @@ struct VisitedRun {
 /// The state of a climb towards the root, starting at the element that directly follows an insertion's left neighbour.
 struct Ascent {
     at: Option<LocalId>,
-    /// The number of runs climbed before reaching the left neighbour, or `None` until it is reached.
+    /// The number of runs that this climb visited before it reached the insertion's left neighbour. `None` until then.
     under: Option<usize>,
     passed: Vec<VisitedRun>,
 }
 
 impl Ascent {
-    /// Returns the new element's parent if this climb has visited `here`, a run on the climb from the right neighbour.
-    /// `first` is the earliest element of that other climb in document order.
+    /// Returns the new element's parent and side if two climbs towards the root meet at the run `here`. One climb is `self`.
+    /// The other started at the insertion's right neighbour and has reached `here`. `first` is the element on that second
+    /// path that comes first in document order.
     fn meets(
         &self,
         (here, first): (VisitedRun, LocalId),
@@ -389,7 +394,8 @@ impl Ascent {
         if self.under.is_some_and(|under| at >= under) {
             return Some((left, Side::Right));
         }
-        // Within a run, each element is the right child of the previous one.
+        // The two climbs may have entered the run at different elements. The element with the lower sequence number is the
+        // ancestor, because each element of a run is the right child of the previous one.
         let there = self.passed[at].at;
         let is_above = there < here.at;
         let above = LocalId {

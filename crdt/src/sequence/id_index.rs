@@ -9,7 +9,7 @@ use super::Chunks;
 use crate::model::{Agent, LocalId};
 use crate::util::ordered;
 
-/// The leaf of the elements from `seq` up to the next entry.
+/// An index entry: the leaf that holds one replica's elements from sequence number `seq` up to the next entry's `seq`.
 #[derive(Clone, Copy, PartialEq, Default, Debug)]
 struct LeafRange {
     seq: u64,
@@ -157,7 +157,8 @@ impl ReplicaLeaves {
         let mut at = dot_index.seek(|home| home.seq < start);
         let before = at.before().and_then(|at| dot_index.get(at));
         let before = before.map(|home| home.leaf);
-        // The leaf of the elements from `end` on, which must not change.
+        // Remember the leaf of the elements from `end` on. The loop may remove their index entry, but their leaf must not
+        // change.
         let mut rest = before;
         while let Some(home) = dot_index.get(at).filter(|home| home.seq < end) {
             rest = Some(home.leaf);

@@ -51,8 +51,8 @@ impl<C: Content> NewContent<'_, C> {
     }
 }
 
-/// The parent-to-children index is dropped after this many insertions per leaf without being used. Maintaining it that
-/// long costs as much as rebuilding it.
+/// The parent-to-children index is dropped once it has gone unused for this many insertions per B-tree leaf. By then,
+/// maintaining it has cost as much as rebuilding it would.
 const CHILD_INDEX_IDLE_MAX: usize = 8;
 
 impl<C: Content> Sequence<C> {
@@ -270,7 +270,8 @@ impl<C: Content> Sequence<C> {
     pub(super) fn insert_before(&mut self, next: Dot, content: C, change: &mut Change) -> Dot {
         let next = self.id(next);
         let left = next.and_then(|next| self.previous_to(next));
-        // If `left` has a right child, `next` has no left children. Checking that first usually saves a child lookup.
+        // Check whether `next` has no left children. That is certain if `left` has a right child, and testing this first
+        // usually saves a child lookup.
         let is_bare =
             self.runs.has_right(left) || self.runs.first_child(ChildSlot::Left, next).is_none();
         let (parent, side) = if next.is_some() && is_bare {
@@ -315,7 +316,7 @@ impl<C: Content> Sequence<C> {
         found
     }
 
-    /// Clears `last_insert` unless the new insertion has the same left neighbour and author.
+    /// Clears the `last_insert` cache unless the new insertion has the same left neighbour and author as the cached one.
     fn age_last_insert(&mut self, left: Option<LocalId>, new: LocalId) {
         let is_same =
             |put: &mut Box<(Option<LocalId>, LocalId)>| put.0 == left && put.1.agent == new.agent;
@@ -370,8 +371,8 @@ mod tests {
     use crate::testing::test;
     use crate::{Dot, ReplicaId, Replicated, Text, Unit};
 
-    /// If the insertion were a child of the previous sibling, a later merge could separate it from
-    /// the element that it precedes.
+    /// "c" is inserted directly before "d", so it must become a left child of "d". As a right child of "a", it would be
+    /// separated from "d" when the concurrent "b" is merged.
     #[test]
     fn text_inserted_before_an_element_stays_adjacent_after_merge() {
         let typed = [(1, "a"), (2, "b"), (3, "d")].map(|(id, letter)| {

@@ -11,7 +11,7 @@ use crate::causal::DotStore;
 use crate::model::VersionVector;
 use crate::model::{Dot, DotSet, Interval, MergeError, Minute, ReplicaId, Timestamp};
 
-/// When an export has at least this many runs per leaf, sorting all spans is faster than looking up each run.
+/// If a delta exports at least this many runs per B-tree leaf, sorting all spans is faster than looking up each run.
 const SORT_RUNS_PER_LEAF: usize = 4;
 
 impl<C: Content> DotStore for Sequence<C> {
@@ -123,8 +123,8 @@ impl<C: Content> Sequence<C> {
         self.index.all_contents()
     }
 
-    /// Restores the garbage-collected elements in `wanted` and their ancestors from `items`, as tombstones. The version
-    /// `seen` must include all items.
+    /// Restores the garbage-collected elements in `wanted` and their ancestors as tombstones, taking them from `items`. All
+    /// of `items` must already be covered by the version `seen`.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &RunItems<C>,
@@ -151,8 +151,8 @@ impl<C: Content> Sequence<C> {
         Ok(built)
     }
 
-    /// Builds a sequence from `items` alone. Returns `None` unless this sequence is empty, and the
-    /// items are all new, form a tree and include `wanted`.
+    /// Builds a new sequence from `items` alone. Returns `None` unless `self` is empty and the items are all new, form a
+    /// valid Fugue tree and contain the elements in `wanted`.
     pub(crate) fn built(
         &self,
         items: &RunItems<C>,

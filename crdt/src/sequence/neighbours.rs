@@ -6,7 +6,7 @@ use super::span::Span;
 use super::Sequence;
 use crate::model::{LocalId, Side};
 
-/// The step budget for a local search. Small in debug builds, so that tests exhaust it.
+/// Returns `steps` as the step budget of a scan, or a tiny budget in debug builds, so that tests exhaust it.
 const fn reach(steps: usize) -> usize {
     if cfg!(debug_assertions) {
         return 4;
@@ -17,17 +17,18 @@ const fn reach(steps: usize) -> usize {
 /// The base number of search steps that a local insertion may spend scanning nearby spans.
 const LOCAL_STEPS: usize = reach(256);
 
-/// The extra scan steps that a local insertion may spend per run inserted since the indexes were last needed
-/// (`Sequence::idle`). When the steps run out, indexes for the whole sequence are built and must then be maintained.
-/// Scanning thousands of tombstone spans is cheaper than that, but only if it is rare.
+/// Each run inserted without an index lookup (counted in `Sequence::idle`) adds this many steps to the scan budget of later
+/// local insertions. A scan that exhausts its budget builds indexes for the whole sequence, which must then be maintained. An
+/// occasional scan of thousands of tombstone spans is cheaper than that.
 const STEPS_PER_IDLE_RUN: usize = reach(8);
 
-/// The step budget for a remote insertion. It is small because the sender controls the depth.
+/// The number of steps that a remote insertion may spend scanning nearby spans. It is small because the sender can make the
+/// Fugue tree arbitrarily deep.
 const REMOTE_STEPS: usize = reach(64);
 
 impl<C: Content> Sequence<C> {
-    /// Returns the parent for an insertion after `left`, and its position if the nearby spans
-    /// determine it.
+    /// Returns the Fugue parent and side for an insertion after `left`. Also returns the insertion's position in the span
+    /// tree, if the nearby spans determine it.
     pub(super) fn gap(
         &mut self,
         (place, within): (SpanPos, u64),
@@ -115,7 +116,8 @@ impl<C: Content> Sequence<C> {
         start: LocalId,
         steps: &mut usize,
     ) -> Option<bool> {
-        // If `parent` has left children, the span `before` ends with the rightmost descendant of the last of them.
+        // `before` directly precedes `parent`. So if `parent` has left children, the last element of `before` ends the
+        // subtree of the last left child.
         let last = before.last();
         if self.runs.has_right(Some(last)) {
             return Some(true);
@@ -166,8 +168,9 @@ impl<C: Content> Sequence<C> {
                 .iter()
                 .take_while(|span| !span.visibility().is_shown());
             let all = unseen.count().max(1);
-            // Search backwards for `count`, the number of these spans that precede the new run. Span `count` precedes
-            // the run exactly if span `asked` does. Both are counted from 1.
+            // Search backwards for `count`, the number of these spans that precede the new run. A span inside the subtree of
+            // an earlier span is on the same side of the new run as that earlier span. So span `asked` is tested in place of
+            // span `count`. Both numbers start at 1.
             let (mut count, mut asked) = (all, all);
             while count > 0 {
                 let (span, before) = (spans[asked - 1], &spans[..asked - 1]);

@@ -12,8 +12,8 @@ use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 #[derive(Clone, Debug)]
 pub(crate) struct PackedRuns(Box<[u8]>);
 
-/// A run starts with a varint that holds its piece count above four flag bits. This flag is set if the run starts with
-/// live elements.
+/// Flag: the run starts with live elements. It is one of the four low flag bits of a packed run's first varint. The higher
+/// bits hold the number of live and deleted parts.
 const ALIVE: u64 = 1;
 
 /// Flag: the run has the same replica as the previous run.
@@ -34,7 +34,7 @@ const RIGHT: u64 = 0x0c;
 /// The bit position of the piece count (the number of live and deleted parts) in a run's first varint.
 const PIECES: u32 = 4;
 
-/// The capacity estimate in bytes: `FIRST` once, plus `EACH` per run.
+/// The estimated size of the packed runs is `FIRST` bytes plus `EACH` bytes per run.
 const FIRST: usize = 16;
 
 const EACH: usize = 6;

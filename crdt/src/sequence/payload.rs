@@ -154,8 +154,8 @@ impl RunStructure {
 }
 
 impl<C: Content> RunTable<C> {
-    /// Creates a table from runs, their pieces and the live content. Each count must fit in a
-    /// `u32`, like the length of the encoded input.
+    /// Creates a table from runs, their live and deleted parts, and the live content. The length of each must fit in a `u32`,
+    /// as does the length of the encoded input that they come from.
     pub(crate) fn new(heads: Vec<RunHeader>, pieces: Vec<Piece>, content: C) -> Self {
         let frame = RunStructure { heads, pieces };
         Self { frame, content }

@@ -196,7 +196,7 @@ impl<C> From<PieceItem<C>> for Pieces<C> {
     }
 }
 
-/// The dots, parent, side and minute of a run or part of one.
+/// The metadata of a run or of a part of one: its dots, Fugue parent, side and insertion time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RunLink {
     pub(crate) dots: DotRun,
@@ -224,7 +224,7 @@ impl RunLink {
     }
 }
 
-/// The replica index that represents the root as a parent.
+/// The reserved replica index that is stored as the parent of the Fugue root's children.
 const ROOT_AGENT: Agent = Agent::MAX;
 
 pub(super) fn packed(parent: Option<LocalId>) -> LocalId {
@@ -250,8 +250,8 @@ pub(crate) struct Run {
     pub(super) child_flags: ChildFlags,
 }
 
-/// Whether a run has, or once had, child runs. Left children are recorded only in bulk loading, so
-/// typing need not look up the parent run.
+/// Flags that record whether a run has, or once had, child runs. Only bulk loading records left children. An ordinary
+/// insertion does not, which saves looking up the parent run while typing.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ChildFlags(u8);
 
@@ -373,9 +373,10 @@ fn packed_parent_key(slot: ChildSlot, parent: LocalId) -> ParentKey {
     u128::from((slot as u64) << 16 | u64::from(parent.agent)) << 64 | u128::from(parent.seq)
 }
 
-/// How a child is attached to its parent: as a left child, or as a right child whose dot sorts before or after the dot
-/// that follows the parent's. Separating the right children lets a search find a subtree's last element without
-/// scanning all children of a run.
+/// How a child is attached to its parent. `Left` is a left child. `Before` and `After` are right children whose dot is less
+/// or greater than the parent's next dot (same replica, sequence number plus one).
+///
+/// This split lets a search find a subtree's last element without scanning all children of a run.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ChildSlot {
     Left,

@@ -122,7 +122,7 @@ impl Span {
         self.len_if(self.is_shown())
     }
 
-    /// Returns the length or 0 without a branch, because live and deleted spans alternate
+    /// Returns the length if `is_so`, and otherwise 0. It avoids a branch, because live and deleted spans alternate
     /// unpredictably.
     fn len_if(self, is_so: bool) -> usize {
         std::hint::select_unpredictable(is_so, self.len() as usize, 0)

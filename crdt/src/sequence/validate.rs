@@ -60,7 +60,7 @@ pub(crate) struct ParentGraph {
     across: Vec<CrossEdge>,
 }
 
-/// A replica, its index and its range of the bitmap.
+/// A replica that authored elements, with its index and the part of the bitmap that holds its dots.
 #[derive(Clone, Copy)]
 struct Owner {
     replica: ReplicaId,
@@ -69,8 +69,8 @@ struct Owner {
     words: u64,
 }
 
-/// The bitmap may use `WORDS_FREE` words, plus `WORDS` per run. Beyond that, lookups use binary
-/// search.
+/// The size limit of the bitmap of known dots: `WORDS_FREE` 64-bit words, plus `WORDS` per run. If the bitmap would be
+/// larger, lookups use binary search instead.
 const WORDS: u64 = 8;
 
 const WORDS_FREE: u64 = 1_024;
@@ -78,8 +78,8 @@ const WORDS_FREE: u64 = 1_024;
 /// The cycle check gives up after this many iterations per parent link between different replicas.
 const WAITS: usize = 8;
 
-/// Up to this many ranges, lookups always use binary search. Small in debug builds, so that small
-/// tests also use the bitmap.
+/// With up to this many ranges of known dots, lookups use binary search and no bitmap is built. Small in debug builds, so
+/// that small tests also use the bitmap.
 const SEARCH_MAX: usize = if cfg!(debug_assertions) { 3 } else { 32 };
 
 impl ParentGraph {
@@ -123,7 +123,7 @@ impl ParentGraph {
         }
     }
 
-    /// Builds the graph of runs in dot order, or returns `None` if a parent is missing.
+    /// Builds the parent graph from `links`, which must be in dot order. Returns `None` if a parent is missing.
     pub(crate) fn among<I: Iterator<Item = RunLink>>(
         runs: usize,
         links: impl Fn() -> I,
@@ -191,7 +191,7 @@ impl ParentGraph {
         after > 0 && self.known[after - 1].contains(dot)
     }
 
-    /// Returns all elements, and whether the links are known to be acyclic.
+    /// Returns the dots of all elements, and `true` if the parent links were proved to have no cycle.
     pub(crate) fn finish(self) -> (Vec<DotRun>, bool) {
         let holds = is_acyclic(&self.across, self.owners.len());
         (self.known, holds)
@@ -202,7 +202,7 @@ impl ParentGraph {
 fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
     let mut all = vec![0u64; words];
     let (bits, mut rest) = (&mut all[..], known);
-    // First flip the bits from each run's start, and from its end, to the end of that word.
+    // Pass 1: at each run's start and again at its end, flip all bits from that position to the end of its 64-bit word.
     for owner in owners {
         let runs;
         (runs, rest) = rest.split_at(DotRun::count_of_first(rest));
@@ -212,7 +212,7 @@ fn bits_of(known: &[DotRun], owners: &[Owner], words: usize) -> Vec<u64> {
             own[(run.end() / 64) as usize] ^= u64::MAX << (run.end() % 64);
         }
     }
-    // Then flip every word that follows a word which ends inside a run.
+    // Pass 2: carry runs across word boundaries. If a word's top bit is set, a run continues, so invert the next word.
     let mut inside = 0;
     for word in bits {
         *word ^= inside;
@@ -229,19 +229,21 @@ struct CrossEdge {
     on: u64,
 }
 
-/// Whether a topological order was found. The edges must be in dot order.
+/// Whether the runs can be ordered so that each follows its parent. Also returns `false` if the search exceeds its iteration
+/// limit. The edges must be in dot order.
 fn is_acyclic(parent_graph: &[CrossEdge], replicas: usize) -> bool {
     if parent_graph.is_empty() {
         return true;
     }
-    // The range of each replica's remaining edges.
+    // For each replica, the index range of its unprocessed edges in `parent_graph`.
     let mut next: Vec<(usize, usize)> = vec![(0, 0); replicas];
     let mut from = 0;
     for of_one in parent_graph.chunk_by(|a, b| a.replica == b.replica) {
         next[of_one[0].replica] = (from, from + of_one.len());
         from += of_one.len();
     }
-    // `waiting[r]` lists the replicas blocked on `r`, and `open` those that may advance.
+    // `waiting[r]` lists the replicas whose next run has an unprocessed parent in replica `r`. `open` lists the replicas to
+    // process next.
     let mut waiting: Vec<Vec<usize>> = vec![Vec::new(); replicas];
     let mut open: Vec<usize> = (0..replicas).collect();
     let mut left = parent_graph.len();
@@ -452,7 +454,7 @@ pub(super) mod linear_tests {
         fn is_linear_detects_when_dot_order_equals_document_order(of in made()) {
             let mut items = runs(&of);
             if let [one] = &items[..] {
-                // A single run is not stored as a table, so add another.
+                // The test needs a `RunTable`, but a single run is stored without one. Add a second run.
                 let start = one.start.plus(one.len());
                 items.push(RunItem { start, parent: Some(one.start), ..one.clone() });
             }

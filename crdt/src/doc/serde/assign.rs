@@ -15,21 +15,21 @@ use crate::model::{EditError, Kind, Value};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 impl NodeEdit<'_> {
-    /// Makes the container equal to a Rust value, writing only the differences. `None` empties it.
-    /// The call traverses the container. See [`serde`](crate::serde).
+    /// Makes the container equal to a Rust value, writing only the differences. `None` empties it. The call traverses the
+    /// container. See [`serde`](crate::serde).
     ///
-    /// Equal list elements are kept; beyond a few hundred differences, only the common prefix and
-    /// suffix are. The remaining elements are paired in order, and updated in place if they are
-    /// containers of the same kind. Texts are diffed by word, and equal words keep their marks.
+    /// Lists are diffed, and equal elements are kept. After a long stretch without a match, the diff keeps only the common
+    /// suffix of the rest. The remaining elements are paired in order, and updated in place if they are containers of the
+    /// same kind. Texts are diffed by word, and equal words keep their marks.
     ///
-    /// Elements are never moved, so concurrent edits do not follow a reordered element. Reorder
-    /// with [`ListEdit::move_to`].
+    /// Elements are never moved, so concurrent edits do not follow a reordered element. Reorder with [`ListEdit::move_to`].
     ///
     /// # Errors
-    /// [`AssignError::Unsupported`] if the container cannot hold the value, or
-    /// [`AssignError::Refused`] if a limit is exceeded or the container was deleted. Earlier writes
-    /// remain only if the cause is a counter total, a set value, or a list that differs from the
-    /// tree at its position.
+    /// [`AssignError::Unsupported`] if the container cannot hold the value, or [`AssignError::Refused`] if a limit is
+    /// exceeded or the container was deleted.
+    ///
+    /// A failed call normally writes nothing. Three errors are detected late and leave the call's earlier writes in place: a
+    /// counter total over the limit, an invalid set value, and a list assigned to a tree with different content.
     pub fn assign<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), AssignError> {
         let mut shape = Shape::of(value)?;
         if shape == Shape::Absent {
@@ -129,7 +129,7 @@ fn assign_key(map: &mut MapEdit<'_>, key: &str, shape: Shape) -> Result<(), Assi
     let Some(kind) = shape.kind() else {
         return Ok(map.set(key, shape.into_value())?);
     };
-    // Delete the item that is currently at the key. It may have a newer timestamp than the container and would hide it.
+    // Delete the key's current item first. Otherwise, if its timestamp is newer, it would hide the new container.
     if there {
         map.delete(key)?;
     }

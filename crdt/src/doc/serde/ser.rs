@@ -114,7 +114,7 @@ impl Shape {
                 let mut pairs = items.iter().zip(values);
                 items.len() == values.len() && pairs.all(|(item, value)| item.is_value(value))
             }
-            // Bytes equal a list of integers, as in JSON.
+            // A byte string counts as equal to a list of the same integers, because JSON represents bytes that way.
             (Self::List(items), Value::Bytes(bytes)) => {
                 let mut pairs = items.iter().zip(bytes.iter());
                 items.len() == bytes.len()
@@ -185,8 +185,8 @@ fn too_deep() -> EditError {
     Limit::ContainerDepth.edit_error()
 }
 
-/// Bounds the serializer's recursion, in which newtypes and options count too. The real limit,
-/// [`limits::DEPTH_MAX`] each for containers and for plain values, is checked later.
+/// The recursion limit of the serializer, where newtypes and options also count as levels. It is deliberately loose. The
+/// document's limit, [`limits::DEPTH_MAX`], is checked later, separately for containers and for plain values.
 const NESTING_MAX: usize = 4 * limits::DEPTH_MAX;
 
 /// Serializes a value at a given depth.

@@ -151,7 +151,8 @@ impl<C: Content> SpanTree<C> {
         (within < len).then(|| Finger::at_start(id, before))
     }
 
-    /// Descends from the root to a leaf, skipping each child for which `pass` returns a new state.
+    /// Descends from the root to a leaf. In each node, calls `pass` with the state and each child's length. `Some` skips the
+    /// child and replaces the state, and `None` descends into the child.
     #[inline(always)]
     fn descend<S: Copy>(&self, mut state: S, pass: impl Fn(S, Extent) -> Option<S>) -> (u32, S) {
         let mut id = self.root;
@@ -279,8 +280,8 @@ impl<C: Content> SpanTree<C> {
         };
     }
 
-    /// Returns the content of `dots` if they end at the latest insertion cursor and lie within its span. Also returns
-    /// their insertion time, unless `dots` start the span.
+    /// Returns the content of `dots` if they are the last elements of the span at the latest insertion cursor. Also returns
+    /// their insertion time, unless they make up the whole span.
     #[cfg_attr(not(target_arch = "wasm32"), inline(always))]
     pub(in crate::sequence) fn last_appended(
         &self,
@@ -425,7 +426,7 @@ impl<C: Content> Leaf<C> {
         }
     }
 
-    /// Moves `lead`, the lengths that precede a span in this leaf, back by one span.
+    /// Given the lengths that precede a span in this leaf, returns the lengths that precede the previous span.
     fn lead_before(&self, lead: LeafPrefix) -> LeafPrefix {
         let (slot, span) = (lead.slot - 1, self.spans[lead.slot - 1]);
         let at = lead.at - span.content_len();
@@ -457,13 +458,13 @@ struct InsertCursor {
     end: Extent,
     /// The offset of the cursor in the leaf's content.
     at: usize,
-    /// The dot that would continue the run, if it is inserted within `minute`.
+    /// The dot that the next inserted element must have to extend the run. It must also be inserted during `minute`.
     next: Dot,
     minute: Minute,
 }
 
-/// Two insertion cursors, most recent first, for two authors who type in turn. Any other change
-/// clears both, so a valid cursor's span has no new neighbour or child.
+/// The last two insertion points, most recent first. Two are cached so that two authors can type in turn. Any other change
+/// clears both, so a cached span cannot have gained a neighbour or a Fugue child.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct InsertCursors {
     held: Option<InsertCursor>,
@@ -499,12 +500,13 @@ pub(super) struct PendingLength {
 }
 
 impl PendingLength {
-    /// Corrects a stale length from an inner node whose subtree contains the edited leaf.
+    /// Adds the deferred length change to the stale length of a subtree that contains the most recently edited leaf.
     pub(super) fn ahead(self, event: Extent) -> Extent {
         event + self.is - self.event
     }
 
-    /// Converts an actual offset after the edited leaf to the matching offset in the stale lengths of the inner nodes.
+    /// Converts an offset that lies after the most recently edited leaf for a search of the inner nodes. Their cached lengths
+    /// do not include that leaf's length change yet, so the change is subtracted.
     pub(super) fn behind(self, unit: Unit, offset: usize) -> usize {
         offset + self.event.get(unit) - self.is.get(unit)
     }

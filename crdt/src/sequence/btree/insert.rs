@@ -222,9 +222,9 @@ impl<C: Content> SpanTree<C> {
         new
     }
 
-    /// Inserts all but the first [`SPAN_MAX`] elements of `content` into new leaves. The first
-    /// elements, whose ID is `start`, must already end at `place`. Returns the position after the
-    /// content and the range of new leaves. O(content + log n).
+    /// Inserts all but the first [`SPAN_MAX`] elements of `content` into new leaves. The caller must already have inserted
+    /// those first elements directly before `place`. `start` is the ID of the very first element. Returns the position after
+    /// the content and the range of new leaves. O(content + log n).
     pub(in crate::sequence) fn insert_rest(
         &mut self,
         place: SpanPos,
