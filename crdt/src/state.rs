@@ -167,7 +167,7 @@ impl DocState {
         self.count(id, (after, before), events);
     }
 
-    /// Like [`Self::recount`], with known numbers of added and removed dots.
+    /// Updates the live counts after a container gained `came` live dots and lost `went`.
     #[inline]
     pub(crate) fn count(
         &mut self,
@@ -226,8 +226,8 @@ impl DocState {
         }
     }
 
-    /// Removes deleted dots from the dot-to-container index, unless they leave a tombstone. It can be restricted to
-    /// one container.
+    /// Removes deleted dots from the dot-to-container index, unless they leave a tombstone. If `only` is set, dots in
+    /// other containers are skipped.
     pub(crate) fn unindex(
         &mut self,
         removed: impl Iterator<Item = DotRun>,

@@ -71,9 +71,9 @@ fn hostile_deltas_stay_in_bounds() {
                 ratio(second.bytes),
             );
             if bytes <= 64 << 10 {
-                // Deltas with many containers are exempt from the limit: a container and its change event take far more
-                // memory than the container's encoding. The "marks" delta is one of them, because each of its entries
-                // creates an empty container.
+                // Deltas with many containers are exempt from the memory limit: a container and its change event take
+                // far more memory than the container's encoding. The delta named "marks" is exempt because each of its
+                // map entries creates an empty text.
                 let containers = name.starts_with("small")
                     || ["deep containers", "marks", "ways down"].contains(&name);
                 let most = checks::SMALL_BYTES_MAX;

@@ -28,7 +28,7 @@ fn fuzz_corpus_and_past_crash_inputs_pass_all_checks() {
 
 /// The `value` fuzz target wraps its input in a delta. If that delta were invalid, the input would never reach the value decoder.
 #[test]
-fn value_fuzz_target_wraps_input_in_a_valid_delta() {
+fn fuzz_target_for_values_wraps_its_input_in_a_valid_delta() {
     for value in [&[0, 0][..], &[5, 3, b'a', b'b', b'c']] {
         let bytes = checks::with_value(value);
         assert!(checks::delta(&bytes), "{:?}", Delta::decode(&bytes));
@@ -113,7 +113,7 @@ fn journal(doc: &mut Doc) -> Vec<u8> {
             journal.name("named", 9_000).expect("a short label");
         }
     }
-    // Skip the header.
+    // Skip the journal's 9-byte header: magic bytes, format version and checksum.
     journal.to_bytes()[9..].to_vec()
 }
 

@@ -161,8 +161,8 @@ impl MapChunks {
                 && keys.len() == chunk.keys
                 && (chunk.values == chunk.keys
                     || map.entries_in(keys.clone()).count() == chunk.values);
-            // Reuse an unchanged chunk, unless only a few changed keys precede it. Then encode them together, to
-            // avoid tiny chunks.
+            // Reuse an unchanged chunk. The exception is a chunk that follows just a few changed keys: it is re-encoded
+            // together with those keys, so that they do not form a tiny chunk.
             if is_same && (open.is_empty() || open.len() >= KEYS_MAX / 4) {
                 self.write(map, open);
                 self.chunks.push(chunk);

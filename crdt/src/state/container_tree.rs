@@ -173,8 +173,8 @@ impl ContainerTree {
         }
     }
 
-    /// Counts the consecutive containers, from `id` upwards, that have no live entry or element in their parent.
-    /// Stops before a direct child of `outer`.
+    /// Counts the deleted containers from `id` upwards. A container is deleted if its parent has no live entry or
+    /// element for it. Counting stops at the first container that is not deleted or is a direct child of `outer`.
     pub(crate) fn kept_below(&self, mut id: ContainerId, outer: ContainerId) -> u8 {
         let mut count = 0;
         loop {
@@ -549,7 +549,7 @@ impl ContainerTree {
         is_plain.then_some(&body.values)
     }
 
-    /// Returns the latest of the values and containers at a key.
+    /// Returns the visible item at a map key: the most recently written value or child container.
     pub(crate) fn visible_at(&self, map: ContainerId, key: &str) -> Option<Visible<'_>> {
         if let Some(values) = self.plain_values(map) {
             return values.get(key).map(Visible::Value);
@@ -603,7 +603,8 @@ impl ContainerTree {
             .collect()
     }
 
-    /// Returns a map's child container with its rank among the items at its key, if it has a live map entry or live content.
+    /// Returns a map's child container and its precedence over other items at the same key. Returns `None` if the child
+    /// has neither a live entry in the map nor live content.
     fn container_at<'m>(
         &self,
         kind: Kind,

@@ -22,7 +22,7 @@ impl DotIndex {
         self.runs.is_empty()
     }
 
-    /// Removes a run that lies within one entry.
+    /// Removes a run of dots from the index. The run must lie within a single indexed run.
     pub(crate) fn remove(&mut self, run: DotRun) {
         self.runs.remove(run);
     }

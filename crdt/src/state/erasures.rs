@@ -9,12 +9,12 @@ use crate::util::ordered::BTreeMap;
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Erasures {
     records: BTreeMap<Dot, Vec<DotRun>>,
-    /// The union of all records.
+    /// The dots erased by any of the erase operations in `records`.
     dots: DotSet,
 }
 
 impl Erasures {
-    /// Records an erasure. `runs` must be sorted and must not touch.
+    /// Records that the operation `by` erased `runs`, which must be sorted and neither overlapping nor adjacent.
     pub(crate) fn insert(&mut self, by: Dot, runs: Vec<DotRun>) {
         for run in &runs {
             self.dots.insert_run(*run);
@@ -26,7 +26,7 @@ impl Erasures {
         self.records.is_empty()
     }
 
-    /// Returns one replica's erasures from this dot on.
+    /// Returns the erase operations of `first`'s replica whose dots are `first` or later, each with the dots that it erased.
     pub(crate) fn after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
         if self.records.is_empty() {
             return Vec::new();

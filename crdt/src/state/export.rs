@@ -23,8 +23,7 @@ impl DocState {
     /// the enclosing maps.
     pub(super) fn tabulate(&self, ids: &[ContainerId]) -> Tabulated<usize> {
         let named = self.named(ids);
-        // When most containers are involved, precompute where each parent's children start in
-        // `named`.
+        // When most containers are involved, precompute the index in `named` of each parent's first child.
         let mut firsts = Vec::new();
         if ids.len() > self.containers.arena.len() / SCAN_DIVISOR {
             firsts.resize(self.containers.arena.len(), 0);
@@ -99,7 +98,7 @@ impl DocState {
         named.collect()
     }
 
-    /// Appends the encoded delta for `head`, which has everything but the payload.
+    /// Encodes a delta and appends it to `out`. `head` is the delta without its content, which is read from this state.
     pub(crate) fn encode_with(&self, mut head: Delta, out: &mut Vec<u8>) {
         head.items.erasures = self.erased(head.interval());
         if !self.encode_in_place(&head, out) {

@@ -37,8 +37,8 @@ impl DocState {
         Some(at)
     }
 
-    /// Returns the containers on the path to `id` whose map entries were created by `dots`, or `None` if any of the
-    /// dots has another purpose.
+    /// Each of `dots` should have created a container on the path to `id`, by writing its entry in the parent map.
+    /// Returns those containers, or `None` if a dot did something else.
     pub(crate) fn marked(
         &self,
         mut id: ContainerId,
@@ -180,7 +180,8 @@ impl DocState {
         Some(changes)
     }
 
-    /// Returns the container that holds all removed runs, which must equal `named` if given.
+    /// Returns the one container that holds all `removed` runs. Returns `None` if there is no such container, or if
+    /// `named` is set and is a different one.
     fn common_container(
         &mut self,
         removed: &[DotRun],
@@ -193,8 +194,8 @@ impl DocState {
         })?
     }
 
-    /// Whether the map entries of the container and its ancestors are below the limit on concurrent values, so that
-    /// each can take one more.
+    /// Whether the container and each of its ancestors can get one more entry in the parent map without exceeding the
+    /// limit on concurrent values per key.
     fn has_room_for_links(&self, mut id: ContainerId) -> bool {
         while let (
             parent,
@@ -214,8 +215,8 @@ impl DocState {
         true
     }
 
-    /// Writes the parent map entries of the containers that an operation creates on its path of length `depth`. The
-    /// entries take consecutive dots from `dot` on.
+    /// Adds each container that an operation creates (`made`) to its parent map. The new map entries take consecutive
+    /// dots from `dot` on. `depth` is the length of the operation's container path.
     fn link_created(
         &mut self,
         mut id: ContainerId,
@@ -318,7 +319,7 @@ pub(crate) struct SingleOp<'a> {
     /// The container's path. It is empty if nothing is inserted, or if the container can be found from the
     /// insertion's parent element.
     pub(crate) path: &'a [TableEntry],
-    /// The containers on the path that the operation creates.
+    /// Which of the containers on `path` this operation creates.
     pub(crate) made: CreatedContainers,
 }
 

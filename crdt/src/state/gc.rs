@@ -26,7 +26,7 @@ impl DocState {
         self.erasures.dots()
     }
 
-    /// Returns one replica's erasures from this dot on.
+    /// Returns the erase operations of `first`'s replica whose dots are `first` or later, each with the dots that it erased.
     pub(crate) fn erased_after(&self, first: Dot) -> Vec<(Dot, Vec<DotRun>)> {
         self.erasures.after(first)
     }

@@ -11,7 +11,7 @@ const HYDRATED_MAX: usize = if cfg!(debug_assertions) { 2 } else { 64 };
 pub(super) struct HotTexts {
     /// The container that was changed last.
     pub(super) last: ContainerId,
-    /// Earlier edited texts, in a direct-mapped cache indexed by container ID.
+    /// The texts that were edited before `last`. This is a direct-mapped cache, indexed by container ID.
     texts: [ContainerId; HYDRATED_MAX],
 }
 

@@ -24,7 +24,8 @@ pub(crate) struct MergePlans {
     /// The elements that each list must contain after the merge, at least as tombstones; see
     /// [`DeltaPayload::wanted`].
     wanted: BTreeMap<u32, Vec<Dot>>,
-    /// The sequences that validation built for containers that are still empty, by container table index.
+    /// The sequences that were built while validating payloads for empty containers. Each is paired with its
+    /// container's index in the delta's container table.
     each: Vec<(u32, MergePlan)>,
 }
 
@@ -171,7 +172,8 @@ impl DocState {
                 self.ensure_children(id, items);
             }
         }
-        // Restore the needed tombstones in lists that have no payload in this delta but contain containers that do.
+        // A delta can write inside a list element without changing the list itself. If that element was
+        // garbage-collected, restore its tombstone.
         for (number, wanted) in wanted {
             let id = ids[number as usize];
             let nothing = Cow::Owned(BodyPayload::none(Kind::List));
@@ -190,8 +192,9 @@ impl DocState {
         self.flush_deferred(events);
     }
 
-    /// Marks for restoration the garbage-collected list elements that the payload contains. When a `Journal` is
-    /// replayed, later deltas may reference them even if the content that needed them was erased.
+    /// Adds to `wanted` the payload's list elements that this replica has garbage-collected, so that the merge restores
+    /// their tombstones. When a `Journal` is replayed, later deltas may reference these elements even if the content
+    /// that needed them was erased.
     fn request_tombstones(
         &self,
         items: &DeltaPayload,
@@ -241,7 +244,9 @@ impl DocState {
         self.dot_index.insert(id, restored);
     }
 
-    /// See [`Doc::restore_tombstones`](crate::Doc::restore_tombstones). `seen` covers all items.
+    /// Restores garbage-collected tombstones from `items`; see
+    /// [`Doc::restore_tombstones`](crate::Doc::restore_tombstones). The version `seen` must include every dot in
+    /// `items`.
     pub(crate) fn restore_tombstones(
         &mut self,
         items: &DeltaPayload,

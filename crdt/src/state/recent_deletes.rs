@@ -52,7 +52,7 @@ impl RecentDeletes {
         self.by_container.range(inside).next().map(|&(_, dot)| dot)
     }
 
-    /// Drops the items of a container whose ID may be reused.
+    /// Drops the cached deletions of a container, because its ID may be reused for another container.
     pub(crate) fn forget(&mut self, container: ContainerId) {
         while let Some(dot) = self.any_in(container) {
             self.by_container.remove(&(container, dot));
@@ -61,7 +61,8 @@ impl RecentDeletes {
         // The container's dots stay in the eviction queue `order` until their turn, which is harmless.
     }
 
-    /// Clears the cache, so that no erased key remains, and queues its containers for collection.
+    /// Clears the cache, so that it retains no erased key. The containers that had cached items become candidates for
+    /// garbage collection.
     pub(crate) fn clear(&mut self, gc_candidates: &mut Vec<ContainerId>) {
         gc_candidates.extend(self.by_container.iter().map(|&(container, _)| container));
         *self = Self {

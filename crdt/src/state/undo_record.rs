@@ -23,9 +23,9 @@ pub(crate) struct ContainerWrite {
     /// Whether the write made the container invisible by emptying it. Undo may refill such a
     /// container, unlike one that another replica deleted.
     pub(crate) vanished: bool,
-    /// Set if the write deleted an ancestor container. It counts the containers, from this one upwards, that were
-    /// already deleted and stayed visible only because of their content. Undo may refill this container once the
-    /// ancestor above those is visible again.
+    /// Used only if the write deleted an ancestor container. Some containers, from this one upwards, may already have
+    /// been deleted and visible only because they had content. This is their number. Undo may refill this container
+    /// once the next ancestor above them is visible again.
     pub(crate) kept: u8,
 }
 
@@ -41,8 +41,7 @@ impl RecordedWrite {
         plain(self.parts.iter().flat_map(|part| part.lost.dots()))
     }
 
-    /// Returns the created dot if the write created exactly one, in a map, and changed no other
-    /// container.
+    /// If the write created exactly one dot, in a map, and changed no other container, returns that dot.
     pub(crate) fn set(&self) -> Option<Dot> {
         let [ContainerWrite { at, made, .. }] = &self.parts[..] else {
             return None;
@@ -106,14 +105,15 @@ pub(crate) enum RemovedContent {
     Map(Vec<RemovedEntry>),
     Cells {
         cells: Vec<(RestorePoint, Cell)>,
-        /// For elements that had a move removed: the dots of their remaining live positions.
+        /// If the write removed a move of an element: the dots of that element's other positions that are still live.
         beside: Vec<Dot>,
     },
     Text {
         pieces: Vec<(RestorePoint, Chars)>,
         marks: Vec<MapItem<MarkSpan, Value>>,
-        /// A sorted table that maps a mark boundary on an older tombstone to the nearest live character inside the
-        /// mark. Undo uses it if it has to recreate the text, which then lacks that tombstone.
+        /// Fallback anchors for formatting marks, sorted. Each pair maps an anchor on a previously deleted character to
+        /// the nearest live character inside the mark. Undo needs them if it recreates the text, because the new text
+        /// has no tombstones.
         inner: Vec<(Anchor, Anchor)>,
     },
     Set(Vec<(Dot, Value)>),
@@ -258,7 +258,7 @@ impl RemovedContent {
 }
 
 impl RestorePoint {
-    /// Iterates over the dots of the `len` deleted elements that start here, and the dots of their left and right neighbours.
+    /// Iterates over the dots of the `len` deleted elements from this restore point on, then over the dots of their neighbours.
     fn dots(self, len: u64) -> impl Iterator<Item = Dot> {
         let own = (0..len).map(move |i| self.dot.plus(i));
         plain(own.chain(self.left).chain(self.right))

@@ -11,7 +11,7 @@ use crate::util::plain;
 pub struct Tally {
     /// The ID of the write.
     pub dot: Dot,
-    /// The minute of the change.
+    /// The time of the write, to the minute.
     pub minute: Minute,
     /// The sum of the replica's increments, at most [`COUNTER_MAX`].
     pub up: u64,
@@ -140,8 +140,9 @@ impl PnCounter {
         dot
     }
 
-    /// The fast path for merging one counter update: replaces its author's totals. Returns `None` without changes
-    /// unless `removed` is the dot of the author's current totals, or `None` if there are none.
+    /// The fast path for merging one counter update: replaces its author's totals. `removed` must be the dot of the
+    /// author's current totals, or `None` if the author has no totals yet. Otherwise this changes nothing and returns
+    /// `None`.
     pub(crate) fn try_apply(&mut self, removed: Option<Dot>, tally: &Tally) -> Option<()> {
         let old = self.tally_of(tally.dot.replica).map(|old| old.dot);
         if old != removed {

@@ -146,7 +146,8 @@ impl<K: KeyPrefix + Clone, V> LwwMap<K, V> {
         )
     }
 
-    /// Iterates over the entries in a range of key indexes, by key and dot.
+    /// Iterates over the entries of the keys whose positions in sorted order are in `keys`. Entries are sorted by key,
+    /// then by dot.
     pub(crate) fn entries_in(
         &self,
         keys: Range<usize>,
@@ -518,8 +519,7 @@ where
 
     /// Checks that no key would exceed the limit on concurrent values. The delta's removals are not taken into account.
     fn check(&self, items: &Self::Items, seen: &VersionVector) -> Result<(), MergeError> {
-        // The items are sorted, so a key over the limit has two items that are `SIBLINGS_MAX`
-        // apart.
+        // The items are sorted by key. So a key exceeds the limit only if two items `SIBLINGS_MAX` positions apart both have it.
         let mut far = items.iter().zip(items.iter().skip(SIBLINGS_MAX));
         if self.is_empty() && far.all(|(a, b)| a.key != b.key) {
             return Ok(());

@@ -100,7 +100,8 @@ impl Sequence<Chars> {
         Ok((start, end - start))
     }
 
-    /// The fast path for typing: appends text if the offset matches a cached insertion cursor. Returns the offset. O(height).
+    /// The fast path for typing: inserts `text` if `offset` is where a recent insertion ended. Returns the offset in
+    /// characters and UTF-16 code units, or `None` if the fast path does not apply. O(tree height).
     #[inline(always)]
     pub(crate) fn type_text(
         &mut self,

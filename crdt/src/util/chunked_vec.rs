@@ -111,9 +111,8 @@ impl<T, const CHUNK_BYTES: usize> ChunkedVec<T, CHUNK_BYTES> {
         Position { chunk, index }
     }
 
-    /// Like [`Self::seek`], but gallops forward from the entry at `near`, which may be any
-    /// position. Returns `None` unless the result follows that entry within its chunk.
-    /// O(log distance).
+    /// Like [`Self::seek`], but gallops forward from the hint `near`, which may be any position. Returns `None` unless
+    /// the result lies after `near` and in the same chunk. O(log distance).
     pub(crate) fn seek_after(
         &self,
         near: Position,

@@ -41,7 +41,7 @@ pub fn sort_unstable_by_key<T, K: Ord>(items: &mut [T], mut key: impl FnMut(&T) 
     sort_unstable_by(items, |a, b| key(a).cmp(&key(b)));
 }
 
-/// Sorts stably by an integer key, with one radix pass per eleven differing bits.
+/// Sorts stably by an integer key. Long inputs use a radix sort, with one pass for every eleven bits in which the keys differ.
 pub fn sort_bits<T: Copy>(items: &mut Vec<T>, key: impl Fn(&T) -> u64) {
     if !cfg!(target_arch = "wasm32") {
         if items.is_sorted_by_key(&key) {

@@ -426,7 +426,7 @@ fn moves_of_elements(n: u64) -> Vec<u8> {
     one_run(1, 2 * n, 2 * n, |out| cells(out, 2 * n, cell), &[])
 }
 
-/// A list in which each element is followed by a move of it, so that hidden and visible list entries alternate.
+/// A list in which each element is moved once. Each element's original position (now hidden) directly precedes its new one.
 fn elements_and_places(n: u64) -> Vec<u8> {
     let cell = |i| match i % 2 {
         1 => (0, vec![0]),
@@ -481,7 +481,7 @@ pub(crate) fn varint(number: u64) -> Vec<u8> {
 
 fn erasing(seqs: u64, erasures: &[u8]) -> Vec<u8> {
     let timed = hostile(seqs, &[1, 0], &[], &[0]);
-    // Rewrite the header without its base time (a minute), because this delta has no timestamps.
+    // Replace the first two bytes (format tag and base time) with the tag for a delta without timestamps.
     [&[0x0c], &timed[2..], erasures].concat()
 }
 

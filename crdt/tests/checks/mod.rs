@@ -106,7 +106,8 @@ pub(crate) fn delta(bytes: &[u8]) -> bool {
     true
 }
 
-/// Whether two encodings of a delta differ only in how they identify the container. That part may list one more replica ID.
+/// Whether two encodings of a delta differ only in how they identify the container. An explicit container path may also
+/// add one ID to the delta's list of replicas.
 fn says_the_same(plain: &[u8], bytes: &[u8]) -> bool {
     let alike = |(a, b): &(&u8, &u8)| a == b;
     let before = plain.iter().zip(bytes).take_while(alike).count();

@@ -102,7 +102,7 @@ impl Marked<'_> {
         self.alive[..end].iter().filter(|alive| **alive).count()
     }
 
-    /// A sort key for anchors that also counts tombstones.
+    /// A sort key that orders anchors by their position among all characters, including tombstones.
     pub(super) fn position(&self, anchor: Anchor) -> usize {
         match anchor.at {
             None if anchor.after => usize::MAX,

@@ -60,8 +60,9 @@ impl Undo {
 struct Fork {
     world: support::World,
     undos: Vec<Option<Undo>>,
-    /// For each text and replica ID, the most characters attributed to that ID after one of its undos. An undo restores
-    /// characters under the undoing replica's ID, but their original author may still remove them by undoing.
+    /// For each text and replica ID, the highest character count attributed to that ID after any of its undos. Undo
+    /// restores characters under the undoing replica's ID, so this bounds how many of them the original author's undo
+    /// may remove.
     typed_again: BTreeMap<(usize, ReplicaId), usize>,
     paths: Vec<Path>,
     now: u64,

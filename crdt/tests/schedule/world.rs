@@ -343,7 +343,8 @@ impl World {
         };
         let old = self.name(who);
         self.tell(|| format!("{old:?} is saved and loaded as r{id:x}"));
-        // Vary the version passed to `save_for`: this replica's own, the next replica's, or the next replica's without one entry.
+        // Vary the version vector passed to `save_for`. It is this replica's, the next replica's, or the next replica's
+        // with its first entry removed.
         let (count, lot) = (self.peers.len(), self.peers[who].doc.version().digest());
         let behind = self.peers[(who + usize::from(lot % 4 > 0)) % count]
             .doc

@@ -135,7 +135,7 @@ fn corrupted_compact_deltas_are_rejected_or_keep_invariants() {
 
 /// Compares two writes within one millisecond. Only the second has a nonzero timestamp counter.
 #[test]
-fn zero_timestamp_counter_takes_no_bytes() {
+fn timestamp_counter_of_zero_is_omitted_from_the_encoding() {
     let mut ada = doc(ADA);
     write(&mut ada, NOW, |e| e.map("m").set("k", 1).unwrap());
     let [first, second] = [1, 1].map(|after| {
@@ -289,7 +289,7 @@ fn large_delta_is_compressed_and_round_trips() {
 
 /// This text would compress beyond the ratio that the decoder accepts. The encoder must still compress it, up to that ratio.
 #[test]
-fn prepended_text_is_compressed() {
+fn repeatedly_prepended_text_is_compressed_and_still_decodes() {
     for (letters, part) in [(6_000, 2), (100_000, 1)] {
         let mut ada = doc(ADA);
         write(&mut ada, NOW, |e| {

@@ -19,7 +19,7 @@ fn syncing_uncommitted_edit_keeps_causal_dependencies_of_later_deltas() {
 }
 
 #[test]
-fn merge_does_not_adopt_remote_clock() {
+fn merge_does_not_advance_local_clock_to_remote_timestamps() {
     let (mut a, mut b) = (doc(1), doc(2));
     b.merge(&write(&mut a, 1_000, |e| {
         e.map("m").set("k", "a").unwrap();
@@ -35,7 +35,7 @@ fn merge_does_not_adopt_remote_clock() {
 }
 
 #[test]
-fn reload_does_not_adopt_remote_clock() {
+fn reloaded_replica_does_not_advance_its_clock_to_remote_timestamps() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 1_000, |e| e.map("m").set("k", "a").unwrap());
     let ahead = write(&mut b, 9_000_000, |e| e.map("m").set("l", "b").unwrap());

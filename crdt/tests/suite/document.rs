@@ -108,7 +108,7 @@ fn deleting_list_element_deletes_its_container() {
 }
 
 #[test]
-fn deleted_tree_node_disappears_once_its_concurrent_data_is_deleted() {
+fn deleted_node_kept_by_concurrent_write_disappears_when_that_value_is_deleted() {
     let (mut a, mut b) = (doc(1), doc(2));
     let mut edit = a.edit(1);
     let node = edit.tree("t").create(None, 0).unwrap();
@@ -240,7 +240,7 @@ fn load_detects_every_flipped_bit() {
 }
 
 #[test]
-fn truncated_and_altered_deltas_do_no_harm() {
+fn corrupted_deltas_are_rejected_or_leave_a_valid_document() {
     let mut a = doc(1);
     let delta = write(&mut a, 1, |e| {
         e.text("t").insert(0, "Hello").unwrap();
@@ -283,7 +283,7 @@ fn truncated_and_altered_deltas_do_no_harm() {
 }
 
 #[test]
-fn edits_above_limits_are_rejected() {
+fn edits_above_size_or_depth_limits_are_rejected() {
     let mut a = doc(1);
     let long = "k".repeat(driftwood_crdt::limits::KEY_BYTES_MAX + 1);
     let mut edit = a.edit(1);
@@ -416,7 +416,7 @@ fn change_events_of_several_merges_can_be_combined() {
 
 /// A paste that exceeds one B-tree leaf is stored in new leaves. It must land at the right position, both locally and in a merge.
 #[test]
-fn long_paste_keeps_its_position() {
+fn paste_larger_than_a_btree_leaf_lands_at_the_given_offset() {
     let (mut ada, mut ben) = (doc(1), doc(2));
     let mut text = String::new();
     for (round, quarter) in [0, 0, 1, 2, 3, 4].into_iter().enumerate() {

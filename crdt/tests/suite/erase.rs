@@ -342,7 +342,7 @@ fn creating_and_deleting_containers_does_not_grow_the_document() {
 }
 
 #[test]
-fn corrupted_erase_deltas_are_harmless() {
+fn corrupted_erase_deltas_are_rejected_or_keep_invariants() {
     let mut here = doc(1);
     here.edit(0).map("m").set("k", 1).unwrap();
     here.edit(0).map("m").set("l", 1).unwrap();
@@ -398,7 +398,7 @@ fn erasure_of_unknown_dots_is_refused() {
     }
 }
 
-/// An encoded delta without content, which holds one dot of each replica.
+/// An encoded delta that has no content and advances the version of each of `replicas` by one.
 fn changes_by(replicas: RangeInclusive<u64>) -> Vec<u8> {
     let count = replicas.clone().count() as u64;
     let mut out = Writer::new();

@@ -148,7 +148,7 @@ fn peritext_6_bold_expands_links_do_not() {
 }
 
 #[test]
-fn peritext_7_truncated_link_does_not_expand() {
+fn peritext_7_link_does_not_expand_after_its_end_is_deleted() {
     both_ways(
         |e| {
             e.text("t").insert(0, "see here now").unwrap();
@@ -272,7 +272,7 @@ fn moved_element_keeps_concurrent_edit() {
 }
 
 #[test]
-fn concurrent_move_does_not_resurrect_element() {
+fn deleted_element_stays_deleted_despite_concurrent_move() {
     both_ways(
         |e| push(e, "ABC"),
         |a, b| {
@@ -285,7 +285,7 @@ fn concurrent_move_does_not_resurrect_element() {
 }
 
 #[test]
-fn concurrent_write_resurrects_deleted_element() {
+fn element_survives_deletion_if_concurrently_written_to() {
     both_ways(
         |e| {
             push(e, "AB");

@@ -265,7 +265,7 @@ proptest! {
     }
 
     #[test]
-    fn corrupted_journal_bytes_are_harmless(rows in rows(), at in any::<prop::sample::Index>(), bit in 0u8..8, seal in any::<bool>()) {
+    fn corrupted_journal_is_rejected_or_loads_without_panic(rows in rows(), at in any::<prop::sample::Index>(), bit in 0u8..8, seal in any::<bool>()) {
         let kept = play(1, &rows, |_, _, _| ());
         let mut journal = kept[0].journal.clone();
         journal.name("now", 1).unwrap();
@@ -578,7 +578,7 @@ fn erasing_list_element_also_erases_its_deleted_neighbour_from_journal() {
 }
 
 #[test]
-fn journal_matches_document_after_erasing_in_resurrected_list() {
+fn journal_matches_document_after_erasing_a_remote_insert_into_an_erased_list() {
     fn inner<'e>(edit: &'e mut Edit<'_>, element: Dot) -> ListEdit<'e> {
         let outer = Path::root("a", Kind::Map).key("k", Kind::List);
         edit.at(&outer.element(element, Kind::List)).into()
@@ -644,7 +644,7 @@ fn journal_catches_up_with_insert_next_to_garbage_collected_text() {
 }
 
 #[test]
-fn journal_records_partly_known_delta_that_extends_erased_text() {
+fn journal_accepts_delta_that_resends_erased_text_and_appends_to_it() {
     let (mut doc, other) = written_on();
     let mut journal = Journal::new(&doc);
     let mut edit = doc.edit(3);

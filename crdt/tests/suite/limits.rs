@@ -42,7 +42,7 @@ fn limit_errors_have_stable_identifiers() {
 }
 
 #[test]
-fn decoder_distinguishes_limit_from_truncation() {
+fn decode_error_distinguishes_exceeded_limit_from_truncated_input() {
     let exceeded = |count| {
         let mut out = Writer::new();
         out.varint(count);

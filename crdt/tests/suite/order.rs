@@ -204,7 +204,7 @@ fn concurrently_typed_words_do_not_interleave() {
 
 /// Text typed after a concurrently deleted word stays at the word's position.
 #[test]
-fn insert_after_deleted_word_survives() {
+fn insert_after_concurrently_deleted_word_stays_in_place() {
     let mut texts = replicas(2);
     type_at(&mut texts[0], 0, "one two three");
     merge_all(&mut texts);

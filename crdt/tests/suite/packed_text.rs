@@ -1,5 +1,5 @@
-//! A short text that is merged in one piece is stored "frozen": only its runs and visible content. It is "hydrated"
-//! (gets its editing index) on first need. Frozen and hydrated texts must behave identically.
+//! A short text that is merged in one piece is stored packed ("frozen"): only its runs and visible content. It is
+//! unpacked ("hydrated") when it first needs its editing index. Packed and unpacked texts must behave identically.
 
 use crate::testing::test;
 use driftwood_crdt::{

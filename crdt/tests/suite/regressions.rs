@@ -275,7 +275,8 @@ fn redo_reapplies_move_that_overrode_concurrent_moves() {
     assert_eq!(a.to_value(), after);
 }
 
-/// A move of an element that was never received can refer to a replica that has made no changes. Encodings must still list it.
+/// A crafted delta moves an unknown element, whose ID names a replica that has made no changes. The document's encoding
+/// must still include that replica in its list of replica IDs.
 #[test]
 fn encoding_lists_referenced_replica_that_made_no_changes() {
     let mut ada = doc(7);
@@ -310,7 +311,7 @@ fn encoding_lists_referenced_replica_that_made_no_changes() {
 }
 
 #[test]
-fn resurrected_and_moved_element_survives_a_large_merge() {
+fn moved_element_that_survived_a_concurrent_delete_stays_after_a_large_merge() {
     let (mut a, mut b, mut c) = (doc(1), doc(2), doc(3));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -341,7 +342,7 @@ fn resurrected_and_moved_element_survives_a_large_merge() {
 }
 
 #[test]
-fn resurrected_element_stays_visible_when_its_value_is_overwritten() {
+fn element_that_survived_a_concurrent_delete_stays_visible_when_overwritten() {
     let (mut a, mut b) = (doc(1), doc(2));
     write(&mut a, 0, |e| {
         let mut list = e.list("l");
@@ -381,7 +382,7 @@ fn resurrected_element_stays_visible_when_its_value_is_overwritten() {
 }
 
 #[test]
-fn last_content_of_resurrected_element_can_be_deleted() {
+fn element_that_survived_a_concurrent_delete_can_be_emptied() {
     for kind in [Kind::List, Kind::Tree] {
         let (mut a, mut b) = (doc(1), doc(2));
         let node = write(&mut a, 0, |e| {
@@ -496,7 +497,7 @@ fn deletions_from_sets_with_interleaved_writes_sync_correctly() {
 }
 
 #[test]
-fn merge_emits_change_event_for_resurrected_key() {
+fn merge_emits_change_event_when_concurrent_write_restores_a_deleted_key() {
     let (mut a, mut b) = (doc(1), doc(2));
     let milk = Path::root("todos", Kind::Map).key("milk", Kind::Map);
     write(&mut a, 0, |e| MapEdit::from(e.at(&milk)).set("done", false)).unwrap();
@@ -508,7 +509,7 @@ fn merge_emits_change_event_for_resurrected_key() {
     assert!(a.map("todos").has("milk"));
     let told = changes.of(&Path::root("todos", Kind::Map));
     assert!(matches!(told, Some(ChangeKind::Map(keys)) if keys.contains("milk")));
-    // The key disappears again with its last content.
+    // The deleted key was visible only because of the concurrent write. Deleting that value hides the key again.
     write(&mut b, 2, |e| MapEdit::from(e.at(&milk)).delete("done")).unwrap();
     let changes = a.merge(&b.delta_since(a.version())).unwrap();
     assert!(!a.map("todos").has("milk"));
@@ -522,7 +523,7 @@ fn merge_emits_change_event_for_resurrected_key() {
 fn random_edit_helper_returns_error_for_cyclic_move() {
     let mut doc = doc(1);
     doc.edit(0).tree("a").create(None, 0).unwrap();
-    // Each of these values of `what` selects a move of the only node under itself.
+    // Each of these edit kinds (`what`) tries to make the tree's only node a child of itself.
     for what in (25..=u8::MAX).step_by(28) {
         let moved = crate::support::edit(&mut doc, |doc| doc.edit(1), what, 0, 1, 1);
         assert!(moved.is_err(), "{what}");

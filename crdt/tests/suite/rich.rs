@@ -120,7 +120,7 @@ fn adjacent_equal_marks_are_stored_once() {
 }
 
 #[test]
-fn retain_adds_changes_and_removes_marks() {
+fn retain_op_can_add_or_change_or_remove_formatting() {
     let mut doc = doc(1);
     let link = |to: &str| marks(&[("link", to.into())]);
     apply(&mut doc, Unit::Chars, &[insert("see here", link("a"))]);
@@ -148,7 +148,7 @@ fn retain_adds_changes_and_removes_marks() {
 }
 
 #[test]
-fn header_mark_does_not_expand_to_the_next_line() {
+fn heading_format_does_not_expand_to_the_next_line() {
     let mut doc = doc(1);
     let header = marks(&[("header", Value::Int(1))]);
     apply(
@@ -157,7 +157,8 @@ fn header_mark_does_not_expand_to_the_next_line() {
         &[insert("Tides", Marks::new()), insert("\n", header)],
     );
     let marked = doc.live_len();
-    // Insert a plain line after the header. If the header mark expanded, this line would need an extra mark to clear the format.
+    // Insert a plain line after the heading. If the "header" formatting mark expanded to this line, the insertion would
+    // need an extra mark to clear it.
     apply(
         &mut doc,
         Unit::Chars,
@@ -192,7 +193,7 @@ fn embeds_keep_their_marks() {
 }
 
 #[test]
-fn invalid_op_is_reported_and_changes_nothing() {
+fn apply_delta_with_an_invalid_op_fails_and_changes_nothing() {
     let mut doc = doc(1);
     apply(&mut doc, Unit::Chars, &[insert("a😀b", Marks::new())]);
     let before = doc.canonical();
@@ -391,7 +392,7 @@ fn unchanged<T>(before: Vec<T>, changes: &Changes) -> Vec<Option<T>> {
 }
 
 #[test]
-fn continued_typing_stays_outside_concurrent_link() {
+fn typing_at_the_end_of_a_concurrently_added_link_does_not_extend_it() {
     let [mut ann, mut ben] = [doc(1), doc(2)];
     apply(&mut ann, Unit::Chars, &[insert("abc", bold())]);
     exchange(&mut ann, &mut ben);

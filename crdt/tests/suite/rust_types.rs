@@ -255,7 +255,7 @@ fn concurrent_assignments_of_different_fields_merge() {
 }
 
 #[test]
-fn unchanged_elements_keep_their_ids() {
+fn assigning_a_vec_keeps_the_ids_of_unchanged_list_elements() {
     let mut doc = doc(1);
     let mut list: Vec<Day> = ["a", "b", "c", "d"].map(day).to_vec();
     let mut write = |list: &[Day]| {
@@ -273,13 +273,13 @@ fn unchanged_elements_keep_their_ids() {
     list.insert(1, day("new"));
     let (_, now) = write(&list);
     assert_eq!([now[0], now[2], now[3]], [ids[0], ids[1], ids[3]]);
-    // Delete, keep, change and add one element each.
+    // A single assignment deletes one element, keeps two, changes one and appends one.
     let list = [list[1].clone(), list[2].clone(), day("D"), day("e")];
     assert_eq!(write(&list).1[..3], now[1..]);
 }
 
 #[test]
-fn text_assignment_edits_only_the_difference() {
+fn assigning_a_string_to_a_text_edits_only_the_difference() {
     let mut doc = doc(1);
     let mut edit = doc.edit(1);
     edit.map("m")
@@ -358,7 +358,7 @@ fn assignment_deletes_unknown_keys_unless_a_flattened_field_keeps_them() {
 }
 
 #[test]
-fn key_can_change_its_type() {
+fn assigning_a_value_of_another_type_replaces_the_old_value() {
     let mut doc = doc(1);
     let mut other = self::doc(2);
     let steps: [Value; 6] = [
@@ -574,7 +574,7 @@ fn assigning_to_deleted_container_fails() {
 }
 
 #[test]
-fn plain_field_is_replaced_whole() {
+fn plain_field_wrapper_stores_a_struct_as_one_value() {
     let mut doc = doc(1);
     let place = BTreeMap::from([("at", PlainField(day("Rome")))]);
     assign(&mut doc, "m", &place);
@@ -687,7 +687,7 @@ fn values_and_ids_round_trip_through_json() {
 }
 
 #[test]
-fn assignment_preserves_trees_and_bytes() {
+fn assigning_equal_json_leaves_tree_containers_and_byte_values_unchanged() {
     let mut a = doc(1);
     let mut edit = a.edit(0);
     let mut map = edit.map("m");
@@ -713,7 +713,7 @@ fn assignment_preserves_trees_and_bytes() {
 }
 
 #[test]
-fn text_assignment_keeps_marks_between_edits() {
+fn assigning_a_string_keeps_formatting_of_unchanged_text() {
     let mut here = doc(1);
     let mut edit = here.edit(0);
     let mut map = edit.map("m");

@@ -384,7 +384,7 @@ fn corrupted_chunk_is_rejected_or_loads_a_valid_document() {
 }
 
 #[test]
-fn inconsistent_chunks_are_rejected() {
+fn snapshot_chunk_with_wrong_container_or_replica_or_length_is_rejected() {
     let [doc, _] = written(&[]);
     let (head, page, rest) = taken_apart(&doc.save());
     let load = |head: &[u8], page: &[u8]| {
@@ -453,7 +453,7 @@ fn pages_of(saved: &[u8]) -> (&[u8], Vec<&[u8]>, &[u8]) {
 /// Each chunk is valid alone. Loading must detect a chunk that is out of order or newer than the snapshot's version,
 /// whether it is the first or the last chunk.
 #[test]
-fn misordered_or_future_map_chunks_are_rejected() {
+fn map_chunks_out_of_order_or_newer_than_the_snapshot_are_rejected() {
     let mut doc = doc(1);
     let set = |doc: &mut Doc, key: usize| {
         let written = doc.edit(0).map("m").set(&format!("{key:05}"), 1);

@@ -218,8 +218,8 @@ fn clones_have_independent_encoding_caches() {
     assert_eq!(shown, ["oneblock 3", "otherblock 3"]);
 }
 
-/// A snapshot stores every large text, list and map in chunks, whereas a delta does so for only some of them. Both must
-/// also carry the small containers.
+/// A snapshot stores every large text, list and map as separately encoded chunks. A delta uses chunks for only some of
+/// them. Both encodings must also include the small containers.
 #[test]
 fn document_with_small_and_large_containers_round_trips() {
     let mut page = Page::new();

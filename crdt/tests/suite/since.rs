@@ -136,7 +136,8 @@ fn changes_since_covers_every_container_kind() {
     assert!(!loaded.changes_since(&away).complete);
 }
 
-/// The key is overwritten and then deleted, so the deletion removes a newer value than the one at the version being compared.
+/// The key is overwritten and then deleted after the version passed to `changes_since`. The deletion must be reported,
+/// although the value that it removed did not exist at that version.
 #[test]
 fn overwritten_then_deleted_key_is_reported() {
     let mut ann = Doc::new(ANN);
@@ -162,7 +163,7 @@ fn overwritten_then_deleted_key_is_reported() {
     );
 }
 
-/// The removal is reported at the position after the move.
+/// If a list element is moved and then deleted, `changes_since` reports the deletion at the element's new position.
 #[test]
 fn moved_then_deleted_element_is_reported() {
     let mut ann = Doc::new(ANN);
@@ -363,7 +364,7 @@ fn deletion_of_moved_or_restored_element_is_reported_once() {
 }
 
 #[test]
-fn deleting_last_key_of_element_is_reported() {
+fn deleting_the_only_key_of_a_map_in_a_list_is_reported() {
     let (mut ann, mut ben) = (Doc::new(ANN), Doc::new(BEN));
     write(&mut ann, 1, |e| {
         e.list("l").insert_map(0).unwrap().set("k", 1).unwrap();
@@ -388,7 +389,7 @@ fn deleting_last_key_of_element_is_reported() {
 }
 
 #[test]
-fn backspaces_do_not_force_a_full_state() {
+fn delta_stays_incremental_after_many_backspaces() {
     let [mut ann, mut ben, mut cem] = [ANN, BEN, ReplicaId::new(3)].map(Doc::new);
     write(&mut ann, 0, |e| {
         e.text("t").insert(0, &"word ".repeat(2_000)).unwrap();

@@ -293,7 +293,7 @@ fn seed() -> Case {
         .ben(|e| e.list("l").delete(0..1))
 }
 
-/// A case with enough containers to trigger the "wide" delta encoding, in which all containers share the same columns.
+/// A case with enough containers to trigger the "wide" delta encoding, which groups each field of all containers into one column.
 fn page() -> Case {
     Case::new("a page of blocks that two wrote")
         .ada(|e| {
@@ -472,7 +472,7 @@ fn golden_bytes_round_trip() {
 /// Older deltas are longer in two ways: an edit that creates containers uses the full encoding instead of the compact
 /// one, and an insertion includes its container's path even if it has a Fugue parent.
 #[test]
-fn older_longer_encodings_still_decode() {
+fn deltas_in_older_encodings_still_decode() {
     let golden = golden();
     for file in [
         include_str!("../../../vectors/data-v1-in-full.json"),

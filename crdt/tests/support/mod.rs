@@ -297,7 +297,8 @@ pub(crate) fn edit<'a>(
         _ => Ok(()),
     };
     match result {
-        // An edit with several calls keeps the earlier ones if a later one fails, so it must be committed.
+        // Edit kind 13 makes several calls. If one fails, the earlier ones still apply, so that edit is committed
+        // despite the error.
         Err(error) if what != 13 => {
             drop(edit);
             Err(error)

@@ -78,8 +78,8 @@ impl Charge {
         self.bytes
     }
 
-    /// Resizes this memory reservation. One reservation counts as at most half of its user's limit, so a single
-    /// buffer may be larger than that limit.
+    /// Resizes this memory reservation. At most half of the per-user limit is charged to the user for one reservation,
+    /// so a single buffer may exceed that limit. The full size counts towards the total limit.
     ///
     /// # Errors
     /// If growth would exceed a limit. The charge is then unchanged.

@@ -32,7 +32,7 @@ const GATHER_FRAMES: usize = 64;
 /// The most bytes in one write, unless a single frame is longer.
 const GATHER_BYTES: usize = 64 << 10;
 
-/// Divides the connection's backlog limit to give the backlog at which one document's QUIC stream counts as congested.
+/// One document's QUIC stream is congested when its backlog exceeds the connection's backlog limit divided by this number.
 const DOCUMENT_PART: usize = 4;
 
 /// The transport of a link.

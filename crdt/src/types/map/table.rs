@@ -160,7 +160,8 @@ impl<K, V> KeyTable<K, V> {
         }
     }
 
-    /// Returns a register. Report changes to it with [`Self::note`] or [`Self::forget`].
+    /// Returns the register at `slot`. After adding or removing a value, call [`Self::note`] or [`Self::forget`] to
+    /// update the dot index.
     pub(super) fn register_mut(&mut self, slot: u32) -> &mut MvRegister<V> {
         match self {
             Self::Few(few) => &mut few[slot as usize].1,

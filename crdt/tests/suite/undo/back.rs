@@ -28,7 +28,7 @@ fn deleting_restored_text_next_to_erased_text_can_be_undone() {
 }
 
 #[test]
-fn deleting_list_with_resurrected_element_can_be_undone() {
+fn undo_restores_list_whose_deleted_element_was_kept_by_a_concurrent_write() {
     let (mut ann, mut ben) = (Copy::new(1), Copy::new(2));
     ann.edit(|e| _ = e.map("m").list("l").insert_map(0).unwrap());
     bring(&ann.doc, &mut ben.doc);
@@ -99,7 +99,7 @@ fn undoing_winning_move_applies_the_concurrent_move() {
 }
 
 #[test]
-fn deleting_resurrected_and_moved_element_can_be_undone() {
+fn undo_restores_moved_element_that_had_survived_a_concurrent_delete() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let mut nodes = Vec::new();
     for i in 0..2 {

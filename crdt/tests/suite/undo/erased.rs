@@ -185,7 +185,8 @@ fn reverted_then_erased_content_stays_erased() {
     assert!(a.doc.list("l").is_empty() && a.doc.tree("t").nodes().is_empty());
 }
 
-/// The erased range is an empty gap next to the restored element, and holds its old tombstone. The element must survive.
+/// Erasing an empty range still erases the tombstones at that position. Here one of them was left by the deletion of an
+/// element that undo has since restored. The restored element must not be erased.
 #[test]
 fn restored_element_survives_erasure_of_adjacent_range() {
     let (mut a, mut b) = pair(|e| e.list("l").insert_map(0).unwrap().set("n", 1).unwrap());

@@ -29,7 +29,7 @@ proptest! {
             if *doc.version() == before {
                 continue;
             }
-            // Edits less than 500 ms apart form one step.
+            // Edits less than 500 ms apart form one undo step.
             if now - recorded < 500 {
                 states.pop();
             }
@@ -191,7 +191,7 @@ fn whatever_is_undone(replicas: usize, steps: Steps) -> Result<(), TestCaseError
 
 /// An element is deleted while another replica writes to it. It stays visible until that write is undone.
 #[test]
-fn undoing_write_that_resurrected_an_element_hides_it_again() {
+fn deleted_element_kept_by_concurrent_write_disappears_when_the_write_is_undone() {
     let steps = vec![
         (0, 24, 1, 78, 0, 0),
         (11, 0, 0, 523, 77, 0),

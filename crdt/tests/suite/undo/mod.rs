@@ -100,7 +100,7 @@ fn redo_keeps_remote_overwrite() {
 }
 
 #[test]
-fn undo_replaces_only_own_concurrent_value() {
+fn undoing_own_write_keeps_the_conflicting_remote_value() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", 0).unwrap());
     a.edit(|e| e.map("m").set("k", "mine").unwrap());
     b.edit(|e| e.map("m").set("k", "theirs").unwrap());
@@ -116,7 +116,7 @@ fn undo_replaces_only_own_concurrent_value() {
 }
 
 #[test]
-fn undoing_deletion_keeps_newer_value() {
+fn undoing_key_deletion_keeps_a_later_remote_write() {
     let (mut a, mut b) = pair(|e| e.map("m").set("k", 0).unwrap());
     a.edit(|e| assert!(e.map("m").delete("k").unwrap()));
     exchange(&mut a, &mut b);
@@ -262,7 +262,7 @@ fn undo_restores_elements_with_content() {
 }
 
 #[test]
-fn undo_reverses_move_unless_moved_again() {
+fn undo_reverses_move_unless_another_replica_moved_the_element_later() {
     let (mut a, mut b) = pair(|e| {
         for v in ["x", "y", "z"] {
             e.list("l").push(v).unwrap();
@@ -309,9 +309,9 @@ fn tree_edits_undo_and_redo() {
     }
 }
 
-/// The parent under which the node was created is also deleted and restored.
+/// A node is created under a parent and moved away, and the parent is then deleted. Undo and redo must reproduce each state.
 #[test]
-fn created_and_moved_node_survives_repeated_undo() {
+fn moved_node_survives_repeated_undo_and_redo_of_its_original_parent() {
     let mut doc = Doc::new(ReplicaId::new(1));
     let mut undo = UndoManager::default();
     let mut states = vec![seen(&doc)];
@@ -553,7 +553,7 @@ fn undo_skips_remotely_erased_content() {
 }
 
 #[test]
-fn redo_restores_insert_after_text_that_another_replica_undid() {
+fn redo_restores_text_whose_preceding_text_was_undone_remotely() {
     for nested in [false, true] {
         let (mut a, mut b) = pair(|_| {});
         let write = |e: &mut Edit<'_>, at, text| {
@@ -599,7 +599,7 @@ fn write_in_deleted_element_can_be_undone_and_redone() {
 }
 
 #[test]
-fn deleting_resurrected_element_can_be_undone() {
+fn undo_restores_element_that_had_survived_a_concurrent_delete() {
     type Delete = fn(&mut Edit<'_>);
     let deletions: [Delete; 3] = [
         |e| e.list("l").delete(0..1).unwrap(),
@@ -724,7 +724,7 @@ fn restored_element_merges_with_concurrent_write() {
 }
 
 #[test]
-fn content_deleted_twice_is_restored_once() {
+fn content_deleted_by_two_replicas_is_restored_once_when_both_undo() {
     let (mut a, mut b) = pair(|e| {
         e.text("t").insert(0, "abc").unwrap();
         (0..3).for_each(|i| e.list("l").push(i).unwrap());
@@ -772,7 +772,7 @@ fn own_edit_can_be_undone_after_remote_delete_and_restore() {
 }
 
 #[test]
-fn restored_node_regains_remote_children() {
+fn redoing_node_creation_reattaches_children_added_by_another_replica() {
     let (mut a, mut b) = pair(|_| ());
     a.edit(|e| drop(e.tree("t").create(None, 0)));
     exchange(&mut a, &mut b);
@@ -792,7 +792,8 @@ fn restored_node_regains_remote_children() {
     exchange(&mut a, &mut b);
 }
 
-/// All that remains of the last undo step is the creation of a list, so undo continues with the step before it.
+/// The last undo step created a list and added an element, which another replica has since replaced. Undoing that step
+/// would change nothing visible, so undo reverts the step before it.
 #[test]
 fn undo_skips_steps_with_no_visible_effect() {
     let (mut a, mut b) = pair(|_| ());

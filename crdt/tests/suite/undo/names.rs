@@ -172,9 +172,10 @@ fn concurrent_restorations_give_one_element() {
     assert!(a.doc.list("l").is_empty());
 }
 
-/// A restored element stays visible when its content is deleted, unlike a deleted element that survived only through its content.
+/// An element that undo restored stays visible when its content is deleted. In contrast, a deleted element that is
+/// visible only because of a concurrent write disappears with that content.
 #[test]
-fn restored_element_stays_when_emptied() {
+fn element_restored_by_undo_stays_visible_when_its_content_is_deleted() {
     let (mut a, mut b) = board();
     let names = ids(&a);
     delete_all(&mut a);

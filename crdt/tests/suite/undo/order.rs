@@ -189,7 +189,8 @@ fn gc_keeps_text_tombstones_that_undo_needs() {
     }
 }
 
-/// The mark is anchored on characters that another replica deleted.
+/// Bob deletes bold text whose mark is anchored on characters that Ada deleted. Garbage collection must keep those
+/// tombstones, so that Bob's undo can restore the mark.
 #[test]
 fn gc_keeps_mark_anchors_that_undo_needs() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "abcd").unwrap());

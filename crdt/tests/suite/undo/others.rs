@@ -156,7 +156,7 @@ proptest! {
     }
 }
 
-/// The restored pieces are separated only by content that the other replica deleted.
+/// Ada deletes several pieces of a text and Bob deletes the text between them. Ada's undos restore her pieces in order.
 #[test]
 fn restored_text_between_tombstones_keeps_order() {
     let (mut ada, mut bob) = pair(|e| e.text("t").insert(0, "one two three four").unwrap());
@@ -194,7 +194,7 @@ fn restored_text_between_tombstones_keeps_order() {
     assert_eq!(ada.values(), ["a", "c", "d"].map(Value::from));
 }
 
-/// Undo must work across a change of replica ID, because a browser tab changes its ID after a relay has answered.
+/// Undo must work across a change of replica ID, because a browser tab can switch to a new ID after it connects to a relay.
 #[test]
 fn undo_works_across_replica_id_changes() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
@@ -246,7 +246,7 @@ fn undone_deletion_merges_into_garbage_collected_replica() {
 /// elsewhere breaks the cycle, so the losing move takes effect. Undoing that last move must suppress the losing move
 /// again.
 #[test]
-fn undo_restores_winner_of_cyclic_moves() {
+fn undo_restores_the_winner_of_two_concurrent_moves_that_form_a_cycle() {
     let (mut a, mut b) = (Copy::new(1), Copy::new(2));
     let mut nodes = Vec::new();
     a.edit(|e| nodes.extend((0..2).map(|i| e.tree("t").create(None, i).unwrap())));

@@ -31,7 +31,7 @@ fn near(start: usize, at: usize, mut is_before: impl FnMut(usize) -> bool) -> Op
     (last.is_some() || first == start).then_some(to)
 }
 
-/// The number of preceding items that an insertion searches.
+/// How many items the insertion sort searches backwards for an item's position.
 const NEAR: usize = 8;
 
 /// Returns the sorting permutation, using a natural merge sort.
