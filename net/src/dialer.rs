@@ -224,8 +224,8 @@ impl Route {
                 return Ok(Connection::Quic(dialled));
             }
         }
-        // Fall back to WebSocket, but do not postpone QUIC yet: the peer may have been starting up. `retry_quic`
-        // postpones QUIC if it fails again while the WebSocket is open.
+        // Fall back to WebSocket, but keep the next QUIC attempt due immediately: the peer may just have been starting
+        // up. If QUIC fails again while the WebSocket is open, `retry_quic` delays further attempts.
         let socket = self.address.dial(self.trust.as_ref(), config).await?;
         Ok(Connection::Socket(Box::new(socket)))
     }

@@ -64,8 +64,9 @@ impl Links {
             .max_write_buffer_size(WRITE_BUFFER_BYTES + 2 * message_bytes)
     }
 
-    /// Starts the WebSocket protocol on a connection that a server has upgraded, and returns the future that runs
-    /// its link. Unlike with [`drive`](Self::drive), incoming messages count towards [`limit_buffers`](Self::limit_buffers).
+    /// Starts the WebSocket protocol on a connection that a server has upgraded, and returns the future that runs its
+    /// link. Incoming messages count towards the memory limit set by [`limit_buffers`](Self::limit_buffers), which they
+    /// do not with [`drive`](Self::drive).
     pub async fn accept<S>(
         self,
         stream: S,

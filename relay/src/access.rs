@@ -169,7 +169,7 @@ impl Access {
         Ok(())
     }
 
-    /// Loads the denylist from a shared database, and keeps it there from now on.
+    /// Loads the denylist from a shared database. Later revocations are saved to that database.
     pub(crate) async fn use_database(&self, database: &Database) -> Result<(), StoreError> {
         let entries = database.revocations(None).await?;
         self.denylist().merge(&entries);
@@ -221,7 +221,8 @@ impl Access {
         entries
     }
 
-    /// Keeps the keys current, and ends the sessions of removed keys. Never returns.
+    /// Reloads the token verification keys when they change, and ends the sessions whose tokens were signed with a
+    /// removed key. Never returns.
     pub(crate) async fn follow_keys(self: Arc<Self>) {
         let access = Arc::clone(&self);
         let files = crate::util::file_watch::watch(self.keys.files(), async move || {

@@ -31,7 +31,7 @@ pub(crate) enum Request {
     Inspect { document: Option<String> },
     /// List the names of all documents, as a JSON array.
     Names,
-    /// List the documents that are near the replica limit or this size limit.
+    /// List the documents that are near the limit on replica IDs per document, or near the size limit `document_bytes`.
     NearLimits {
         document_bytes: u64,
         /// Whether the relay keeps an index of all documents in memory.
@@ -48,7 +48,7 @@ pub(crate) enum Request {
     },
 }
 
-/// Executes a request. Returns `false` if it found a problem.
+/// Executes a maintenance request. Returns `false` if it found a problem in the data, such as a damaged document.
 pub(crate) fn execute(
     request: Request,
     store: &dyn Store,

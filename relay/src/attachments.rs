@@ -62,7 +62,7 @@ pub(crate) struct Status {
     pub(crate) stored: bool,
     /// The file survives the loss of this relay: it is on a peer or in a bucket.
     pub(crate) replicated: bool,
-    /// The number of durable bytes.
+    /// The number of bytes of the file that are durably stored. An unfinished upload resumes at this offset.
     pub(crate) offset: u64,
 }
 
@@ -90,7 +90,7 @@ impl Attachments {
         metrics: Arc<Metrics>,
     ) -> Result<Arc<Self>> {
         let mut catalog = Catalog::new(Arc::clone(&metrics));
-        // A bucket is listed in the background, by `sweep`.
+        // Only a local folder is listed here. An S3 bucket is listed later, by the background task `sweep`.
         if let Some(folder) = &store.folder {
             folder.remove_temporary_files()?;
             catalog.add(store.inventory().await?, false);
@@ -137,8 +137,8 @@ impl Attachments {
     pub(crate) async fn status(&self, document: &DocumentName, sha256: Sha256) -> Result<Status> {
         self.check_document(document).await?;
         let size = self.store.size(document, sha256).await?;
-        // In a folder, only the catalog shows that a file is durable: the file becomes visible before its directory is
-        // synced, and enters the catalog afterwards.
+        // For a local folder, consult the catalog: a file is visible on disk before it is durable, but enters the catalog
+        // only after its directory has been fsynced.
         let replicated = if self.store.is_bucket() {
             Some(true)
         } else {
@@ -154,7 +154,7 @@ impl Attachments {
             .unwrap_or_default())
     }
 
-    /// Returns the status once `done` accepts it, or after [`POLL_TIMEOUT`].
+    /// Returns the attachment's status as soon as `done` returns `true` for it, or after [`POLL_TIMEOUT`].
     pub(crate) async fn wait(
         &self,
         document: &DocumentName,

@@ -64,7 +64,7 @@ pub(crate) struct Fingerprint([u8; 16]);
 
 impl Fingerprint {
     pub(crate) fn of(bytes: &[u8]) -> Self {
-        // Not a plain SHA-256: HMAC treats the hash of a long secret as equivalent to the secret.
+        // A plain SHA-256 could leak a key: HMAC hashes a long secret before use, so that hash could sign tokens too.
         let tag = hmac::sign(
             &hmac::Key::new(hmac::HMAC_SHA256, b"driftwood fingerprint"),
             bytes,

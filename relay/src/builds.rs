@@ -77,7 +77,7 @@ pub(crate) struct Needs<'a> {
     /// An additional delta that will be merged after the stored ones.
     pub(crate) delta: Option<&'a [u8]>,
     pub(crate) extra_bytes: u64,
-    /// The minimum number of bytes that stay reserved.
+    /// The minimum number of bytes to reserve for the merge, however small the document is.
     pub(crate) bytes_min: u64,
     /// Whether to always measure the decoded size, instead of using an upper bound for a small document.
     pub(crate) exact: bool,
@@ -172,7 +172,8 @@ impl Builds {
         self.load_with(store, name, needs, &mut |_| Ok(()))
     }
 
-    /// Like [`Self::load`]. `before_decoding` receives the log's uncompressed length, and may be called again.
+    /// Reads a document's log and reserves the memory to merge it, like [`Self::load`]. Before decoding the log, calls
+    /// `before_decoding` with its uncompressed length, possibly more than once.
     fn load_with(
         &self,
         store: &dyn Store,
@@ -310,8 +311,9 @@ fn measure(log: &[Arc<[u8]>], delta: Option<&[u8]>, max: u64) -> Option<DecodedS
             Ok(decoded) => {
                 let (delta, bytes) = decoded?;
                 if delta.from().is_empty() && delta.to().includes(&version) {
-                    // This full-state delta repeats the earlier content. That content stays in memory but is not
-                    // decoded or encoded again, so it no longer counts `BUILD_FACTOR` times.
+                    // This full-state delta repeats the content of the earlier deltas. That content stays in memory, but
+                    // is not decoded or encoded again, so the peak memory estimate counts it once instead of
+                    // `BUILD_FACTOR` times.
                     size.merged /= BUILD_FACTOR;
                 }
                 version.merge(delta.to());

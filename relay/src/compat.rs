@@ -1,4 +1,4 @@
-//! Public paths of version 0.1 whose items live in other crates.
+//! Re-exports that keep the import paths of version 0.1 working for items that are defined in other crates.
 
 pub use driftwood_client::driver;
 pub use driftwood_net::clock::now;

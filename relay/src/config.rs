@@ -73,7 +73,7 @@ impl Backend {
         }
     }
 
-    /// Refuses settings that would silently put documents in the wrong place.
+    /// Refuses combinations of storage flags that would silently store documents in the wrong place.
     fn check(store: Option<Self>, options: &Options) -> Result<(), ConfigError> {
         let (flag, problem) = match (store, &options.database_url, &options.bus_url) {
             (Some(Self::Postgres), None, _) => ("--store postgres", "needs --database-url"),
@@ -387,7 +387,8 @@ fn invalid(source: &str, problem: String) -> ConfigError {
 }
 
 impl Settings {
-    /// Fails if any of [`Options`] is set, because ignoring it could leave a relay without authentication.
+    /// Returns the `Config` alone. Fails if a setting that belongs to [`Options`] was given, because dropping that
+    /// setting could leave a relay without authentication.
     fn into_config(self) -> Result<Config, ConfigError> {
         let (config, options) = self.resolve(None, true)?;
         if let Some((name, _)) = options.to_toml().split_once(' ') {
@@ -526,7 +527,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_override_the_file() {
+    fn command_line_flags_override_the_config_file() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         let text =
@@ -568,7 +569,7 @@ mod tests {
     }
 
     #[test]
-    fn toml_error_identifies_invisible_characters_and_paste_artefacts() {
+    fn toml_error_points_out_invisible_characters_and_curly_quotes_and_code_fences() {
         let folder = tempfile::tempdir().expect("temporary folder");
         let path = folder.path().join("relay.toml");
         for (text, expected) in [

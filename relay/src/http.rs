@@ -43,11 +43,11 @@ use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
-/// The timeout for a TLS handshake, and again for a request's headers.
+/// The timeout for a TLS handshake, and also the timeout for receiving a request's headers.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The time after which a plain HTTP connection is closed gracefully. Its last response must be read within the same
-/// time again, because an unread response holds memory.
+/// The time after which a non-WebSocket connection is closed gracefully. The client then has this long again to read the
+/// last response, because an unread response holds memory.
 const USE_TIME: Duration = Duration::from_secs(120);
 
 /// How long a trusted proxy's connection may stay idle. The proxy must be the one to close it, or a
@@ -57,7 +57,8 @@ const PROXY_IDLE_TIME: Duration = Duration::from_secs(620);
 /// The maximum size of a request line and its headers.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 
-/// Counts a connection's attachment bytes, so that a long transfer can outlast [`USE_TIME`].
+/// Counts the attachment bytes transferred on a connection. A transfer that is making progress keeps the connection open
+/// beyond its normal lifetime, [`USE_TIME`].
 #[derive(Clone, Default)]
 struct Progress(Arc<AtomicUsize>);
 
@@ -130,7 +131,7 @@ impl HttpState {
             },
             None => None,
         };
-        // Boxing keeps a waiting connection small.
+        // Boxing keeps this future small while the connection waits for a permit.
         Box::pin(self.serve_admitted(stream, address)).await;
     }
 

@@ -94,8 +94,8 @@ fn shutdown_signal() -> anyhow::Result<impl Future<Output = ()>> {
     })
 }
 
-/// Whether SIGHUP is ignored, as under `nohup`. Only Linux reports this. Elsewhere it returns `true`, so the
-/// inherited disposition is left unchanged.
+/// Whether SIGHUP is ignored, as under `nohup`. This can be checked only on Linux. On other systems the function returns
+/// `true`, so that the relay leaves the inherited SIGHUP handling unchanged.
 #[cfg(unix)]
 fn outlives_terminal() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

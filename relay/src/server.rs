@@ -339,7 +339,8 @@ impl Server {
         self.peers
             .connect(&mut tasks, &http.links, replicator, &peer_states, &stopped);
         follow_keys(&mut tasks, http.access.clone(), self.identity);
-        // Only listeners and connections hold event senders now, so the queue ends when they do.
+        // From here on, only listeners and connections hold senders of the event channel, so it closes once they have all
+        // ended.
         tasks.spawn(accept(self.listeners.listener, self.permits, http));
 
         let served = tokio::select! {
@@ -369,11 +370,12 @@ impl Server {
             let _ = timeout(GOODBYE_TIME_MAX, endpoint.wait_idle()).await;
         }
         if let Some(folder) = self.folder.filter(|_| served.is_ok()) {
-            // Renew the folder's `identity` file, so that a copy made while the relay was running is detected as a
-            // rollback when it is restored.
+            // Refresh the folder's `identity` file. A copy of the folder that was made while the relay ran then has an
+            // outdated file, so restoring that copy is detected as a rollback.
             rollback::check_folder(&folder);
         }
-        // Closing the store blocks, so a committer thread must hold the last reference.
+        // Drop this reference first. Closing the store blocks, so the last reference must be dropped on one of the
+        // store's threads.
         drop(store);
         event_loop.into_storage().close().await;
         served.and(drained).map_err(ServeError::Store)

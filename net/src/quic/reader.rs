@@ -23,7 +23,7 @@ const LONG_BYTES_MAX: usize = 1 << 20;
 /// The most bytes in one read from a stream.
 const CHUNK_BYTES: usize = 64 << 10;
 
-/// Progress on the control stream.
+/// How far the connection's control stream has been read.
 #[derive(Clone, Copy)]
 struct ControlStream {
     /// The number of control stream messages delivered to the sync `Node` so far.

@@ -25,14 +25,14 @@ const SHUT: u8 = 0x03;
 
 /// Assigns documents to QUIC streams.
 ///
-/// A document owns a stream from its first message to its `Shut`, and the next owner's messages follow that `Shut`.
-/// A sender with at most 256 open documents therefore never appears to have more, however streams are
-/// reordered. Further documents share streams.
+/// A document has a stream to itself from its first message to its close message (`Shut`). The next document on that
+/// stream is sent after that `Shut`. So if the sender has at most 256 documents open, the receiver never sees more open
+/// at once, in whatever order the streams arrive. Documents beyond 256 share streams.
 #[derive(Debug)]
 struct Lanes {
     own: BTreeMap<Channel, u16>,
     free: Vec<u16>,
-    /// Set once all streams have been in use at the same time. From then on, newly opened documents always share streams.
+    /// Set when a document first finds no free stream. From then on, newly opened documents always share streams.
     shared: bool,
 }
 
@@ -121,7 +121,8 @@ impl Links {
                     }
                 }
             }
-            // Drain the whole outbox, so that one stream's frames do not wait behind earlier frames for another.
+            // Drain the connection's whole send queue into the per-stream queues, so that no stream waits behind
+            // another's frames.
             while let Some(frames) = outbox.ready() {
                 writer.take(frames);
             }
@@ -151,7 +152,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Appends a frame to the queue of its stream.
+    /// Appends a frame to the send queue of the QUIC stream that must carry it.
     fn put(&mut self, (channel, frame): Queued) {
         let Some(channel) = channel else {
             self.given += 1;
@@ -227,7 +228,7 @@ struct WriteBatch {
     written: Written,
 }
 
-/// The message bytes in a write, excluding framing.
+/// The number of message bytes sent by one write to a stream, excluding framing.
 #[derive(Default)]
 struct Written {
     bytes: usize,
@@ -285,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn documents_beyond_the_stream_limit_stay_on_a_shared_stream() {
+    fn document_keeps_its_shared_stream_after_another_stream_becomes_free() {
         let mut lanes = Lanes::default();
         let max = u64::from(LANES);
         for channel in 1..=max {

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_keeps_advancing_and_converges_after_the_clock_is_set_back() {
+    fn time_keeps_advancing_and_rejoins_a_system_clock_that_was_set_back() {
         let hour = Duration::from_secs(3_600);
         let mut clock = hour * 100;
         let mut time = advance(clock, hour, clock + hour);

@@ -37,7 +37,8 @@ pub(super) struct Sublink {
 #[derive(Default)]
 struct State {
     open: Vec<Sublink>,
-    /// The highest sublink number opened so far. Numbers are never reused, so a late frame cannot reach the wrong sublink.
+    /// The highest number given to a multiplexed connection so far. Numbers are never reused, so a late frame cannot
+    /// reach the wrong connection.
     last: u16,
 }
 
@@ -45,14 +46,15 @@ struct State {
 #[derive(Default)]
 pub(super) struct Sublinks {
     state: Mutex<State>,
-    /// Wakes the writer task when a sublink is added, so that the task also polls the new send queue.
+    /// Wakes the writer task when a multiplexed connection is added, so that the task also polls the new send queue.
     writer: AtomicWaker,
 }
 
 impl Sublinks {
-    /// Returns the link and the message that a received frame carries, or `None` if the frame needs no further action.
+    /// Returns the link that a received frame belongs to and the message in it, or `None` if the frame needs no further action.
     ///
-    /// Any frame that is not a valid sublink frame goes to `carrier`. The node rejects it there if it is malformed.
+    /// A frame that is not a valid multiplexing frame is assigned to `carrier`, the WebSocket's own link. The sync `Node`
+    /// rejects it there if it is malformed.
     pub(super) async fn route(
         &self,
         links: &Links,
@@ -70,7 +72,8 @@ impl Sublinks {
             let has_room = state.open.len() < SUBLINKS_MAX;
             (number > state.last, has_room, sublink.cloned())
         };
-        // Frames for a closed sublink are ignored: the client may have sent them before it received the relay's `DETACH`.
+        // Frames for a closed multiplexed connection are ignored: the client may have sent them before it received the
+        // relay's `DETACH` frame.
         match (tag, is_new, message) {
             (CARRY, false, _) => return Some((sublink?.link, frame.slice(3..))),
             (ATTACH, true, []) if has_room => Box::pin(self.attach(links, number, address)).await?,
@@ -81,8 +84,8 @@ impl Sublinks {
     }
 
     async fn attach(&self, links: &Links, number: u16, address: Option<IpAddr>) -> Option<()> {
-        // The new sublink is added to `state.open` with no await after `begin` completes, so `end_all` closes it
-        // even if this future is dropped.
+        // Cancel safety: no await separates the completion of `begin` from adding the logical connection to `state.open`.
+        // `end_all` therefore closes that connection even if this future is dropped.
         let begun = links.begin(
             LinkKind::Down,
             None,
@@ -122,7 +125,7 @@ impl Sublinks {
         })
     }
 
-    /// Writes the result of [`Self::next`]. Returns `None` if the socket has failed or the node has stopped.
+    /// Writes the queued frames that [`Self::next`] returned. Returns `None` if the socket has failed or the node has stopped.
     pub(super) async fn write(
         &self,
         links: &Links,
@@ -171,7 +174,7 @@ impl Sublinks {
         links
             .end(sublink.link, LinkKind::Down, Transport::WebSocket, ended)
             .await;
-        // Removed last, so that `end_all` still finds the sublink if this future is dropped.
+        // Remove the multiplexed connection last, so that `end_all` still closes it if this future is dropped earlier.
         self.state().open.retain(|it| it.number != sublink.number);
     }
 
@@ -293,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn invalid_multiplex_frames_are_passed_to_the_outer_connection() {
+    async fn invalid_multiplex_frames_are_delivered_as_plain_websocket_messages() {
         let (mut it, carrier) = Connection::accept().await;
         it.attach(1).await;
         let (reused, unknown, trailing) = ([ATTACH, 1, 0], [CARRY, 2, 0, 7], [ATTACH, 2, 0, 7]);

@@ -75,7 +75,7 @@ struct UserCache {
 struct Answers {
     exact: HashMap<(Fingerprint, Target), Arc<OnceCell<Answer>>>,
     prefixes: HashMap<Fingerprint, HashMap<String, Answer>>,
-    /// Counts revocations, to recognise an answer that was in flight during one.
+    /// Counts the revocations that affected this user. An answer is not cached if the count changed during its request.
     epoch: u64,
 }
 
@@ -285,7 +285,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_cached_per_token_within_a_per_user_size_limit() {
+    fn user_with_many_tokens_cannot_exceed_the_authorization_cache_limit() {
         let token = |number: usize| Fingerprint::of(&number.to_le_bytes());
         let target = Target::Document("notes/trip".into());
         let answer = Answer {

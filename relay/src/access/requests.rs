@@ -38,7 +38,7 @@ impl RunningRequest {
         lock(&self.needs).push((target, right));
     }
 
-    /// Resolves when the request must end, or with `None` when it has been dropped.
+    /// Resolves with the reason when the request must be aborted, or with `None` when the request has been dropped.
     pub(crate) fn interrupted(
         &self,
     ) -> impl std::future::Future<Output = Option<Interruption>> + 'static {
@@ -76,7 +76,8 @@ impl RunningRequest {
         needs
     }
 
-    /// Asks the authorization endpoint again, and ends the request unless the answer confirms its right within `grace`.
+    /// Queries the authorization endpoint again. Aborts this HTTP request unless the endpoint confirms the caller's right
+    /// within `grace`.
     pub(super) fn recheck(
         self: &Arc<Self>,
         access: &Arc<Access>,

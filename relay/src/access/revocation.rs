@@ -25,7 +25,7 @@ pub(crate) enum Action {
     Revoke,
 }
 
-/// The body of `POST /api/revocations`. It applies where all given selectors match.
+/// The body of `POST /api/revocations`. If several of `user`, `document` and `prefix` are given, all must match.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Revocation {
@@ -97,7 +97,7 @@ pub(super) enum Notice {
     KeySetChanged,
 }
 
-/// The subject of a [`RevocationEntry`], as JSON. Databases, backups and linked relays all use this form.
+/// The user or token that a [`RevocationEntry`] revokes. Its JSON form is used in databases, in backups and between relays.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Subject {
@@ -124,7 +124,7 @@ impl Subject {
 pub(crate) struct Denylist {
     /// For each revoked user, the Unix time in seconds up to which issued tokens are refused.
     users: BTreeMap<String, u64>,
-    /// Tokens that were in use at a revocation, as (expiry in milliseconds, fingerprint).
+    /// Tokens that were in use when their user was revoked, as (expiry in milliseconds, fingerprint).
     tokens: BTreeSet<(u64, Fingerprint)>,
     /// For each signing key, the time when any relay last added or removed it, and whether that change was a removal.
     #[serde(skip)]
@@ -161,7 +161,7 @@ impl Denylist {
         users.chain(tokens).collect()
     }
 
-    /// Adds entries, and returns the users whose revocation is new, with its time.
+    /// Adds entries to the denylist. Returns each newly revoked user with the time of the revocation.
     pub(crate) fn merge(&mut self, entries: &[RevocationEntry]) -> BTreeMap<String, u64> {
         let mut news = BTreeMap::new();
         for entry in entries {
@@ -225,8 +225,8 @@ impl Denylist {
         Subject::User(user.to_owned()).entry(time_s)
     }
 
-    /// Denies one specific token. Revoking a user by issue time misses tokens without `iat`, and tokens from an issuer
-    /// whose clock is ahead.
+    /// Adds one token to the denylist. Revoking a user refuses tokens by their issue time, which misses tokens without
+    /// `iat` and tokens from an issuer whose clock is ahead.
     pub(super) fn add_token(&mut self, login: &Login) -> RevocationEntry {
         let (expires_ms, token) = entry(login);
         self.revision += u64::from(self.tokens.insert((expires_ms, token)));

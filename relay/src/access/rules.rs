@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn claim_value_substitutes_only_one_path_segment() {
+    fn claim_value_in_a_rule_cannot_add_path_segments_or_wildcards() {
         let claims = serde_json::json!({
             "sub": "auth0|7", "star": "*", "o": {"id": 4}, "https://a.example/org": "acme",
             "cognito:groups": ["red", "", "red/private", "{sub}", null],

@@ -1,8 +1,8 @@
-//! Applies the access policy to sync connections, and revocations to running HTTP requests too.
+//! Applies the access policy to sync connections. Also applies revocations to running HTTP requests.
 //!
-//! [`Sessions`] lives in the event loop and never waits. Each document or workspace that depends on the
-//! authorization endpoint has one background check, which reports its decision and later its expiry.
-//! A new check replaces the old one, whose reports are then ignored, so a slow answer cannot undo a
+//! [`Sessions`] lives in the event loop and never waits. Each open document or workspace that depends on the
+//! authorization endpoint has one background check. The check sends its decision, and later a message that the decision
+//! has expired. A new check replaces the old one, whose messages are then ignored, so a slow answer cannot undo a
 //! revocation.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,12 +22,12 @@ use super::revocation::Notice;
 use super::{Access, Action, Interruption, Login, Revocation, Target};
 use crate::auth::{Fingerprint, TokenError};
 
-/// Access to a document is suspended if a routine request to the authorization endpoint, queueing included, takes
-/// longer than this.
+/// Access to a document is suspended if a routine request to the authorization endpoint takes longer than this, including
+/// the time that it is queued.
 const CHECK_GRACE: Duration = Duration::from_secs(10);
 
-/// How long a recheck waits for the authorization endpoint before access is suspended. A recheck must take effect
-/// within two seconds.
+/// How long a recheck requested through `POST /api/revocations` waits for the authorization endpoint before access is
+/// suspended. Such a recheck must take effect within two seconds.
 const RECHECK_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What background tasks report to [`Sessions`].
@@ -151,8 +151,8 @@ impl Sessions {
         Ok(rights)
     }
 
-    /// Starts the authorization check for an `Open` message or a workspace subscription. The `Node` has put it on hold
-    /// until the decision.
+    /// Starts the authorization check for an `Open` message or a workspace subscription. The sync `Node` delays that
+    /// request until the check has a result.
     pub(crate) fn opened(&mut self, node: &Node, link: LinkId, resource: Resource) {
         if self.checks_started >= self.prune_at {
             self.prune(node);
@@ -256,7 +256,8 @@ impl Sessions {
         effects
     }
 
-    /// Denies the tokens in use that were presented no later than their user's revocation.
+    /// Adds tokens of current connections and requests to the denylist, if they were presented at or before the time when
+    /// their user was revoked.
     fn deny_tokens_in_use(&self, revoked_s: &BTreeMap<String, u64>) -> Vec<RevocationEntry> {
         let requests = self.access.requests.running();
         let logins = self.logins().map(|(_, login)| login);

@@ -32,7 +32,7 @@ use super::revocations::RevocationStore;
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
 use crate::util::merge;
 
-/// The first line of formats 1 to 3.
+/// The first line of a backup file, for each of the format versions 1 to 3.
 const MAGICS: [&[u8; 19]; 3] = [
     b"driftwood-backup 1\n",
     b"driftwood-backup 2\n",
@@ -62,7 +62,7 @@ pub(crate) struct Summary {
     pub(crate) owners: u64,
     pub(crate) purge_records: u64,
     pub(crate) revocations: u64,
-    /// Whether the backup's format is too old to hold owners and revocations.
+    /// Whether the backup's format is too old to hold the owners of replica IDs and the access revocations.
     pub(crate) predates_revocations: bool,
 }
 
@@ -528,7 +528,7 @@ mod tests {
     }
 
     #[test]
-    fn verify_counts_oversized_documents_without_merging_them() {
+    fn verify_reports_documents_over_the_size_limit_as_unmerged() {
         let bytes = backup(&store(), &files(&[]));
         let summary = verify(&bytes[..], 100).expect("intact");
         assert_eq!((summary.documents, summary.unmerged), (2, 2));

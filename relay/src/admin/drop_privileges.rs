@@ -88,7 +88,8 @@ mod thread {
 
     /// The user and group that own a store; `None` for root.
     fn non_root_owner(folder: &Path) -> Option<(u32, u32)> {
-        // The format file's owner takes precedence, because a relay may run as root in another user's folder.
+        // Prefer the owner of the store's format file to the folder's owner, because a relay may run as root in another
+        // user's folder.
         let meta = fs::metadata(folder.join(FORMAT_FILE)).or_else(|_| {
             let mut folders = folder.ancestors();
             let there = folders.find(|it| exists(it)).unwrap_or(folder);

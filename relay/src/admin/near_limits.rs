@@ -8,8 +8,8 @@ use driftwood_sync::{is_near_limit, Node};
 use crate::builds::Builds;
 use crate::util::limit_warnings;
 
-/// The assumed maximum ratio of a document's decoded size to its stored size. A document that would stay well below the
-/// decoded size limit even at this ratio is not measured.
+/// The assumed maximum ratio of a document's decoded size to its stored size. A document is not decoded to check its size
+/// if it would stay well below the limit even at this ratio.
 const EXPANSION_MAX: u64 = 512;
 
 /// Warn when the in-memory document index is this full. From 75%, the relay refuses users who create many documents.

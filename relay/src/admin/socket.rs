@@ -25,7 +25,7 @@ use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 /// Separates a response's output from its status.
 const MARK: u8 = 0;
 
-/// The status of a failed request, followed by the error.
+/// The status prefix of a failed request. The error message follows it.
 const FAILED: &str = "failed ";
 
 const NAME: &str = "relay.sock";

@@ -53,7 +53,8 @@ impl Catalog {
         }
     }
 
-    /// The documents that have unfinished uploads, or whose number of files differs from `counts`.
+    /// Returns the documents whose catalog entries may be stale: those with unfinished uploads, and those whose number of
+    /// files differs from `counts`.
     pub(super) fn outdated(&self, mut counts: BTreeMap<PurgeId, usize>) -> Vec<PurgeId> {
         let mut outdated = Vec::new();
         for (id, document) in &self.documents {
@@ -140,7 +141,7 @@ impl Catalog {
             .copied()
     }
 
-    /// Records a write to an upload. The first one reserves the file's size.
+    /// Records the time of a write to an upload. The upload's first write charges the whole file size to the quota.
     pub(super) fn touch_upload(&mut self, upload: &Upload, time: Time) {
         let document = self.entry(&upload.file.document);
         if let Some(latest) = document.uploads.get_mut(upload) {

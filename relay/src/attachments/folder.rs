@@ -1,5 +1,5 @@
-//! Operations on the attachments folder that `object_store` lacks. It does not report free space, does not sync
-//! deletions, and hides the temporary files that a killed process leaves. All functions block.
+//! Operations on the attachments folder that `object_store` lacks. That crate does not report free space, does not sync
+//! deletions, and hides the temporary files that a killed process leaves. All functions here block.
 
 use std::fs;
 use std::io::{self, ErrorKind};

@@ -15,7 +15,7 @@ use crate::settings::Options;
 
 const URL_FILE: &str = "attachments-url";
 
-/// Opens the attachments that belong to a data folder, whose document store the caller has open.
+/// Opens the attachment store that belongs to a data folder. The caller must already have opened the folder's document store.
 pub(crate) fn open(data: &Path, options: &Options) -> Result<AttachmentStore> {
     let wanted = options.attachments.as_deref().map(normalize);
     if let Some(url) = recorded_url(data)? {

@@ -64,7 +64,7 @@ impl Multipart {
         }
         .await;
         if published.is_err() {
-            // If this fails too, the next start or the bucket's lifecycle rule cleans up.
+            // If the abort fails too, the parts are deleted at the relay's next start, or by the bucket's lifecycle rule.
             let _ = self.0.abort().await;
         }
         published

@@ -82,7 +82,8 @@ impl Replicator {
         }
     }
 
-    /// Answers a peer. With authentication on, the caller must have verified that it is a relay.
+    /// Answers a peer's replication request. With authentication on, the HTTP handler must first verify that the sender
+    /// is a relay.
     pub(crate) async fn answer(&self, mut request: Request) -> Reply {
         request
             .offer

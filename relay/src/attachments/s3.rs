@@ -59,7 +59,7 @@ pub(super) fn connect(url: &str, options: &Options) -> anyhow::Result<impl Objec
         .with_region(region)
         .with_endpoint(endpoint.as_str().trim_end_matches('/'))
         .with_virtual_hosted_style_request(is_virtual_hosted)
-        // Clients retry too, so an outage should fail their requests quickly.
+        // Keep retries short: clients retry too, so their requests should fail quickly during an S3 outage.
         .with_retry(RetryConfig {
             max_retries: 3,
             retry_timeout: Duration::from_secs(15),

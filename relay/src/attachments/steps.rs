@@ -1,7 +1,7 @@
-//! Runs the steps of each upload in order, in tasks that outlive their requests.
+//! Runs the steps of each upload (such as writing a part) in order, in tasks that outlive their HTTP requests.
 //!
-//! A request can be dropped while its step runs. The upload's next request then waits for that step, and receives
-//! its failure. Without this, a client would repeat an upload whose assembly fails, and never learn why.
+//! A request can be dropped while its step runs. The upload's next request then waits for that step, and receives its
+//! error. Otherwise a client would keep repeating an upload whose parts cannot be assembled, and never see why.
 
 use std::collections::VecDeque;
 use std::future::Future;
@@ -23,7 +23,7 @@ pub(super) struct Steps {
     failures: Mutex<VecDeque<(Upload, Instant, AttachmentError)>>,
 }
 
-/// The exclusive right to run an upload's next step.
+/// A lock on one upload, held while one operation on it (such as writing a part) runs.
 pub(super) struct Step {
     steps: Arc<Steps>,
     upload: Upload,
@@ -31,8 +31,9 @@ pub(super) struct Step {
 }
 
 impl Steps {
-    /// Waits until the upload's current step has finished, and locks the upload for the next one. If an earlier step's
-    /// error was never reported, returns that error, unless `starts_over` is set.
+    /// Waits until the upload's current step (such as writing a part) has finished, and locks the upload for the next
+    /// step. If an earlier step failed and no request received the error, returns that error, unless `starts_over` is
+    /// set.
     pub(super) async fn next(self: &Arc<Self>, upload: &Upload, starts_over: bool) -> Result<Step> {
         let lock = self.locks.lock(upload.clone()).await;
         let mut failures = self.failures();
@@ -54,7 +55,7 @@ impl Steps {
 }
 
 impl Step {
-    /// Runs `work` to its end, even if the returned future is dropped.
+    /// Runs `work` to completion, even if the returned future is dropped.
     pub(super) async fn run(
         self,
         work: impl Future<Output = Result<Status>> + Send + 'static,
@@ -69,8 +70,8 @@ impl Step {
         receiver.await.unwrap_or(Err(AttachmentError::Unavailable))
     }
 
-    /// Saves the error of a dropped request for the upload's next request. Errors that the next request would hit by
-    /// itself are not saved.
+    /// Saves the error of a cancelled request, so that the upload's next request returns it. Only hash mismatches and
+    /// storage errors are saved; the next request would detect any other error itself.
     fn keep(&self, error: AttachmentError) {
         match &error {
             AttachmentError::HashMismatch => {}

@@ -36,7 +36,8 @@ const READ_BYTES: u64 = 256 << 10;
 /// multipart upload.
 const PARALLEL_READS: usize = MULTIPART_BYTES / PART_BYTES as usize;
 
-/// Runs a store operation from blocking code. Without a runtime or a bucket, file operations run on the calling thread.
+/// Runs an object store operation from blocking code. Local file operations run on the calling thread if no Tokio runtime
+/// is active and no S3 bucket has been opened.
 pub(crate) fn block_on<T>(operation: impl Future<Output = T>) -> T {
     let _context = super::s3::RUNTIME.get().map(tokio::runtime::Runtime::enter);
     futures_executor::block_on(tokio::task::unconstrained(operation))
@@ -240,7 +241,8 @@ impl AttachmentStore {
         Err(AttachmentError::Offset(self.staged_bytes(upload).await?))
     }
 
-    /// Deletes an upload's parts, and the document's name if nothing else is left. Blocks.
+    /// Deletes an upload's parts. In a folder, also deletes the object that holds the document's name if the document has
+    /// no other files or uploads. Blocks.
     pub(super) fn remove_upload(&self, upload: &Upload) -> io::Result<()> {
         self.remove(&upload_path(upload))?;
         // In a bucket, keep the object that holds the document's name: another relay may be about to store a file for

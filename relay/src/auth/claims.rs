@@ -20,7 +20,7 @@ pub(crate) struct Claims {
     pub(crate) sub: String,
     /// The expiry time.
     pub(crate) exp: Seconds,
-    /// The start of validity.
+    /// The time before which the token is not valid.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) nbf: Option<Seconds>,
     /// The time of issue.
@@ -34,7 +34,8 @@ pub(crate) struct Claims {
     /// deserialized.
     #[serde(skip_deserializing, skip_serializing_if = "Option::is_none")]
     pub(crate) aud: Option<String>,
-    /// The value `relay` marks the token of another relay. Any other value is assumed to be the issuer's own, and is ignored.
+    /// The value `relay` marks the token of another relay. Any other role is ignored, because issuers use this claim for
+    /// their own purposes.
     #[serde(
         default,
         deserialize_with = "lenient",

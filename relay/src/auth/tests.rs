@@ -95,7 +95,7 @@ fn deleting_a_key_file_invalidates_its_tokens() {
 }
 
 #[test]
-fn invalid_key_file_does_not_block_removal_of_another_key() {
+fn reload_drops_a_deleted_key_even_if_another_key_file_is_invalid() {
     let ring = Ring::new();
     let paths = ["a", "b"].map(|name| ring.key(KeyKind::Eddsa, name));
     let tokens = [0, 1].map(|at| sign(&paths[at], &claims(good())).expect("signed"));
@@ -328,7 +328,7 @@ fn highest_right_wins_when_several_grants_match() {
 }
 
 #[test]
-fn peer_token_requires_global_admin() {
+fn relay_token_without_admin_on_all_documents_is_refused() {
     let relay = |docs: Value| {
         outcome(&with(|claims| {
             claims["role"] = "relay".into();
@@ -347,7 +347,7 @@ fn peer_token_requires_global_admin() {
 }
 
 #[test]
-fn doc_claim_parses_from_name_and_right() {
+fn document_claim_is_parsed_from_name_colon_right_syntax() {
     let parsed = |text: &str| text.parse::<DocClaim>().map(|claim| json!(claim));
     assert_eq!(
         parsed("notes/*:write"),
@@ -445,7 +445,7 @@ fn key_set_parsing_keeps_only_supported_public_keys() {
 
 #[cfg(unix)]
 #[test]
-fn new_key_file_is_owner_only_and_never_overwrites() {
+fn key_generation_creates_a_private_file_and_refuses_to_overwrite_it() {
     use std::os::unix::fs::PermissionsExt as _;
     let ring = Ring::new();
     let path = ring.key(KeyKind::Eddsa, "a");

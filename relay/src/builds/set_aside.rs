@@ -28,16 +28,16 @@ const RETRY_AFTER: Duration = Duration::from_secs(60 * 60);
 /// A merge that has not finished after this long is reported as interrupted.
 const MERGE_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
-/// How long the in-memory copy of the records is used before they are read from the shared database again.
+/// How long the list of documents excluded from merges is cached before it is read from the shared database again.
 const COPY_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Records by the hexadecimal hash of the document's name.
+/// The records of documents that are being merged or are excluded from merges, keyed by the hexadecimal hash of the name.
 type Records = BTreeMap<String, Record>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Record {
     state: State,
-    /// The merges that were started and did not finish.
+    /// The number of merges of this document that started and did not finish.
     attempts: u32,
     since_ms: u64,
     /// The merge memory budget, in bytes, of the relay that wrote the record.
@@ -76,7 +76,7 @@ impl Record {
         self.state == State::Merging && self.age() < MERGE_TIME_MAX
     }
 
-    /// The cause and the remedy, for an operator.
+    /// Explains to an operator why the document is excluded from background merges, and how to fix that.
     pub(crate) fn explanation(&self) -> String {
         let cause = match self.state {
             State::TooLarge => format!(
@@ -95,16 +95,16 @@ impl Record {
     }
 }
 
-/// Where the records are kept.
+/// Where the list of documents that are excluded from background merges is stored.
 pub(crate) enum Place {
-    /// The records last only as long as the process.
+    /// The list is not persisted, and is lost when the process exits.
     Memory,
     Folder(PathBuf),
     Database(Arc<PostgresStore>),
 }
 
 impl Place {
-    /// Reads all records. Blocks.
+    /// Reads the stored records of all documents that are being merged or are excluded from merges. Blocks.
     pub(crate) fn read(&self) -> anyhow::Result<Records> {
         match self {
             Self::Memory => Ok(Records::new()),
@@ -139,8 +139,8 @@ fn read_file(path: &Path) -> anyhow::Result<Records> {
     Ok(documents)
 }
 
-/// Replaces the file without an fsync. The records only have to survive a process crash, because a merge cannot cause a
-/// power failure.
+/// Replaces the file without an fsync. The file records merges that crashed the process, so it need not survive a power
+/// failure.
 fn write_file(folder: &Path, documents: Records) -> anyhow::Result<()> {
     let (path, new) = (folder.join(FILE), folder.join(format!("{FILE}.new")));
     if documents.is_empty() {
@@ -161,7 +161,7 @@ pub(crate) struct SetAside {
 }
 
 impl SetAside {
-    /// Reads the records that earlier processes left. Blocks.
+    /// Loads the list of documents that earlier processes excluded from background merges. Blocks.
     pub(crate) fn open(place: Place) -> Self {
         let mut records = place.read().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read which documents are set aside; all are merged again");
@@ -201,7 +201,7 @@ impl SetAside {
         copy.0.values().filter(|it| !it.is_recent_merge()).count()
     }
 
-    /// Reads a shared database's records again if the copy is older than `age`.
+    /// With a shared database, reloads the list of excluded documents if the in-memory copy is older than `age`.
     fn refresh(&self, age: Duration) {
         if matches!(self.place, Place::Database(_)) && self.copy().1.elapsed() >= age {
             let _io = self.io.lock().unwrap_or_else(PoisonError::into_inner);
@@ -240,7 +240,8 @@ impl SetAside {
         record.is_some_and(|it| it.state != State::TooLarge && !it.is_recent_merge())
     }
 
-    /// Returns the set-aside documents whose checkpoint may now be retried with this memory budget. Blocks.
+    /// Returns the documents that were excluded from background merges, but whose checkpoint may now be retried with this
+    /// memory budget. Blocks.
     pub(crate) fn due_again(&self, store: &dyn Store, budget: u64) -> Vec<DocumentName> {
         let is_due = |record: &Record| !record.blocks(budget) && !record.is_recent_merge();
         let records = self.copy().0.clone();
@@ -265,7 +266,7 @@ impl SetAside {
         Ok(names.find(|name| PurgeId::of(name) == id))
     }
 
-    /// Drops the records of purged documents.
+    /// Removes purged documents from the list of documents that are excluded from background merges.
     pub(crate) fn forget(&self, ids: &[PurgeId]) {
         self.refresh(Duration::ZERO);
         for &id in ids {
@@ -314,7 +315,8 @@ pub(super) struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// Records that the merge starts. Returns `false` if another relay has set the document aside or is merging it.
+    /// Records that the merge has started. Returns `false` if another relay is merging the document or has excluded it
+    /// from background merges.
     pub(super) fn record(&mut self) -> bool {
         if !self.is_recorded {
             self.set_aside.refresh(Duration::ZERO);
@@ -358,7 +360,8 @@ impl Drop for Attempt<'_> {
                 self.set_aside.set(PurgeId::of(self.name), None);
             }
         } else if !self.is_recorded && matches!(self.set_aside.place, Place::Folder(_)) {
-            // A small merge is not recorded in advance. Record it now, because a panic in a store thread ends the process.
+            // The merge panicked, which will end the process. Record the interruption now, because a small merge is not
+            // recorded before it starts.
             self.write(State::Interrupted);
         }
     }

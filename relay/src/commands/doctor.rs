@@ -23,13 +23,13 @@ use crate::settings::{capacity, Config, Options, QUIC_OFF};
 use crate::telemetry::logging;
 use crate::util::http_client::Outbound;
 
-/// Free disk space below this is reported.
+/// `doctor` reports low disk space if fewer bytes than this are free.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 
-/// A certificate this close to expiry has missed its renewal. Certificates typically last 90 days (soon 47), and are
-/// renewed with a third of that left.
+/// A certificate that expires within this many seconds was probably not renewed on schedule. Certificates typically last
+/// 90 days (soon 47), and are renewed when a third of that time is left.
 const EXPIRES_SOON: i64 = 7 * DAY_SECONDS;
 
 /// Prints findings and tracks the exit status.

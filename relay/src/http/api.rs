@@ -52,7 +52,7 @@ const BODY_BYTES_MAX: usize = 1 << 20;
 /// The timeout for receiving a body.
 const BODY_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The maximum number of concurrent store requests. Each user gets `USER_TURNS` of them, so one user cannot take all.
+/// The maximum number of concurrent store requests. One user may run at most `USER_TURNS` of them.
 const READERS_MAX: usize = 4;
 const USER_TURNS: usize = 2;
 
@@ -122,7 +122,7 @@ impl ListQuery {
         caller: &Caller,
         max: usize,
     ) -> Result<Vec<DocumentName>, StoreError> {
-        // Appending a zero byte gives the next possible name.
+        // Appending a zero byte to a name gives the smallest name that sorts after it.
         let behind = |name: &str| format!("{name}\0");
         let mut from = self.after.as_deref().map(behind).unwrap_or_default();
         from = from.max(self.prefix.clone());
@@ -327,7 +327,7 @@ async fn apply_changes(
     let document = name.clone();
     let id = PurgeId::of(&name);
     let before = api.last.get(id);
-    // Sync clients and other relays bypass the document lock, so the commit must check the precondition again.
+    // Sync clients and other relays bypass the document lock, so the commit must check `If-Match` and `If-None-Match` again.
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
@@ -382,7 +382,7 @@ async fn apply_changes(
             Err(error) if error.code == ErrorCode::Timeout => return Err(Problem::Unconfirmed),
             Err(error) if error.code == ErrorCode::Purged => return Err(Problem::Gone),
             Err(error) => {
-                // A change refused for its size reached nobody, so its replica ID stays usable.
+                // A change that was refused for its size was not forwarded to any peer, so its replica ID can be reused.
                 if matches!(
                     error.code,
                     ErrorCode::LIMIT_DOCUMENT_SIZE | ErrorCode::QUOTA_BYTES

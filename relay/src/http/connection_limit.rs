@@ -1,5 +1,5 @@
-//! Limits connections to the process's file descriptor limit, minus a reserve for the store, and plain HTTP
-//! connections to their memory budget.
+//! Limits the number of connections. All connections together must fit the process's file descriptor limit, minus a
+//! reserve for the store. Non-WebSocket connections must also fit their memory budget.
 
 use std::collections::HashMap;
 use std::io;
@@ -15,7 +15,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::interrupt::Interrupter;
 
-/// Descriptors reserved for files, up to half of the limit.
+/// The number of file descriptors kept for files instead of connections. At most half of the process's limit is reserved.
 const RESERVE: usize = 128;
 
 /// The permits for new connections.
@@ -26,7 +26,8 @@ pub(crate) struct Permits {
 
 struct HttpPermits {
     all: Arc<Semaphore>,
-    /// The connections that one address may hold. An idle connection has no user yet, only an address.
+    /// The maximum number of HTTP connections per IP address. The limit is not per user, because an idle connection has
+    /// not authenticated yet.
     address_max: usize,
     addresses: Mutex<HashMap<IpAddr, Weak<Semaphore>>>,
 }
@@ -34,7 +35,7 @@ struct HttpPermits {
 /// The permits of one connection.
 pub(crate) struct ConnectionPermits {
     pub(super) descriptor: OwnedSemaphorePermit,
-    /// Held until the connection closes or becomes a WebSocket, whose memory counts towards its user.
+    /// Held until the connection closes or upgrades to a WebSocket. A WebSocket counts towards its user's memory limit instead.
     pub(super) http: HttpPermit,
 }
 

@@ -113,12 +113,12 @@ fn refusal(reason: Interruption) -> Response<Body> {
     response
 }
 
-/// A body that keeps a value alive.
+/// An HTTP response body that keeps `held` alive until the body is dropped.
 struct Holding<T> {
     body: Body,
     held: Arc<T>,
-    /// Whether each chunk of the body also keeps `held` alive. The server drops a body before its last chunk is written
-    /// to the socket.
+    /// Whether each chunk of the body also keeps `held` alive. This matters because the HTTP server drops a body before
+    /// its last chunk is written to the socket.
     by_chunks: bool,
 }
 

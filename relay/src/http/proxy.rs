@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use axum::http::HeaderMap;
 use ipnet::IpNet;
 
-/// Any of these marks a request as forwarded, whoever sent it.
+/// A request with any of these headers counts as proxied, even if its sender is not a trusted proxy.
 const FORWARDING_HEADERS: [&str; 6] = [
     "forwarded",
     "via",

@@ -61,8 +61,8 @@ pub(crate) enum Task {
         link: LinkId,
         documents: Vec<DocumentName>,
     },
-    /// Report the stored sizes of `documents`. `trial` is a size check of a write that needs those sizes; it is
-    /// returned with the answer.
+    /// Report the stored sizes of `documents`. If a write's size check is waiting for these sizes, `trial` holds that
+    /// check, and is returned unchanged with the answer.
     Sizes {
         documents: Vec<DocumentName>,
         trial: Option<Box<Trial>>,
@@ -106,7 +106,7 @@ pub(crate) enum Done {
         link: LinkId,
         document: DocumentName,
     },
-    /// No data of these documents remains, and all earlier loads were answered.
+    /// The purge is complete: no data of these documents remains on disk, and all earlier reads have been answered.
     Purged { ids: Vec<MarkId> },
     /// A checkpoint has changed the stored size of a document.
     Checkpointed { document: DocumentName },
@@ -200,7 +200,8 @@ impl Committer {
                 }
             }),
         )?;
-        // A purge passes through both read queues, so that it completes after all earlier reads.
+        // A purge is passed through the tombstone-read queue and then the load queue, so that it completes after all
+        // earlier reads.
         let after_tombstones: PassOn = Box::new(move |ids| drop(loads.send(Task::Purge { ids })));
         let after_loads: PassOn = Box::new(move |ids| drop(scrubs.send(ids)));
         for (name, tasks, pass_on) in [

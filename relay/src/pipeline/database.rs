@@ -42,7 +42,7 @@ const ROLLBACK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent document loads, so that pool connections remain for the batched reads and writes.
 const LOADS_MAX: usize = 3;
 
-/// The maximum bytes read for one load. The rest is requested once the peer's connection can take more.
+/// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 256 << 10;
 
 /// The warning for a database that is reached over a network without a certificate check.
@@ -62,8 +62,8 @@ pub(crate) enum Lane {
 
 /// A result for the event loop.
 pub(crate) enum Answer {
-    /// The outcome of each document's request, or `None` if it failed. If a `Lane` (writes or reads) is given, one of
-    /// its batches has finished.
+    /// The outcome of each document's request, or `None` if it failed. If the requests were a batch from the write queue
+    /// or the read queue, `Lane` identifies that queue.
     Exchanged(Option<Lane>, Vec<(DocumentName, Option<Outcome>)>),
     /// The minimum interval between batches has passed, so this `Lane` (writes or reads) may start another batch.
     Rested(Lane),
@@ -179,7 +179,7 @@ impl Executor {
         heard
     }
 
-    /// Reports each rollback of the database. Never returns.
+    /// Periodically checks whether the database was rolled back, and notifies the event loop if so. Never returns.
     async fn watch_for_rollbacks(self) {
         let database = &self.connections().database;
         while self
@@ -318,8 +318,8 @@ impl Executor {
         });
     }
 
-    /// Measures how much the write in `trial` would grow its document. If that needs a merge, first compacts the
-    /// document and those under `prefix`.
+    /// Measures how much the write in `trial` would grow its document. If measuring requires merging the write, first
+    /// compacts that document and the documents whose names start with `prefix`.
     pub(crate) fn measure(&self, mut trial: Box<Trial>, prefix: Option<Box<str>>) {
         let this = self.clone();
         tokio::spawn(async move {
@@ -349,8 +349,8 @@ impl Executor {
         });
     }
 
-    /// Purges the document or lifts its purge if `what` is set, then sends the purge status to `answer`. A failure
-    /// drops `answer`.
+    /// Sends the document's purge status to `answer`. If `what` is set, first purges the document or lifts its purge. On
+    /// failure, drops `answer`.
     pub(crate) fn purge(
         &self,
         document: DocumentName,

@@ -35,7 +35,7 @@ use crate::webhook::{ChangeKind, Changed};
 
 const LAST_BROADCAST_TIME: Duration = Duration::from_secs(1);
 
-/// The retained capacity of the output buffer.
+/// The number of entries that the reused buffer of `Node` outputs keeps allocated between events.
 const OUTPUTS_KEPT: usize = 1024;
 
 /// Where a relay keeps its documents.
@@ -259,7 +259,8 @@ impl EventLoop {
     }
 
     fn on_request(&mut self, request: Request) {
-        // A send fails only if the requester has gone. A dropped request is answered with `None`.
+        // Send errors are ignored: they mean that the requester has stopped waiting. If a request is dropped unanswered,
+        // the requester gets `None`.
         match (self.storage.shared(), request) {
             (_, Request::Report { answer }) => drop(answer.send(self.report())),
             (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
@@ -409,7 +410,7 @@ impl EventLoop {
         self.drain();
     }
 
-    /// Carries out `self.outputs` and the node's events, and everything that follows from them.
+    /// Executes the pending outputs and events of the sync `Node`, and any further ones that they cause.
     fn drain(&mut self) {
         let mut inputs = VecDeque::new();
         let mut events = Vec::new();
@@ -480,7 +481,7 @@ impl EventLoop {
         self.ask(Task::Sizes { documents, trial });
     }
 
-    /// Purges the document or lifts its purge if `what` is set, and returns the document's purge status.
+    /// Returns the document's purge status. If `what` is set, first purges the document or lifts its purge.
     fn purge(&mut self, document: &DocumentName, what: Option<Lift>) -> Option<PurgeStatus> {
         if let Some(Lift(lift)) = what {
             tracing::info!(document = document.as_str(), lift, "purge requested");

@@ -123,15 +123,15 @@ impl Handle {
         .ok()?
     }
 
-    /// Purges a document, lifts its purge, or only queries it, then waits up to `wait` for all relays
-    /// to confirm. The inner `None` means that the document was never purged.
+    /// If `what` is set, purges a document or lifts its purge. Then waits up to `wait` for all relays to confirm, and
+    /// returns the status. `Some(None)` means that the document was never purged.
     pub(crate) async fn purge(
         &self,
         document: DocumentName,
         mut what: Option<Lift>,
         wait: Duration,
     ) -> Option<Option<PurgeStatus>> {
-        // An overflow means no deadline.
+        // If `wait` is so long that the deadline overflows, wait indefinitely.
         let deadline = Instant::now().checked_add(wait);
         loop {
             let (document, what) = (document.clone(), what.take());

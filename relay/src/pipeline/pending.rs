@@ -16,7 +16,8 @@ pub(crate) fn refusal<T>(code: ErrorCode) -> Result<T, ProtocolError> {
     })
 }
 
-/// The pending writes with their last dots. Requests are serialized, so a document rarely has several.
+/// The HTTP writes that are not durable yet, each with its delta's last dot. HTTP writes to a document run one at a time,
+/// so a document rarely has several.
 #[derive(Default)]
 pub(crate) struct PendingCommits(Vec<(DocumentName, Dot, Answer)>);
 
@@ -35,7 +36,7 @@ impl PendingCommits {
         self.answer(document, refusal(code), |_| true);
     }
 
-    /// Fails the writes that the rejected `version` covers.
+    /// Fails the pending writes whose changes are included in `version`, which was rejected.
     pub(crate) fn rejected(
         &mut self,
         document: &DocumentName,

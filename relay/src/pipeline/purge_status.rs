@@ -41,7 +41,7 @@ impl PeerStates {
         peers.entry(peer).or_insert_with(|| Some(String::new()));
     }
 
-    /// Records a peer's state. Returns whether it changed.
+    /// Records why a peer is offline, or `None` if it is online. Returns whether that state changed.
     pub(crate) fn note(&self, peer: String, away: Option<&str>) -> bool {
         let away = away.map(str::to_owned);
         let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,8 +15,8 @@ pub(crate) fn check_folder(folder: &Path) -> Option<Time> {
     })
 }
 
-/// Starts the period after a rollback in which clients may upload each other's lost changes, or resumes that period
-/// after a restart.
+/// Starts the recovery period after a rollback of the store, or resumes it after a restart. During this period, a client
+/// may upload other users' changes that the store has lost.
 pub(crate) fn report(node: &mut Node, detected: Time) -> impl Iterator<Item = Output> + '_ {
     let now = clock::now();
     let remaining = (detected + RECOVERY_PERIOD).since(now);

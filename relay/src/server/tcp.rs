@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tokio::net::{lookup_host, TcpListener, TcpSocket};
 
-/// The listen backlog. In a reconnect storm, clients beyond it wait a second for a retransmission.
+/// The listen backlog. When many clients reconnect at once, those that do not fit wait a second for a SYN retransmission.
 const BACKLOG: u32 = 4096;
 
 /// Resolves `host:port`, and listens on the first address that can be bound.

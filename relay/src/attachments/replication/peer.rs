@@ -17,10 +17,11 @@ use crate::util::http_client::{body, FetchError};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Long enough for a long poll, or for uploading a file's last part and waiting for the peer to assemble the file.
+/// The timeout of one request to the peer. It is long enough for a long poll, or for uploading a file's last part and
+/// waiting for the peer to assemble the file.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Shorter than the 5 seconds after which a relay closes an idle connection.
+/// How long an idle HTTP connection to the peer is kept. It is shorter than the 5 seconds after which the peer closes it.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]

@@ -18,13 +18,13 @@ use super::peer::{Peer, PeerError};
 use super::{Page, Replicator, Reply};
 use crate::attachments::{Attachment, AttachmentError, Upload};
 
-/// Concurrent transfers per peer. Each buffers one part.
+/// The maximum number of concurrent file transfers per peer. Each transfer buffers one upload part.
 const TRANSFERS_MAX: usize = 4;
 
 /// No further files are listed while this many await a transfer or a retry.
 const PENDING_MAX: usize = 2_000;
 
-/// Sessions restart at this interval, to compare the full file lists again.
+/// Replication with a peer restarts at this interval, so that the relays compare their full file lists again.
 const SESSION_LIFETIME: Duration = Duration::from_secs(60 * 60);
 
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ pub(crate) async fn replicate(
             () = sleep(SESSION_LIFETIME) => { logged.clear(); continue }
         };
         tokio::select! {
-            // The sync link failed too, and has logged the cause.
+            // The sync connection to the peer has failed too. It logs the cause, so nothing is logged here.
             _ = linked.changed() => continue,
             () = sleep(backoff.next_delay().max(RETRY_DELAY_MIN)) => {}
         }

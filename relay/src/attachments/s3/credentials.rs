@@ -180,7 +180,8 @@ fn container_url(path: Option<&str>, url: Option<Url>) -> Result<Url> {
     Ok(url)
 }
 
-/// Whether requests are encrypted, or go to loopback or one of the addresses that AWS reserves for a host's agents.
+/// Whether secrets may be sent to `url`: it must use HTTPS, loopback, or an address that AWS reserves for container
+/// credentials services.
 fn protects_secrets(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let is_agent = host.parse().is_ok_and(|address| match address {

@@ -70,7 +70,7 @@ impl Host for Probe {
     }
 }
 
-/// Opens a random document on the peer. The error is meant for the user.
+/// Tests the connection to a peer by opening a document with a random name. The error is a message for the operator.
 pub(super) async fn probe(
     peer: &str,
     token: Option<Vec<u8>>,

@@ -82,7 +82,8 @@ pub(crate) async fn handle(
     let (head, body) = request.into_parts();
     let routed = route(&state, remote, &head, body).await;
     let mut response = routed.unwrap_or_else(|rejection| rejection.into_response(&state.metrics));
-    // Any origin may read a response: a refused origin gets only its error, and cookies are never used.
+    // Allowing every origin to read responses is safe: a request from a disallowed origin gets only an error, and cookies
+    // are never used.
     for (name, value) in [
         (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
         (header::ACCESS_CONTROL_EXPOSE_HEADERS, "*"),

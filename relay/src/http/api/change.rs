@@ -197,8 +197,8 @@ impl ContainerPath {
         within(edit.at(&first), &self.steps, kind, then)
     }
 
-    /// Refuses the path if an existing item on it is not a container of the expected kind. A key shows only its latest
-    /// value, so either the existing item or the new container would be hidden.
+    /// Fails if an existing item along the path is not a container of the expected kind. A map key shows only its latest
+    /// value, so creating a container there would hide either the existing item or the new container.
     fn check(&self, doc: &Doc, kind: Kind) -> Result<(), AssignError> {
         let mut wanted = kind_before(&self.steps, kind);
         let mut found = doc.top().get(&self.root);

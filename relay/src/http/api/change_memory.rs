@@ -14,7 +14,7 @@ const PATH_DEPTH: usize = 4;
 
 pub(super) fn estimate(json: &str) -> u64 {
     let (mut containers, mut items) = (0, 0);
-    // `steps_left` is the number of further steps that the innermost array can have, if it is a path.
+    // While the scan is inside a path (an `at` array), `steps_left` is the number of further segments that the path may have.
     let (mut depth, mut steps_left) = (0usize, 0);
     let (mut in_string, mut is_escaped) = (false, false);
     for byte in json.bytes() {

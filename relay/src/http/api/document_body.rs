@@ -29,8 +29,8 @@ impl AsRef<[u8]> for ChargedText {
 
 /// Wraps `text` in a response body that holds the memory reservation `charge` until the body is dropped.
 pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem> {
-    // The request's existing reservation is enough for a small response, so this cannot fail for the response to a
-    // completed write.
+    // This cannot fail for the response to a completed write: that response is small, so it fits in the memory that the
+    // request has already reserved.
     charge.resize(charge.bytes().max(text.len() as u64))?;
     Ok(Bytes::from_owner(ChargedText {
         text,

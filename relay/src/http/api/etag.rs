@@ -14,7 +14,8 @@ impl EntityTags {
     pub(super) fn read(headers: &HeaderMap, name: &HeaderName) -> Option<Self> {
         let values = headers.get_all(name).iter();
         let values: Vec<&str> = values.map(|it| it.to_str().unwrap_or_default()).collect();
-        // The relay's tags contain no comma, so splitting inside a foreign tag is harmless.
+        // Splitting at every comma may cut a tag that this relay did not issue. That is harmless, because the relay's own
+        // tags contain no comma.
         let tags = values.iter().flat_map(|value| value.split(','));
         let tags = tags.map(|tag| tag.trim().to_owned()).collect();
         (!values.is_empty()).then_some(Self(tags))

@@ -1,4 +1,4 @@
-//! The last change that this process has made to each document, so that the next one can reuse its replica ID.
+//! Remembers the HTTP API's last change to each document, so that the next change can reuse the same replica ID.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,7 +7,7 @@ use driftwood_crdt::Dot;
 use driftwood_sync::PurgeId;
 
 /// A bounded cache of the last dot that the HTTP API wrote to each document. Eviction is safe, but the document's next
-/// write then uses up a new replica ID.
+/// write then needs a new replica ID.
 pub(super) struct LastWrites {
     dots: Mutex<BTreeMap<PurgeId, Dot>>,
     capacity: usize,

@@ -130,7 +130,7 @@ impl Problem {
     }
 }
 
-/// Converts a wait to whole seconds, rounding up.
+/// Converts a wait to the smallest whole number of seconds that exceeds it.
 fn seconds(wait: &Duration) -> u64 {
     wait.as_secs() + 1
 }

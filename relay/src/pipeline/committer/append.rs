@@ -64,8 +64,8 @@ pub(super) fn append(
                     replica,
                     principal,
                 } => {
-                    // Force a flush. `Bind` also stores evidence that the store has lost changes, and no delta follows
-                    // that would trigger one.
+                    // Force a flush. The relay also uses `Bind` to record that the store has lost changes, and in that
+                    // case no delta follows that would trigger the flush.
                     marked = true;
                     let bound = store.bind(&document, replica, &principal);
                     (document, bound.map(|()| None))
@@ -206,8 +206,8 @@ fn synced(
     }
 }
 
-/// Appends a delta. Returns `false` instead if an earlier failed append left a gap before it; the relay then requests
-/// both deltas again.
+/// Appends a delta. Returns `false` without appending if the delta depends on an earlier one that could not be stored.
+/// The relay then requests both deltas again.
 fn keep(
     store: &dyn Store,
     recent: &Recent,

@@ -13,13 +13,14 @@ use super::recent::Recent;
 use super::{failed, Done, PassOn, Results, Task};
 use crate::builds::{BuildError, Builds};
 
-/// The maximum bytes read for one load task. The rest is requested once the peer's connection can take more.
+/// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 128 << 10;
 
 /// The retry delay when file descriptors run out.
 const READ_AGAIN: Duration = Duration::from_millis(100);
 
-/// The maximum bytes read in one batch of loads. The thread then waits for the running commit and sends the results.
+/// The maximum bytes read for one batch of load tasks. After each batch, the thread waits until the running group commit
+/// is durable, and then sends the results.
 const LOADS_BYTES: usize = 4 << 20;
 
 pub(super) fn load(

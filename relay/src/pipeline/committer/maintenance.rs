@@ -19,7 +19,8 @@ const SCRUB_AGAIN: Duration = Duration::from_secs(10);
 /// a rate limit, because every delta that erases content requests one.
 const REST: u32 = 20;
 
-/// The maximum delay between a document's checkpoints. The measured duration may be inflated by lock contention.
+/// The maximum delay between a document's checkpoints. The delay is proportional to the last checkpoint's duration, which
+/// lock contention can inflate.
 const REST_MAX: Duration = Duration::from_secs(30);
 
 /// How often to check whether a document whose merge was too large or was interrupted can be retried.

@@ -19,7 +19,7 @@ pub(super) struct Recent(Mutex<Tails>);
 #[derive(Default)]
 struct Tails {
     of: BTreeMap<DocumentName, Tail>,
-    /// The document of each delta, oldest first.
+    /// For each cached delta, oldest first, the name of its document.
     order: VecDeque<DocumentName>,
     bytes: usize,
 }

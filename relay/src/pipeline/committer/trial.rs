@@ -1,7 +1,8 @@
 //! The threads that run *trials*, which decide whether a write fits within a size limit or quota.
 //!
-//! If only the estimate of the document's decoded size exceeds a limit, the stored deltas are measured, which is quick.
-//! Otherwise the document is compacted, and the write is merged into a copy to measure the real growth.
+//! If the only limit exceeded is that on the estimated decoded size, a trial first measures the real decoded size of the
+//! stored deltas, which is quick. Otherwise it compacts the document, and merges the write into a copy to measure the
+//! real growth.
 
 use std::sync::{mpsc as blocking, Arc};
 use std::thread;
@@ -16,23 +17,25 @@ use crate::builds::{BuildError, Builds};
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
 
-/// The thread pauses after each merge for as long as it took, up to this bound, so that writers
-/// at a limit cannot keep the disk busy.
+/// After each test merge of a write, the thread sleeps for as long as the merge took, but at most this long. Otherwise
+/// clients that keep writing at a size limit could keep the disk busy.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A write that would exceed a size limit if its whole delta were counted, so its real effect on the size must be measured.
+/// The size check of a write that would exceed a limit if its whole delta were counted. The check measures how much the
+/// document really grows.
 pub(crate) struct Trial {
     pub(crate) document: DocumentName,
     pub(crate) delta: Arc<[u8]>,
     /// Whether to compact the document and merge the write into a copy, instead of only measuring the stored deltas.
     pub(crate) merges: bool,
-    /// The documents to compact first.
+    /// The documents to compact before the write is measured, to free up space for it.
     pub(crate) compact: Vec<DocumentName>,
     /// How much the write grows the document. Until the trial merge has run, this is the delta's full size.
     pub(crate) growth: Growth,
-    /// The decoded size of the log, once it has been measured.
+    /// The decoded size of the document's stored deltas; `None` until it has been measured.
     pub(crate) decoded_bytes: Option<u64>,
-    /// See [`driftwood_sync::Node::decoded_counter`].
+    /// The running total of decoded bytes that the document had received when this size check started. See
+    /// [`driftwood_sync::Node::decoded_counter`].
     pub(crate) decoded_counter: u64,
     /// The HTTP write that waits for this result; `None` if the delta came from a sync client.
     pub(crate) request: Option<(Commit, Answer)>,

@@ -1,4 +1,5 @@
-//! Writes the checkpoints that become due after this relay's appends, and those that another relay left undone.
+//! Writes checkpoints to the shared database: those that this relay's appends make due, and those that another relay
+//! failed to write.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use super::Connections;
 use crate::builds::{BuildError, Builds};
 use crate::pipeline::committer::rest_after;
 
-/// How often the database is searched for erased content that still awaits its checkpoint.
+/// How often to search the database for documents that need a checkpoint to remove erased content from storage.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay before retrying the checkpoint of a document whose deltas could not be merged.

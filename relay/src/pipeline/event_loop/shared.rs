@@ -46,10 +46,11 @@ struct LaneState {
 pub(super) enum Waiting {
     Call(Box<dyn FnOnce(&mut Node) + Send>),
     Commit(Commit, Answer),
-    /// A write whose size is to be measured. The document's queued deltas are committed first, because the write may
-    /// depend on them.
+    /// A write near a size limit, whose effect on the document's size must be measured. The document's queued deltas are
+    /// committed first, because the write may depend on them.
     Trial(Box<Trial>),
-    /// A write that has been measured, and waits for the document sizes after compaction.
+    /// A write near a size limit, whose effect on the size is now known. It waits for the new sizes of the documents that
+    /// were compacted to make room for it.
     Tried(Box<Trial>),
 }
 

@@ -8,7 +8,7 @@ use std::collections::btree_map::{BTreeMap, Entry};
 
 use driftwood_sync::{DocumentName, Node};
 
-/// The size queries in flight.
+/// The unanswered queries for documents' stored sizes. Each entry is the size that the `Node` assumed when the query was sent.
 #[derive(Default)]
 pub(super) struct SizeQueries(BTreeMap<DocumentName, Vec<u64>>);
 
@@ -21,7 +21,7 @@ impl SizeQueries {
             .push(node.size(document));
     }
 
-    /// Applies the answer to the oldest query for a document.
+    /// Corrects the document's size in `node`, given `stored`, the store's answer to the oldest pending size query.
     pub(super) fn answered(&mut self, node: &mut Node, document: DocumentName, stored: u64) {
         let Entry::Occupied(mut queries) = self.0.entry(document) else {
             return;

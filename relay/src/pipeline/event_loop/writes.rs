@@ -50,8 +50,8 @@ impl EventLoop {
         self.ask(Task::Try(trial));
     }
 
-    /// Refreshes the tracked document sizes after the compactions of a write's size check (`Trial`), and then finishes
-    /// that check.
+    /// Refreshes the tracked sizes of the documents that were compacted to make room for a write. Then finishes that
+    /// write's size check (`trial`).
     pub(super) fn update_sizes(&mut self, mut trial: Box<Trial>) {
         if let Some(shared) = self.storage.shared() {
             let document = trial.document.clone();

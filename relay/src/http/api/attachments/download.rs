@@ -1,4 +1,4 @@
-//! Streams an attachment, or one range of it (RFC 9110 §14), in a form that browsers never render.
+//! Streams an attachment, or one byte range of it (RFC 9110 §14). The response headers stop browsers from rendering it.
 
 use std::ops::Range;
 

@@ -49,8 +49,8 @@ pub(super) async fn receive(
             return Err(Problem::Bad("the body extends beyond `size`".into()).into());
         }
         let written = call.attachments.write_part(upload, offset, part);
-        // Only a single-part request may time out with "not stored yet". Scripts send a whole file in one request and
-        // do not poll, so a longer request waits for the write.
+        // Only a request with a single upload part may time out with `NOT_STORED_YET`. A request with several parts waits
+        // for the write, because scripts send a whole file in one request and do not poll.
         let status = if offset == first && end >= upload.file.size {
             in_time(written).await?
         } else {
