@@ -37,7 +37,7 @@ pub struct Config {
     /// Files with keys that verify tokens. Without any key source, authentication is off.
     #[serde(rename = "auth-key")]
     pub auth_keys: Vec<PathBuf>,
-    /// The URL of a JSON Web Key Set with further keys.
+    /// The URL of a JSON Web Key Set. Its keys verify tokens, in addition to those in `auth_keys`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub auth_keys_url: Option<String>,
     /// The required `aud` claim. Tokens without it, or for another audience, are refused.

@@ -22,13 +22,13 @@ use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
 
-/// The batching window.
+/// How long the names of changed documents are collected before they are sent in one request.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Names in one request, at most.
+/// The maximum number of document names in one request.
 const BATCH_MAX: usize = 1_000;
 
-/// The size of a request's body, at most. Express, for example, accepts 100 KiB by default.
+/// The maximum size of a request body. It is below common server limits, such as the 100 KiB default of Express.js.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 type Batch = Vec<(DocumentName, ChangeKind)>;

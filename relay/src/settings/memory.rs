@@ -3,7 +3,7 @@
 use driftwood_net::connection::BufferBudget;
 use driftwood_sync::MemoryLimits;
 
-/// The default where the platform does not state the machine's memory.
+/// The default for `--memory` if the platform does not report the machine's memory.
 const FALLBACK_BYTES: u64 = 4 << 30;
 
 pub(crate) const TOTAL_BYTES_MIN: u64 = 64 << 20;
@@ -59,7 +59,7 @@ impl Memory {
         BufferBudget::new(user, total)
     }
 
-    /// The bytes that may wait for the store before the relay stops reading from its clients.
+    /// How many bytes may be queued for the store before the relay stops reading from its clients.
     pub(crate) fn unstored_bytes(&self) -> usize {
         (self.total / 32).min(32 << 20) as usize
     }
@@ -103,7 +103,8 @@ fn limit_in_files(read: impl Fn(&str) -> Option<String>) -> Option<u64> {
             }
             _ => continue,
         };
-        // Every ancestor's limit applies, and a container sees its own group as the root.
+        // The memory limit of every ancestor cgroup applies too. Include the root, because a container sees its own cgroup
+        // there.
         let ends = group.match_indices('/').map(|(end, _)| end);
         for end in ends.chain([group.len()]) {
             let text = read(&format!("{root}{}/{file}", &group[..end]));

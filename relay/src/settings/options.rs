@@ -1,5 +1,5 @@
-//! Settings beyond [`Config`](super::Config), whose fields are fixed because programs build it
-//! with struct literals.
+//! The settings that are not in [`Config`](super::Config). Adding a field to `Config` would break programs that build it with a
+//! struct literal.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -244,7 +244,7 @@ impl Options {
     }
 }
 
-/// `Debug` omits the values, which may hold API keys.
+/// The `OTEL_*` environment variables. `Debug` omits their values, which may hold API keys.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct OtelVariables(pub(crate) BTreeMap<String, String>);
 

@@ -11,13 +11,13 @@ const BURST_CHANGES_MIN: u64 = 500;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Rates {
-    /// Changes per user, across all connections.
+    /// The maximum changes per second for one user, across all connections.
     pub principal_changes: u64,
-    /// Bytes per user, across all connections.
+    /// The maximum bytes per second for one user, across all connections.
     pub principal_bytes: u64,
-    /// Changes per IP address.
+    /// The maximum changes per second for one IP address.
     pub address_changes: u64,
-    /// Bytes per IP address.
+    /// The maximum bytes per second for one IP address.
     pub address_bytes: u64,
 }
 
@@ -36,7 +36,7 @@ impl Default for Rates {
 }
 
 impl Rates {
-    /// The protocol's limits with these rates.
+    /// Returns the sync protocol's `Limits`, with these rate limits applied.
     pub(crate) fn limits(&self) -> Limits {
         let allowance = |changes, bytes| RateLimit {
             changes: Rate {

@@ -60,7 +60,7 @@ pub fn start(filter: &str) -> Result<(), LevelError> {
 struct EscapingStderr;
 
 impl io::Write for EscapingStderr {
-    /// The formatter passes each line whole, so no character is split.
+    /// The log formatter writes one whole line per call, so `line` never ends in the middle of a UTF-8 character.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut escaped = String::with_capacity(line.len());
         for character in String::from_utf8_lossy(line).chars() {
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_level_is_refused() {
+    fn unknown_log_level_is_refused() {
         for good in [
             "info",
             "WARN",

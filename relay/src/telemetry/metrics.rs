@@ -231,7 +231,7 @@ impl Metrics {
         }
     }
 
-    /// Updates the counters for one output of the node.
+    /// Updates the counters for one `Output` of the sync state machine (`Node`).
     pub(crate) fn output(&self, output: &Output) {
         match output {
             Output::Send { frame, .. } => {
@@ -312,7 +312,7 @@ pub(crate) struct ReplicationLag {
 }
 
 impl ReplicationLag {
-    /// Starts tracking, because peers are configured.
+    /// Enables the tracking of replication lag. Called if peer relays are configured.
     pub(crate) fn expect_relays(&mut self) {
         self.meshed = true;
     }
@@ -322,7 +322,8 @@ impl ReplicationLag {
         self.meshed
     }
 
-    /// Records a local flush. `missing` is the part that no peer has acknowledged yet.
+    /// Records that this relay has flushed changes to disk. `missing` covers the flushed changes that no peer relay has
+    /// acknowledged yet.
     pub(crate) fn flushed(
         &mut self,
         document: &DocumentName,

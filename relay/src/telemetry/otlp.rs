@@ -29,7 +29,7 @@ pub(crate) type ReportSource = Box<dyn Fn() -> BoxFuture<'static, Option<Report>
 /// The batching window for spans.
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Spans in one request, at most.
+/// The maximum number of spans in one export request.
 const BATCH_MAX: usize = 512;
 
 /// The timeout of the final export.
@@ -134,7 +134,7 @@ impl Exporter {
         Running { end, task }
     }
 
-    /// Exports until `end` delivers the final report.
+    /// Exports metrics and spans until shutdown, when `end` delivers the final gauge values.
     async fn run(mut self, mut end: oneshot::Receiver<Report>) {
         let last = loop {
             tokio::select! {
@@ -142,7 +142,7 @@ impl Exporter {
                 () = self.round() => {}
             }
         };
-        // The server was dropped without a shutdown, so there is no final report.
+        // The server was dropped without a shutdown, so there are no final gauge values to export.
         let Ok(last) = last else { return };
         let sent = timeout(LAST_TIME_MAX, self.send(&last)).await;
         if sent.is_err() || self.backoff.is_some() {
@@ -165,7 +165,7 @@ impl Exporter {
             return self.note(taken);
         }
         self.due = Instant::now() + self.collector.period;
-        // There is no report if the event loop is unresponsive or shutting down.
+        // The event loop returns no gauge values if it is unresponsive or shutting down.
         if let Some(report) = (self.report)().await {
             self.send(&report).await;
         }

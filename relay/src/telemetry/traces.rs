@@ -71,9 +71,9 @@ impl Operation {
     /// The maximum number of spans sampled per second for this operation, not counting slow ones.
     fn per_second(self) -> u32 {
         match self {
-            // Continuous typing causes up to 200 commits per second.
+            // Sample few commits, because continuous typing causes up to 200 per second.
             Self::Commit => 1,
-            // An fsync is recorded only if its commit was sampled.
+            // An fsync is recorded only if its commit was sampled, so allow one per normal or slow commit span.
             Self::Fsync => 1 + SLOW_MAX,
             _ => 20,
         }
@@ -127,7 +127,7 @@ pub(crate) enum Parent {
     Root,
     /// The span is a child of a connection's span, which is recorded when the connection ends.
     Link(LinkId),
-    /// The span is a child of this span.
+    /// The span is a child of the span with the given ID.
     Span(SpanId),
 }
 
@@ -152,7 +152,7 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// A successful operation that ends now.
+    /// Returns the timing of a successful operation that started at `begun` and ends now.
     pub(crate) fn since(begun: Instant) -> Self {
         Self::of(begun, begun.elapsed())
     }
@@ -190,7 +190,7 @@ struct Shared {
 #[derive(Default)]
 struct SpanBuffer {
     spans: VecDeque<Span>,
-    /// Per operation: the current second, and its counts of slow and other spans.
+    /// For each `Operation`: the second being counted, and the numbers of normal and slow spans in that second.
     counts: [(u64, u32, u32); KINDS],
     lost: u64,
 }
@@ -299,7 +299,7 @@ impl Traces {
         noted.spans.drain(..count).collect()
     }
 
-    /// Counts spans that could not be exported as lost.
+    /// Adds `count` to the number of lost spans, after their export has failed.
     pub(crate) fn lose(&self, count: usize) {
         if let Some(shared) = &self.0 {
             shared.noted().lost += count as u64;

@@ -64,7 +64,7 @@ impl Outbound {
         }
     }
 
-    /// `None` unless `url` is an `http` or `https` URL.
+    /// Creates an `Endpoint`. Returns `None` unless `url` is an `http` or `https` URL.
     pub(crate) fn endpoint(&self, method: Method, url: &str) -> Option<Endpoint> {
         let url = Url::parse(url.trim()).ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https"))?;
@@ -88,8 +88,8 @@ fn is_local(url: &Url) -> bool {
         .is_some_and(|host| is_loopback(host.trim_matches(['[', ']'])))
 }
 
-/// A POST follows only 307 and 308, because the other redirects drop its body. It also stays on its
-/// host, because it carries credentials.
+/// Decides whether to follow a redirect. A POST follows only 307 and 308, because the other redirects drop its body. It never
+/// follows a redirect to another host, because it carries credentials.
 fn redirect(attempt: Attempt<'_>, has_body: bool) -> Action {
     let (previous, next) = (attempt.previous(), attempt.url());
     let keeps_body = matches!(attempt.status().as_u16(), 307 | 308);

@@ -61,7 +61,7 @@ pub(crate) fn document_len(doc: &Doc) -> u64 {
     length.0 as u64
 }
 
-/// Serializes an item in place. Only texts and trees are copied, one at a time.
+/// Serializes a value or container directly from the document. Only text and tree containers are copied first, one at a time.
 struct Borrowed<'a>(ItemRef<'a>);
 
 impl Serialize for Borrowed<'_> {

@@ -42,7 +42,8 @@ pub(crate) fn json_problem(text: &str) -> Option<String> {
     })
 }
 
-/// Describes a copy-and-paste artefact, such as a typographic quote, that precedes the end of a TOML error on the same line.
+/// Explains a TOML error that a pasted character, such as a typographic quote, has caused. Searches the error's line up to the
+/// end of the error's span.
 pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String> {
     let span = error.span()?;
     let before = text.get(..span.start)?;
@@ -53,7 +54,7 @@ pub(crate) fn toml_problem(text: &str, error: &toml::de::Error) -> Option<String
     let characters = text[start..]
         .char_indices()
         .take_while(|&(at, it)| start + at <= span.end && it != '\n');
-    // Inside a string, any character is allowed.
+    // Stop at the first quote, because a TOML string may contain any character.
     characters
         .take_while(|(_, it)| !matches!(it, '"' | '\''))
         .find_map(|(_, it)| pasted(it, line))

@@ -184,7 +184,7 @@ async fn malformed_messages(scene: &Scene) {
         let ending = scene.message(&case).await;
         assert_eq!(ending, bad_frame(), "{case:02x?}");
     }
-    // A count above a data limit is refused with that limit's error code, and the connection stays open.
+    // A delta that declares more items than a limit allows is refused with that limit's error code. The connection stays open.
     for (what, head, wanted) in [
         ("replicas", &[0x04, 1, 0x08][..], ErrorCode::LimitReplicas),
         (
@@ -289,8 +289,8 @@ fn lz4_zeros(bytes: usize) -> Vec<u8> {
 
 async fn forgeries(scene: &Scene) {
     let forged = (vec![ErrorCode::ForgedReplica], Some(4403));
-    // The victim writes once and then stays idle. A client that kept writing might already have used the forged
-    // change's ID, and the relay does not treat a change that it already has as a forgery.
+    // The victim writes once and then stays idle. If it kept writing, it might use the forged change's ID first. The relay
+    // would then treat the forged change as a duplicate, not as a forgery.
     let mut author = Author::new(OWNED);
     let mut owner = Hostile::inside(scene.relay.address, address(1), &scene.owner).await;
     owner.say(&open(1, "quiet", Some(OWNED))).await;
@@ -401,8 +401,8 @@ async fn half_open(scene: &Scene) {
         }
     };
     let stalled = join_all((0..HALF_OPEN).map(one)).await;
-    // Measure the deadline in the relay's own `Hello` timeouts, so that a slow machine cannot fail the test. The `sync`
-    // crate's tests check the exact timeout of five seconds on a simulated clock.
+    // Instead of a fixed deadline, wait until the relay has timed out two silent connections in a row. A slow machine then
+    // cannot fail the test. The `sync` crate's tests check the exact five-second timeout on a simulated clock.
     let two_timeouts = async {
         for _ in 0..2 {
             let silent = Hostile::upgraded(relay, address(HALF_OPEN)).await;

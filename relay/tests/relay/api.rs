@@ -519,7 +519,7 @@ async fn an_edit_of_the_wrong_container_type_is_refused() {
     let after = get(&relay, "trip", &[]).await;
     assert_eq!((after.body, after.tag), (before.body, before.tag));
 
-    // The key can hold a text once its value is deleted, even by the same request.
+    // A map key can hold a text container once its plain value is deleted, even if one request does both.
     let change = json!([
         { "op": "delete", "at": ["meta"], "key": "title" },
         { "op": "text", "at": ["meta", "title"], "index": 0, "insert": "My trip" },
@@ -551,7 +551,7 @@ async fn foreign_origins_and_hosts_are_refused() {
 }
 
 #[tokio::test]
-async fn allow_origin_still_accepts_localhost_and_refuses_foreign_hosts() {
+async fn the_host_header_is_still_checked_when_allowed_origins_are_set() {
     let config = Config {
         listen: "127.0.0.1:0".into(),
         allow_origins: vec!["https://notes.example".into()],

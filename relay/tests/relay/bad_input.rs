@@ -317,7 +317,7 @@ async fn malformed_websocket_frames_close_their_own_connection_only() {
 }
 
 #[tokio::test]
-async fn websocket_fragments_count_towards_one_size_limit() {
+async fn the_message_size_limit_applies_to_the_sum_of_websocket_fragments() {
     let mut scene = Scene::start().await;
     let mut stream = raw(scene.relay.address).await;
     let length = [&[127][..], &(256u64 << 10).to_be_bytes()].concat();

@@ -217,7 +217,7 @@ async fn a_document_above_a_lowered_limit_can_be_read_and_shrunk() {
     let relay = start(&data, &["--max-document-bytes", "30000"]);
     let mut device = Device::open(&relay, 2, "album").await;
     assert!(device.state() == writer.state());
-    // Splitting a run of text makes the encoding larger.
+    // This deletion is accepted although it splits a run of text, which makes the encoded document larger.
     assert_eq!(
         device
             .edit(|it| it.text("t").delete(2..3).expect("deleted"))
@@ -239,7 +239,7 @@ async fn a_document_above_a_lowered_limit_can_be_read_and_shrunk() {
 }
 
 #[tokio::test]
-async fn quota_usage_is_per_name_prefix_survives_restarts_and_can_be_freed() {
+async fn quota_usage_is_counted_per_name_prefix_and_survives_restarts_and_can_be_freed() {
     let data = TempDir::new().expect("a folder");
     let flags = ["--quota", "users/*/:bytes=100000,documents=2"];
     let relay = start(&data, &flags);
@@ -279,8 +279,8 @@ async fn quota_usage_is_per_name_prefix_survives_restarts_and_can_be_freed() {
 #[test]
 fn compaction_leaves_only_the_current_state_and_survives_reopening() {
     for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
-        // Cover both layouts after a checkpoint. A small last record stays in the log. A large one is absorbed, which
-        // leaves only the deltas kept for outdated replicas.
+        // Test both outcomes of a checkpoint. A small last record stays in the log unmerged. A large last record is merged, so
+        // only the checkpoint and its catch-up deltas for outdated replicas remain.
         for last in [10, 400_000] {
             let data = TempDir::new().expect("a folder");
             let reopen = || {

@@ -175,7 +175,7 @@ fn a_checkpoint_removes_erased_content() {
 }
 
 #[tokio::test]
-async fn a_pending_erasure_completes_after_a_restart() {
+async fn erased_content_left_in_the_log_is_removed_after_a_restart() {
     // The legacy sled store is only read, for migration.
     for (kind, open) in ON_DISK.into_iter().filter(|(kind, _)| *kind != "sled") {
         for without_index in [false, true] {
@@ -199,7 +199,7 @@ async fn a_pending_erasure_completes_after_a_restart() {
 }
 
 #[tokio::test]
-async fn an_erasure_is_retried_after_a_full_disk() {
+async fn removing_erased_content_from_the_log_is_retried_after_a_full_disk() {
     let (store, mut doc) = (Arc::new(Staged::default()), Doc::new(ReplicaId::new(1)));
     append(&*store, "trip", &set_secret(&mut doc));
     append(&*store, "trip", &erase_secret(&mut doc));
@@ -218,8 +218,8 @@ async fn until_erased(store: &dyn Store) {
     .await;
 }
 
-/// The second erasure arrives during the cooldown after the first checkpoint, and no later write triggers another
-/// checkpoint.
+/// The client writes and erases a secret twice. The second erasure arrives during the minimum pause between checkpoints. The
+/// relay must still remove the secret, although no later write triggers a checkpoint.
 #[tokio::test]
 async fn a_new_client_does_not_receive_erased_content() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::new());

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::support::{noise, until, Guest, Program};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_flood_at_the_file_limit_does_not_affect_existing_clients() {
+async fn a_connection_flood_that_exhausts_file_descriptors_does_not_affect_existing_clients() {
     let folder = TempDir::new().expect("temporary folder");
     let mut command = Command::new("sh");
     let limited = "ulimit -n 80 && exec \"$0\" --listen 127.0.0.1:0 --log error --data \"$1\"";

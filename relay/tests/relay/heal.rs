@@ -49,7 +49,7 @@ fn a_damaged_document_is_reset_and_then_restored_from_resent_deltas() {
     hurt(folder.path(), "second");
 
     let again = store(folder.path());
-    // The index does not show the damage until the document is read.
+    // The store detects the damage only when the document is read, because start-up reads just the index.
     let read = again.load(&name("trip"));
     assert!(matches!(read, Err(StoreError::Corrupt { .. })), "{read:?}");
     assert_eq!(stored(&*again, "trip"), (true, false));

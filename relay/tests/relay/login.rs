@@ -281,7 +281,7 @@ async fn a_replaced_key_takes_effect_without_a_restart() {
 }
 
 #[tokio::test]
-async fn deleting_a_key_file_revokes_it_and_other_keys_still_reload() {
+async fn deleting_a_key_file_revokes_its_tokens_and_does_not_stop_other_keys_from_reloading() {
     let offices = ["eddsa", "eddsa", "hs256"].map(Office::new);
     let [first, second, next] = &offices;
     let config = Config {
@@ -315,7 +315,7 @@ async fn deleting_a_key_file_revokes_it_and_other_keys_still_reload() {
 
 #[cfg(unix)]
 #[test]
-fn only_signing_keys_trigger_the_file_permission_warning() {
+fn a_world_readable_key_file_causes_a_warning_unless_the_key_is_public() {
     use std::os::unix::fs::PermissionsExt;
     let office = Office::new("eddsa");
     let public = office.folder.path().join("public");
@@ -426,7 +426,7 @@ async fn login_works_under_the_lowest_rate_limits() {
 }
 
 #[tokio::test]
-async fn without_keys_a_relay_listens_on_loopback_only() {
+async fn without_authentication_keys_a_relay_listens_on_loopback_only() {
     let data = TempDir::new().expect("temporary folder");
     let config = Config {
         listen: "0.0.0.0:0".into(),

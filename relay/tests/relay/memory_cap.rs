@@ -106,7 +106,8 @@ async fn idle_connections_from_one_ip_address_do_not_block_other_addresses() {
     }
     drop(Hostile::upgraded(relay.address, Ipv4Addr::LOCALHOST).await);
 
-    // If all addresses shared one queue, the relay would have started this connection's handshake and timed it out by now.
+    // This idle connection must still be queued. With one queue for all IP addresses, the relay would have timed it out before
+    // serving the connection from `LOCALHOST`.
     let waiting = idle.swap_remove(idle.len() * 3 / 4).into_stream();
     let mut waiting = waiting.into_std().expect("a socket");
     let read = waiting.read(&mut [0]).map_err(|error| error.kind());

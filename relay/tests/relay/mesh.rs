@@ -105,7 +105,7 @@ async fn a_relay_restored_from_an_old_copy_recovers_the_missing_changes() {
     assert!(first.signal("TERM").await.success());
     copy_folder(&data, &old);
 
-    // First a client repairs the relay: Ann still has every change that it acknowledged.
+    // Case 1: a client restores the relay's lost changes. Ann still has every change that the relay acknowledged.
     let first = Program::start(&data, &listen, &[]);
     ann.write("trip", "new ");
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
@@ -121,7 +121,7 @@ async fn a_relay_restored_from_an_old_copy_recovers_the_missing_changes() {
     until("saved", [&mut ann], |[ann]| ann.saved("trip", Level::Relay)).await;
     reads(&first, 10, ann.version("trip")).await;
 
-    // Then a peer relay repairs it, after Ann has left.
+    // Case 2: a peer relay restores the lost changes, after Ann has disconnected.
     let second = Program::start(&other, "127.0.0.1:0", &[address]);
     until("on two relays", [&mut ann], |[ann]| replicated(ann)).await;
     let version = ann.version("trip").clone();
@@ -183,7 +183,7 @@ async fn three_relays_in_a_ring_with_a_duplicate_connection_converge() {
         targets.push(target);
         proxies.push(Proxy::start(wanted).await);
     }
-    // The first and the second dial each other, and the third closes the ring.
+    // The first two relays dial each other, which creates a duplicate connection. The third relay closes the ring.
     let relays = [
         relay(&[&proxies[1]]).await,
         relay(&[&proxies[0]]).await,

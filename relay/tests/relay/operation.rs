@@ -207,7 +207,7 @@ fn restoring_a_damaged_backup_writes_no_documents() {
     assert!(!new.exists());
 }
 
-/// A backup contains every user's documents.
+/// A backup contains every user's documents, so other accounts on the machine must not be able to read it.
 #[cfg(unix)]
 #[test]
 fn a_backup_is_readable_only_by_its_owner() {
@@ -348,7 +348,7 @@ fn migration_between_backends_keeps_documents_owners_and_the_relay_id() {
 }
 
 #[test]
-fn doctor_reports_invalid_settings() {
+fn doctor_command_reports_invalid_settings() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let (good, said) = command(&data, &["doctor"]).expect("the command runs");
@@ -419,7 +419,7 @@ fn certificate(folder: &Path, from: i64, upto: i64) -> [String; 2] {
 }
 
 #[test]
-fn doctor_checks_the_certificate_webhook_and_key_url() {
+fn doctor_command_checks_the_certificate_and_the_webhook_and_key_set_urls() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let doctor = |flags: &[&str]| {

@@ -459,7 +459,7 @@ async fn an_unresponsive_collector_blocks_neither_writes_nor_shutdown() {
 }
 
 #[tokio::test]
-async fn an_invalid_endpoint_is_refused_and_doctor_probes_a_valid_one() {
+async fn an_invalid_endpoint_is_refused_and_the_doctor_command_probes_a_valid_one() {
     let config = Config {
         listen: "127.0.0.1:0".into(),
         otlp_endpoint: Some("collector:4317".into()),

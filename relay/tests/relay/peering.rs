@@ -72,7 +72,7 @@ fn logged_about(answer: impl FnOnce(&TcpListener)) -> String {
     fs::read_to_string(log).expect("written")
 }
 
-/// The relay redials every second or two. One line per attempt would flood the log.
+/// The relay redials every second or two. Logging each failed attempt would flood the log.
 #[test]
 fn an_unreachable_peer_is_logged_once() {
     let log = logged_about(|peer| {
@@ -90,7 +90,7 @@ fn an_unreachable_peer_is_logged_once() {
 #[test]
 fn a_refused_peer_token_is_logged_once() {
     let log = logged_about(|peer| {
-        // Attachment requests arrive on the same port and fail the handshake.
+        // The relay also sends HTTP requests for attachments to this port. Skip those: they fail the WebSocket handshake.
         let calls = peer.incoming().map(|call| call.expect("it dials again"));
         let sockets = calls.filter_map(|call| tungstenite::accept(call).ok());
         for mut socket in sockets.take(2) {

@@ -244,7 +244,7 @@ async fn a_purge_reaches_every_relay_in_a_chain_including_an_offline_one() {
 /// A copied data folder has the same relay ID as the original, so `purge` cannot list the copy among the relays that
 /// have not confirmed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn purge_warns_about_cloned_relays_and_propagates_when_a_clone_connects() {
+async fn purge_warns_about_copied_data_folders_and_reaches_a_copy_when_it_connects() {
     let folder = TempDir::new().expect("temporary folder");
     let [data, copy] = ["data", "copy"].map(|name| folder.path().join(name));
     let (_, open) = with_marks().next().expect("the log");
@@ -312,7 +312,7 @@ async fn http_delete_purges_a_document_and_later_requests_get_410() {
 }
 
 #[test]
-fn an_offline_purge_survives_backup_restore_and_migration() {
+fn a_document_purged_on_a_stopped_relay_stays_purged_after_restore_and_migration() {
     let folder = TempDir::new().expect("temporary folder");
     let data = folder.path().join("data");
     let (kind, open) = with_marks().next().expect("the log");

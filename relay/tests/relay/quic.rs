@@ -99,7 +99,7 @@ async fn three_relays_and_their_clients_converge() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn acknowledged_changes_survive_repeated_kills() {
+async fn acknowledged_changes_survive_killing_the_relay_repeatedly() {
     let authority = Authority::new();
     let data = tempfile::tempdir().expect("temporary folder");
     let config = authority.config();
@@ -468,7 +468,8 @@ async fn a_stalled_reader_does_not_block_others_and_catches_up() {
         }
     })
     .await;
-    // Only data that was in flight, queued or just loaded precedes the small change: about 500 KB on an idle machine.
+    // The small change waits only for the part of the large document that was already in flight, queued or loaded. That is
+    // about 500 KB on an idle machine.
     let before = before_small.expect("the small change arrived");
     println!("{before} of {bytes} bytes came before the small change");
     assert!(before < bytes / 2, "{before} of {bytes}");

@@ -57,8 +57,8 @@ impl Team {
         relay.kill();
     }
 
-    /// Asserts that one reconnecting user restores everyone's lost changes, and that her replica ID cannot be forged
-    /// afterwards, even after a restart.
+    /// Asserts that one reconnecting user restores the lost changes of all users. Also asserts that no other user can then
+    /// write under that user's replica ID, even after a restart.
     async fn assert_recovery(&mut self) {
         let relay = self.start();
         let mut reader = user(&self.office, 4);
@@ -119,7 +119,7 @@ fn run(command: &str, file: &Path, data: &Path) {
 }
 
 #[tokio::test]
-async fn one_user_restores_changes_missing_from_an_old_folder_copy() {
+async fn one_reconnecting_user_restores_the_changes_that_an_old_data_folder_lacks() {
     let mut team = Team::new().await;
     let (data, copy) = (team.path("data"), team.path("copy"));
     copy_folder(&data, &copy);
@@ -130,7 +130,7 @@ async fn one_user_restores_changes_missing_from_an_old_folder_copy() {
 }
 
 #[tokio::test]
-async fn one_user_restores_changes_missing_from_a_backup() {
+async fn one_reconnecting_user_restores_the_changes_that_a_backup_lacks() {
     let mut team = Team::new().await;
     let (data, backup) = (team.path("data"), team.path("backup"));
     run("backup", &backup, &data);

@@ -147,7 +147,7 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
 }
 
 #[tokio::test]
-async fn raising_the_memory_limit_unblocks_an_oversized_document_with_no_checkpoint_due(
+async fn raising_the_memory_limit_makes_an_oversized_document_writable_even_if_no_checkpoint_is_due(
 ) -> anyhow::Result<()> {
     let data = tempfile::tempdir()?;
     let store = LogStore::open(data.path())?;

@@ -116,7 +116,7 @@ fn empty_environment_variables_count_as_unset() {
 }
 
 #[test]
-fn variables_override_the_config_file_and_flags_override_variables() {
+fn environment_variables_override_the_config_file_and_flags_override_both() {
     let folder = TempDir::new().expect("temporary folder");
     let file = folder.path().join("relay.toml");
     std::fs::write(&file, "insecure-allow-anyone = true\n").expect("written");

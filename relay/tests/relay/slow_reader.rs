@@ -100,8 +100,8 @@ async fn until_all(what: &str, guests: &mut [Guest], is_there: impl Fn(&Guest) -
     .await;
 }
 
-/// Waits until the relay counts every stalled reader as congested. One client can receive a change before the relay has
-/// sent it to all the others.
+/// Waits until the relay counts every stalled reader as congested. Waiting for another client to receive a change is not
+/// enough, because the relay may not have sent it to the stalled readers yet.
 ///
 /// On a slow machine the relay may time out some readers. They cannot reconnect during the stall, so they are not
 /// waited for. `others` is the number of connected clients that still read.
@@ -168,7 +168,7 @@ async fn a_hundred_stalled_readers_use_bounded_memory_and_catch_up() {
     }
     let mut last = Guest::at(relay.address, 2, "other");
     let wanted = writer.version("other").clone();
-    // The relay loads in request order, so it has served the stalled readers once this last client has the document.
+    // The relay loads documents in request order. Once the last client has the document, the stalled readers' loads are done.
     until("the last one has it", [&mut last], |[it]| {
         *it.version("other") == wanted
     })
@@ -189,8 +189,8 @@ async fn a_hundred_stalled_readers_use_bounded_memory_and_catch_up() {
         asking >> 10
     );
     for reader in &readers {
-        // All readers share one thread. On a slow machine some starve until the relay times them out, even before their
-        // `Hello`, and then they reconnect. These errors are acceptable only after `SILENCE_MIN`.
+        // All readers share one thread. On a slow machine, the relay may time out a starved reader, even before its `Hello`.
+        // The reader then reconnects. Allow the resulting errors only if the test has run for longer than `SILENCE_MIN`.
         let is_slow = began.elapsed() > SILENCE_MIN;
         let gone = [ErrorCode::Timeout, ErrorCode::Unauthenticated];
         let gone = gone.map(|code| (code, Reporter::Peer));
@@ -209,9 +209,10 @@ async fn a_hundred_stalled_readers_use_bounded_memory_and_catch_up() {
     );
 }
 
-/// An application that blocks for longer than the pong timeout must process the waiting pong instead of timing out.
+/// If the application blocks the client's thread for longer than the pong timeout, the client must then process the pong that
+/// has arrived instead of timing out.
 #[tokio::test]
-async fn a_blocked_client_does_not_time_out_a_responsive_relay() {
+async fn blocking_the_client_thread_does_not_cause_a_false_pong_timeout() {
     const ANSWER: Duration = Duration::from_secs(1);
     let data = tempfile::tempdir().expect("a folder");
     let relay = Program::start(data.path(), "127.0.0.1:0", &[]);

@@ -268,7 +268,7 @@ fn a_checkpoint_shortens_the_log_and_preserves_the_state() {
 }
 
 #[test]
-fn log_size_in_bytes_also_triggers_a_checkpoint() {
+fn a_checkpoint_is_due_when_the_log_exceeds_a_byte_threshold() {
     on_each(|store| {
         let mut author = Author::new(1);
         for number in 0..200 {
@@ -290,7 +290,7 @@ fn log_size_in_bytes_also_triggers_a_checkpoint() {
 fn a_checkpoint_drops_overwritten_large_values() {
     on_each(|store| {
         let mut doc = Doc::new(ReplicaId::new(1));
-        // In the second round the records are so large that the checkpoint includes even the last record.
+        // A checkpoint normally leaves the newest records unmerged. The 400 KB records are so large that it merges them all.
         for (count, len) in [(80, 100_000), (20, 400_000)] {
             for number in 0..count {
                 let mut edit = doc.edit(0);

@@ -28,7 +28,7 @@ pub(crate) fn files(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn a_newer_format_is_not_opened_and_not_changed() {
+fn a_folder_with_a_newer_store_format_is_refused_and_left_unchanged() {
     for (kind, open) in ON_DISK {
         let folder = TempDir::new().expect("temporary folder");
         drop(open(folder.path(), &StoreOptions::default()).expect("a store"));
@@ -134,7 +134,7 @@ fn a_leftover_index_without_a_log_opens_as_an_empty_store() {
     let store = open(folder.path(), None).expect("a store");
     assert!(store.documents().expect("read").is_empty());
 
-    // A folder that is merely named `index` belongs to another program.
+    // A subfolder named `index` that holds no sled database may belong to another program, so the store does not open.
     let folder = TempDir::new().expect("temporary folder");
     fs::create_dir(folder.path().join("index")).expect("made");
     let opened = open(folder.path(), None);

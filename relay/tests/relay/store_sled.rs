@@ -70,9 +70,9 @@ fn documents_survive_a_restart_even_if_their_metadata_is_lost() {
 }
 
 #[test]
-fn a_checkpoint_that_was_interrupted_anywhere_changes_nothing() {
-    // Comparing the keys with and without a checkpoint gives every state that a crash can leave. A checkpoint first
-    // writes its chunks one by one, then deletes the old records one by one.
+fn a_crash_at_any_step_of_a_checkpoint_preserves_the_document() {
+    // A checkpoint first writes its chunks one by one, then deletes the old records one by one. So every state that a crash can
+    // leave can be built from two databases: one before the checkpoint and one after it.
     let build = |checkpoint: bool| {
         let folder = TempDir::new().expect("temporary folder");
         let mut author = Author::new(1);

@@ -19,10 +19,10 @@ use tokio::task::JoinHandle;
 use crate::proxy::Proxy;
 use crate::support::{name, seed, soon, Guest, Program, Random};
 
-/// The fault phase continues until relays have acknowledged this many changes.
+/// Faults are injected until the relays have acknowledged at least this many changes.
 const CHANGES_MIN: u64 = 500;
 
-/// The least duration of the fault phase for each topology.
+/// The minimum time for which faults are injected, for each relay topology.
 const STORM_TIME: Duration = Duration::from_secs(30);
 
 const WRITE_EVERY: Duration = Duration::from_millis(40);
@@ -237,11 +237,11 @@ async fn storm(what: &str, links: &[(usize, usize)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_chain_of_three_relays_loses_no_acknowledged_change() {
+async fn a_chain_of_three_relays_loses_no_acknowledged_change_under_random_faults() {
     storm("line", &[(0, 1), (1, 2)]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_ring_of_three_relays_loses_no_acknowledged_change() {
+async fn a_ring_of_three_relays_loses_no_acknowledged_change_under_random_faults() {
     storm("ring", &[(0, 1), (1, 2), (2, 0)]).await;
 }

@@ -60,7 +60,7 @@ impl Authority {
         std::fs::write(cert, signed.pem()).expect("written");
     }
 
-    /// A relay's settings with a certificate.
+    /// Returns a relay `Config` that uses a certificate signed by this authority.
     pub(crate) fn config(&self) -> Config {
         let (cert, key) = (
             self.folder.path().join("cert"),

@@ -179,8 +179,8 @@ impl LogStore {
         Ok(store)
     }
 
-    /// Handles a corrupt log that has become readable again. If its document was given a new log in the meantime,
-    /// appends the recovered deltas to that new log.
+    /// Handles a document log that was corrupt and has become readable again. If the document was given a new log in the
+    /// meantime, appends the recovered deltas to the new log.
     fn merge_recovered(&self, entry: &Entry, contents: Contents) -> Result<(), StoreError> {
         let Some(current) = self.entry(&entry.name) else {
             return Ok(());

@@ -122,7 +122,7 @@ impl Database {
         probe.await.map(drop)
     }
 
-    /// Whether commits wait for a standby.
+    /// Whether PostgreSQL is configured to make commits wait for a synchronous standby server.
     ///
     /// # Errors
     /// If the database is unavailable.

@@ -50,7 +50,8 @@ pub enum Kind {
 impl Kind {
     const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
 
-    /// The backend's current format number, and its earlier one, whose checkpoints hold only a state and no catch-up deltas.
+    /// The backend's current format number, followed by its previous one. In the previous format, a checkpoint holds only the
+    /// merged state, without catch-up deltas for outdated replicas.
     fn formats(self) -> [u8; 2] {
         match self {
             Self::Sled => [1, 1],
@@ -249,7 +250,8 @@ pub(crate) struct FolderLock {
 }
 
 impl FolderLock {
-    /// Raises the format number before writing a checkpoint that older versions would report as corrupt.
+    /// Upgrades the folder's format number. Call it before writing a checkpoint, which older relay versions would otherwise
+    /// report as corrupt.
     pub(crate) fn upgrade_format(&self, kind: Kind) -> Result<(), StoreError> {
         if read_ascii(&self.folder.join(FORMAT_FILE))? == format_line(kind) {
             return Ok(());
@@ -273,7 +275,8 @@ impl FolderLock {
     }
 }
 
-/// The free disk space. A deleted folder does not count as full; the next flush reports it.
+/// Returns the free disk space. For a deleted folder it returns `u64::MAX`, so that the next flush reports the deletion instead
+/// of a full disk.
 pub(crate) fn available_bytes(folder: &Path) -> std::io::Result<u64> {
     match fs4::available_space(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(u64::MAX),

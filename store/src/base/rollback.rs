@@ -15,8 +15,8 @@ use super::folder::sync_folder;
 const IDENTITY: &str = "identity";
 const IDENTITY_NEW: &str = "identity.new";
 
-/// Returns when a folder was last found to be a copy or [restored](mark_restored), which may be `now`. Call it
-/// with the store open, when a relay starts and when it stops.
+/// Checks whether the data folder is a copy or was [restored](mark_restored). Returns the time of the latest such detection,
+/// which may be `now`. Call it with the store open, when a relay starts and when it stops.
 ///
 /// # Errors
 /// If a file operation fails.
@@ -27,7 +27,8 @@ pub fn detect_rollback(folder: &Path, now: Time) -> io::Result<Option<Time>> {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         Err(error) => return Err(error),
     };
-    // A crash can leave the second line missing or unfinished.
+    // The file has two lines: the time of the last detection, and the file's own creation time. A crash can leave the second
+    // line missing or unfinished.
     let mut lines = text.split_inclusive('\n').filter(|it| it.ends_with('\n'));
     let time = lines.next().and_then(|it| it.trim().parse().ok());
     let mut detected_ms: u64 = time.unwrap_or(0);
@@ -93,7 +94,8 @@ mod tests {
     }
 
     #[test]
-    fn restart_folder_move_or_interrupted_check_reports_no_rollback() -> io::Result<()> {
+    fn no_rollback_is_reported_after_restarting_or_moving_the_folder_or_interrupting_a_check(
+    ) -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let (first, moved) = (root.path().join("first"), root.path().join("moved"));
         fs::create_dir(&first)?;
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn copied_or_restored_folder_is_detected_as_one_rollback() -> io::Result<()> {
+    fn copying_or_restoring_a_folder_is_detected_as_a_rollback_only_once() -> io::Result<()> {
         let (original, copy) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let (original, copy) = (original.path(), copy.path());
         detect(original, 1);

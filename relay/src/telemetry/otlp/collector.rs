@@ -25,7 +25,8 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    /// `None` when nothing is to be exported. `endpoint` overrides the endpoint variables.
+    /// Reads the export settings. Returns `None` if neither metrics nor traces are to be exported. `endpoint` overrides the
+    /// endpoints in the `OTEL_*` environment variables.
     pub(crate) fn new(
         endpoint: Option<&str>,
         options: &Options,

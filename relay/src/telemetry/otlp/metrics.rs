@@ -12,7 +12,7 @@ use crate::telemetry::traces::Value;
 /// The aggregation temporality of values that count from the start of the process.
 const CUMULATIVE: u64 = 2;
 
-/// `period` is in nanoseconds since the Unix epoch.
+/// Encodes each metric as an OTLP `Metric`. `period` is the time range measured, in nanoseconds since the Unix epoch.
 pub(super) fn encode(snapshot: &Snapshot, period: Range<u64>) -> Vec<Message> {
     let times = Message::new().fixed(2, period.start).fixed(3, period.end);
     snapshot

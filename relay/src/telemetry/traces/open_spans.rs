@@ -44,7 +44,7 @@ impl OpenSpans {
         }
     }
 
-    /// Starts or ends spans for an output of the node.
+    /// Starts or ends spans according to an `Output` of the sync state machine (`Node`).
     pub(crate) fn output(&mut self, output: &Output) {
         if !self.traces.is_enabled() {
             return;

@@ -105,7 +105,7 @@ async fn range_requests_are_served_with_headers_that_prevent_browser_rendering()
 }
 
 #[tokio::test]
-async fn invalid_uploads_are_refused_and_leave_nothing() {
+async fn invalid_uploads_are_refused_and_leave_no_files() {
     let data = folder();
     let (_relay, client) = start(&data, &["--max-attachment-bytes=3MiB"]);
     let large = File::new("trip", 3 * PART + 1);

@@ -47,7 +47,7 @@ fn assert_bounded_growth(label: &str, relay: &Program, before: Option<u64>) {
 }
 
 #[tokio::test]
-async fn a_large_upload_resumes_after_a_disconnect_and_a_crash_and_replicates() {
+async fn a_large_upload_interrupted_by_a_disconnect_and_a_crash_is_resumed_and_replicated() {
     let full_scale = std::env::var("DRIFTWOOD_FULL_SCALE").is_ok_and(|value| value == "1");
     let size = if full_scale { 200_000_000 } else { 60_000_000 };
     let (file, third) = (File::new("film", size), size / 3 / PART * PART);

@@ -195,7 +195,7 @@ async fn relays_share_a_bucket(s3: &Seaweed) {
     .await;
     assert!(data.iter().all(|data| on_disk(data).is_empty()));
 
-    // The second relay is not linked, so it reports what is left in the bucket.
+    // The second relay is not a peer of the third and does not receive the purge. Its listing shows what the bucket holds.
     third.purge("trip").await;
     assert_eq!(
         json(second.request(Method::GET, "/api/attachments?document=trip")).await["attachments"],

@@ -85,8 +85,8 @@ async fn overfill(scene: &Scene, document: &str, write: impl Fn(&mut Doc) -> Del
     socket
 }
 
-/// Sends concurrent HTTP reads and writes for the document that [`containers`] created. Each makes the relay load the
-/// document, and together they need ten times the memory budget for that.
+/// Sends concurrent HTTP reads and writes for the document that [`containers`] created. Each request makes the relay load the
+/// document. Together they need ten times the relay's memory budget for loading documents.
 pub(super) async fn builds(scene: &Scene) {
     let small = r#"{"changes": [{"op": "count", "at": ["visits"], "by": 1}]}"#;
     let lists = vec!["[]"; 300_000].join(",");

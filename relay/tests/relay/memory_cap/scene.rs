@@ -47,7 +47,8 @@ pub(super) fn start_capped(office: &Office, data: &Path, memory: usize, flags: &
         .arg(data)
         .arg("--auth-key")
         .arg(office.key())
-        // Thread stacks and malloc arenas count towards the limit even if unused. These are the numbers for two cores.
+        // Thread stacks and malloc arenas count towards the memory cap even if unused. Fix their numbers at the defaults of a
+        // two-core machine.
         .envs([("TOKIO_WORKER_THREADS", "2"), ("MALLOC_ARENA_MAX", "16")]);
     Program::spawn(&mut command)
 }

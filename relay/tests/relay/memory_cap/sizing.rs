@@ -1,4 +1,5 @@
-//! Checks the sizing example in docs/relay/memory.md: 512 MiB serves its tabs, documents and largest document all at once.
+//! Checks the sizing example in docs/relay/memory.md: a relay with 512 MiB serves all of the example's browser tabs and
+//! documents at once, including the largest document.
 
 use std::net::SocketAddr;
 use std::time::Instant;

@@ -42,7 +42,7 @@ pub(super) struct Replies {
     pub(super) presences: usize,
     pub(super) listings: usize,
     pub(super) refused_listings: usize,
-    /// The count and the latest value of each error code.
+    /// For each error code received: the code, how often it arrived, and the `value` field of its latest `Error` message.
     pub(super) errors: Vec<(ErrorCode, usize, u64)>,
     pub(super) is_closed: bool,
     pong: u64,

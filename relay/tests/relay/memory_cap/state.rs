@@ -38,8 +38,8 @@ fn assert_told(links: &[Link]) {
     }
 }
 
-/// Opens ten times as many connections as a user's memory budget allows: on separate sockets, then multiplexed on those
-/// sockets, then on further sockets.
+/// Opens ten times as many connections as a user's memory budget allows. The first and last connections get a socket each. The
+/// rest are multiplexed on the first sockets.
 pub(super) async fn links(scene: &Scene) -> Vec<Link> {
     const SOCKETS: usize = 400;
     const LATE_SOCKETS: usize = 80;

@@ -45,7 +45,7 @@ pub(super) fn store_documents(data: &Path) {
     store.flush().expect("flushed");
 }
 
-/// Requests small documents on sockets that are not read.
+/// Requests small documents on many connections, and never reads the replies.
 pub(super) async fn stalled_sockets(scene: &Scene) -> Vec<Link> {
     let count = (EXCESS * SHARE).div_ceil(SMALL_DOCUMENTS * SMALL_BYTES);
     let links = Link::many(scene.address, &scene.token, count).await;
@@ -170,8 +170,8 @@ pub(super) async fn downloads(scene: &Scene) -> Vec<Link> {
     links
 }
 
-/// Returns the requests that got the status `admitted`, and the number refused for exceeding the user's memory budget.
-/// Any other request must have timed out in the relay's queue.
+/// Returns the requests whose HTTP status equals `admitted`, and the number of requests that were refused for exceeding the
+/// user's memory budget. Any other request must have timed out in the relay's queue.
 async fn keep_admitted(streams: Vec<TcpStream>, admitted: u16) -> (Vec<TcpStream>, usize) {
     let (mut kept, mut refused) = (Vec::new(), 0);
     for mut stream in streams {

@@ -16,7 +16,8 @@ use crate::checkpoint;
 use crate::checkpoint::job::Compaction;
 use crate::store::Store as _;
 
-/// Maintenance writes need only `free_bytes_min` divided by this to stay free. Otherwise a full disk could never be compacted.
+/// Checkpoints and compaction may use the disk reserve until `free_bytes_min / FREE_SHARE` bytes remain. Otherwise a full disk
+/// could never be compacted.
 const FREE_SHARE: u64 = 4;
 
 /// Compaction copies live records in batches of this size. After each batch, it syncs the log and switches reads to the copies.
@@ -25,7 +26,7 @@ const MOVED_BYTES: usize = 16 << 20;
 /// The on-disk index of the log: its key-value table, and the metadata that validates the table.
 pub(super) struct Index {
     table: Box<dyn Table>,
-    /// `None` if the whole index must be rewritten.
+    /// The metadata that validates the index table; `None` if the whole index must be rewritten.
     pub(super) meta: Option<Meta>,
     /// Set after a failure; the index is then no longer written.
     pub(super) broken: bool,

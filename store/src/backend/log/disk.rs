@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::base::folder::available_bytes;
 
-/// A directory of files. A change is durable only after the matching sync; a power loss before that leaves it
-/// undefined.
+/// A directory of files. A change is durable only after the file or directory is synced. A power loss before that may or may
+/// not keep the change.
 pub(super) trait Disk: Send + Sync {
     /// Lists the file names.
     fn names(&self) -> io::Result<Vec<String>>;
@@ -138,7 +138,7 @@ impl DiskFile for File {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // The length is part of what `fdatasync` makes durable.
+        // `fdatasync` is enough, because it also makes the file's length durable.
         self.sync_data()
     }
 }

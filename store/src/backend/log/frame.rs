@@ -56,7 +56,7 @@ pub(super) enum Payload {
 
 #[derive(Debug)]
 pub(super) struct Delta {
-    /// Present only in a document's first record.
+    /// The document's name. Only a document's first record contains it.
     pub(super) name: Option<DocumentName>,
     pub(super) at: u64,
     /// The log position of the document's previous record.

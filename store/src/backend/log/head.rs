@@ -44,8 +44,8 @@ impl Head {
         }
     }
 
-    /// Updates the metadata for a new base (snapshot) record at log position `place`. The size of later records is
-    /// only estimated.
+    /// Updates the metadata for a new base (snapshot) record at log position `place`. The size of the deltas that the base
+    /// record does not cover is estimated from the average delta size.
     pub(super) fn rebase(&mut self, place: u64, base: &Base) {
         let behind = self.last.saturating_sub(base.at);
         let before = (self.base_deltas + self.last - self.base).max(1);
@@ -65,8 +65,8 @@ impl Head {
             self.version.merge(&piece.to);
         }
         if self.erasing <= base.at {
-            // Look for deltas that erase content in the base record. After a restart, their original records may be
-            // gone, because compaction moved them.
+            // Search the base (snapshot) record for the newest delta that erases content. After a restart, this record may hold
+            // the only copy of that delta, because compaction deletes the original records.
             let newest_first = (1..=base.at).rev().zip(deltas.iter().rev());
             let mut erasing =
                 newest_first.filter(|(at, piece)| forces_checkpoint(*at, &piece.bytes));

@@ -91,8 +91,8 @@ pub(super) struct Meta {
 }
 
 impl Meta {
-    /// Adds an entry to the count and the checksum sum, and returns its checksum. `old` is the checksum of the entry
-    /// that it replaces.
+    /// Counts an index entry, adds its checksum to the sum of all checksums, and returns that checksum. If the entry replaces
+    /// an earlier one, `old` is the earlier checksum.
     pub(super) fn count(&mut self, key: &[u8], value: &[u8], old: Option<u32>) -> u32 {
         let sum = checksum(key, value);
         self.entries += u64::from(old.is_none());
@@ -139,8 +139,8 @@ impl Meta {
         Some(meta)
     }
 
-    /// Removes the metadata entry from `entries` and decodes it. Returns `None` unless the other entries match its
-    /// count and checksum sum.
+    /// Removes the metadata entry from `entries` and decodes it. Returns `None` if the entry count or the sum of checksums in
+    /// the metadata does not match the remaining entries.
     pub(super) fn of(entries: &mut BTreeMap<Vec<u8>, Vec<u8>>) -> Option<Self> {
         let meta = Self::read(&entries.remove(&[META][..])?)?;
         let mut found = Self {

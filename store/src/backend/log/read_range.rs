@@ -49,7 +49,7 @@ mod tests {
             .collect()
     }
 
-    /// Returns how many records are read, going from the newest to the oldest.
+    /// Returns how many records a backward scan of `log` reads for a reader at version `held`.
     fn read(held: Entries<'_>, log: &[(Entries<'_>, Entries<'_>)]) -> usize {
         let held = version(held);
         let all = log.iter().flat_map(|(_, to)| to.iter().copied());
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn dependencies_of_a_record_are_read_too() {
+    fn backward_scan_also_reads_the_missing_dependencies_of_a_record() {
         // The third record has replica 1's newest change. It depends on the second record, which depends on the first.
         let log: &[(&[_], &[_])] = &[
             (&[], &[(1, 2)]),

@@ -381,7 +381,7 @@ pub(super) fn read_all(file: &dyn DiskFile) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Subtracts replaced records from the live bytes, and returns their total.
+/// Subtracts the size of replaced records from each segment's live bytes. Returns the total number of bytes subtracted.
 pub(super) fn subtract_replaced(segments: &mut Segments, replaced: &[(u64, u64)]) -> u64 {
     let mut taken = 0;
     for (start, bytes) in replaced {

@@ -50,7 +50,8 @@ impl PostgresStore {
         }
     }
 
-    /// The documents whose checkpoint is running, was interrupted or is too large, each with the note that a relay stored for it.
+    /// Lists the documents whose checkpoint is running, was interrupted or is too large. Each has a note, which a relay stored
+    /// with `write_set_aside`.
     ///
     /// # Errors
     /// If the database is unavailable, or its schema is older than revision 2.
@@ -78,8 +79,8 @@ impl PostgresStore {
         Ok(name.and_then(|it| DocumentName::new(it).ok()))
     }
 
-    /// Stores a document's note in the table that [`set_aside`](Self::set_aside) reads, or removes the note if
-    /// `record` is `None`.
+    /// Stores the note on a document's running, interrupted or oversized checkpoint, which [`set_aside`](Self::set_aside)
+    /// returns. Removes the note if `record` is `None`.
     ///
     /// # Errors
     /// As [`set_aside`](Self::set_aside).

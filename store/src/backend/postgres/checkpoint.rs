@@ -1,4 +1,5 @@
-//! Checkpoints. Any relay may merge a log, outside any transaction; the first to finish replaces it.
+//! Checkpoints in PostgreSQL. Any relay may merge a document's log, and does so outside a transaction. If several relays do so
+//! at once, only the first to finish stores its checkpoint.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use super::{signed, unsigned, Database, Param, Result, LONG, SHORT};
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::{record_bytes, StoredDelta};
 
-/// A merged state that is ready to replace the records up to `seq`.
+/// A checkpoint that is ready to replace a document's log records up to sequence number `seq`.
 pub(super) struct Merged {
     purges: i64,
     checkpoints: i64,
@@ -101,7 +102,7 @@ fn merge(document: &DocumentName, rows: &[Row], how: Compaction) -> Result<Optio
     let records = rows.iter().map(|row| unpack(document, row.get("deltas")));
     let mut records = records.collect::<Result<Vec<_>>>()?;
     let bases = usize::from(rows.first().is_some_and(|row| row.get("is_base")));
-    // The unmerged tail consists of whole records; a record is never split.
+    // The newest deltas stay out of the checkpoint. Round their number down to whole records, because a record is never split.
     let mut tail = how.tail(records[bases..].iter().flatten().copied());
     let mut tail_bytes = 0;
     while records.len() > bases && records.last().is_some_and(|it| it.len() <= tail) {

@@ -23,7 +23,7 @@ use super::{Result, StoreError, SHORT};
 /// The connection timeout if the database URL lists only one host.
 const SINGLE_HOST_TIME: Duration = Duration::from_secs(15);
 
-/// A server's address and credentials.
+/// The hosts, credentials and TLS settings for connecting to a database.
 #[derive(Clone)]
 pub(super) struct Endpoint {
     hosts: Vec<Config>,

@@ -42,8 +42,8 @@ impl Database {
         sorted.sort_unstable_by_key(|&(id, ..)| id);
         let ids: Vec<&[u8]> = sorted.iter().map(|(id, ..)| &id.0[..]).collect();
         let exchanges: Vec<&Exchange> = sorted.iter().map(|&(.., it)| it).collect();
-        // A missing log cursor is sent as -1. No document has that purge count, so the database treats the cursor as
-        // stale and returns the version and owners of the whole document.
+        // If an exchange has no cursor (its position in the document's log), each cursor field is sent as -1. That matches no
+        // document, so the database treats the cursor as stale and returns the document's full version and replica owners.
         let field = |get: fn(Cursor) -> u64| -> Vec<i64> {
             let cursors = exchanges.iter().map(|it| it.cursor);
             cursors

@@ -105,7 +105,7 @@ impl Database {
         Ok(names(&self.query(sql, &params, SHORT).await?))
     }
 
-    /// The metadata of those documents that exist, sorted by name.
+    /// Returns the metadata of the given documents, sorted by name. Documents that do not exist are left out.
     pub(super) async fn describe(&self, documents: &[DocumentName]) -> Result<Vec<Stored>> {
         let sql = format!(
             "select name, bytes, {RAISES} as raises from driftwood.documents d

@@ -11,12 +11,12 @@ fn saturating(number: u64) -> i64 {
 }
 
 impl Database {
-    /// Durably adds entries, and deletes the expired ones. Values and times saturate at 2^63 - 1.
+    /// Durably stores token and user revocations, and deletes the expired ones. Each number is capped at `i64::MAX`.
     ///
     /// # Errors
     /// If the database is unavailable.
     pub async fn save_revocations(&self, entries: &[RevocationEntry], now: Time) -> Result<()> {
-        // Rows are locked in key order, and locked ones are not deleted, so that two saves cannot deadlock.
+        // Two concurrent calls cannot deadlock: the insert locks rows in key order, and the delete skips locked rows.
         let sql = "with saved as (
                 insert into driftwood.revocations as r (subject, value, expires_ms)
                 select * from unnest($1, $2, $3) n(subject, value, expires_ms)
@@ -41,7 +41,7 @@ impl Database {
         self.query(sql, &params, SHORT).await.map(drop)
     }
 
-    /// The entries that changed within `age_s` seconds, or all of them.
+    /// Returns the revocations that changed in the last `age_s` seconds, or all revocations if `age_s` is `None`.
     ///
     /// # Errors
     /// If the database is unavailable.

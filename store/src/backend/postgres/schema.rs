@@ -23,14 +23,14 @@ const REVISION_MIN: usize = 1;
 /// The first schema revision in which the SQL function `driftwood.durably` can accept `fsync = off`.
 const REVISION_WITHOUT_FSYNC: usize = 2;
 
-/// The schema revision is stored after this prefix in the SQL comment on the `meta` table. Storing it in a new
-/// column or table would stop logical replication until each subscriber had that too.
+/// The schema revision is stored after this prefix in the SQL comment on the `meta` table. A new column or table would stop
+/// logical replication until it was also added to every subscriber database.
 const REVISION_PREFIX: &str = "Driftwood schema revision ";
 
-/// Limits how long a migration waits for a lock, for example during a dump. While it waits, it blocks all later statements.
+/// Limits how long a migration waits for a lock, for example during `pg_dump`. A waiting migration blocks later statements.
 const LOCK_TIMEOUT: &str = "set local lock_timeout = '2s'";
 
-/// Serializes migrations. The value spells "driftwoo".
+/// Takes an advisory lock that serializes migrations. The lock's key is "driftwoo" in ASCII.
 const LOCK: &str = "select pg_advisory_xact_lock(x'6472696674776f6f'::bigint)";
 
 /// `plan_cache_mode` needs PostgreSQL 12.
@@ -142,7 +142,7 @@ impl Database {
     pub async fn migrate(&self) -> Result<()> {
         let state = self.schema_state().await?;
         if self.has_upgrade().await? {
-            // The connection leaves the pool, so that a failure ends its transaction.
+            // Take the connection out of the pool. If the upgrade fails, dropping the connection rolls back its transaction.
             let connection = self.connection().await.map_err(|it| self.at_start(it))?;
             let connection = deadpool::managed::Object::take(connection);
             match self.explain(upgrade(&connection.client)).await {
@@ -240,7 +240,7 @@ impl Database {
     }
 }
 
-/// The installed schema. Both numbers are 0 if there is none.
+/// The version and revision of the installed schema. Both are 0 if no schema is installed.
 struct Installed {
     version: usize,
     revision: usize,
@@ -268,7 +268,7 @@ async fn installed(client: &Client) -> std::result::Result<Installed, tokio_post
     let revision = comment.and_then(|it| it.strip_prefix(REVISION_PREFIX)?.parse().ok());
     Ok(Installed {
         version,
-        // Revision 1 has no comment.
+        // Schema revision 1 did not record its number in the SQL comment on the `meta` table.
         revision: revision.unwrap_or(version.min(1)),
         has_fsync: table.try_get(1)?,
     })

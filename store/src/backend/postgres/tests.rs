@@ -247,7 +247,8 @@ async fn two_writers(log: Log<'_>) {
     assert!(second.appended && second.cursor.seq == 2);
     assert_eq!(second.deltas, [ann.encode().into()]);
     assert_eq!(log.load(ann.to()).await, [ben.encode().into()]);
-    // The second writer had not seen the first append, so it could not store the version's digest. `list` computes it instead.
+    // The second writer had not seen the first append, so it could not store a hash of the document's version vector. `list`
+    // must compute that hash instead.
     let listed = log.0.list(&[Scope::Prefix("conc".into())]).await.unwrap();
     let expected = log.merged().await.version().digest();
     assert!(matches!(listed[..], [(_, Summary::Stored { digest, .. })] if digest == expected));

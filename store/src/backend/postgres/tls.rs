@@ -85,7 +85,7 @@ fn client_config(settings: &TlsSettings) -> Result<ClientConfig, String> {
         .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     config.enable_sni = !settings.omits_sni;
-    // With `sslnegotiation=direct`, the server closes a connection that does not offer this name.
+    // With `sslnegotiation=direct`, the server closes a connection that does not offer the ALPN protocol `postgresql`.
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(config)
 }

@@ -120,13 +120,14 @@ impl DatabaseUrl {
     }
 }
 
-/// Parses what follows the scheme.
+/// Parses the part of a URL after `postgres://` with tokio-postgres.
 fn config(rest: &str) -> Result<Config, String> {
     let parsed = format!("postgres://{rest}").parse();
     parsed.map_err(|error| describe(&error))
 }
 
-/// Copies `common` for each host. The parameters `host` and `port` override the URL's authority.
+/// Returns one copy of the `common` settings per host. The query parameters `host` and `port` override the host and port before
+/// the URL's path.
 fn for_each_host(
     common: &Config,
     authority: &Config,
@@ -185,7 +186,7 @@ impl Parameters {
         };
         for pair in query.split('&').filter(|it| !it.is_empty()) {
             let (name, value) = pair.split_once('=').ok_or("a parameter has no `=`")?;
-            // tokio-postgres treats any `@` as the end of the user name.
+            // Escape `@`, because tokio-postgres treats any `@` in a URL as the end of the user name.
             this.add(&decode(name), &value.replace('@', "%40"))?;
         }
         if this.mode == SslMode::Disable {

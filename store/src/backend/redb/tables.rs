@@ -26,7 +26,7 @@ const MARKS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("marks");
 /// The documents purged since the file was last rewritten.
 const GONE: TableDefinition<'_, u32, ()> = TableDefinition::new("gone");
 
-/// The size of redb's page cache. Its default is a gigabyte.
+/// The size of redb's page cache, reduced from redb's default of a gigabyte.
 const CACHE_BYTES: usize = 64 << 20;
 
 /// The positions, sizes and version of a document's log.
@@ -82,7 +82,7 @@ impl Head {
     }
 }
 
-/// The key that a value's checksum covers, so that a value under the wrong key is detected.
+/// Builds the key bytes that are included in a value's checksum, so that a value stored under the wrong key is detected.
 fn key(table: u8, document: u32, number: u64) -> [u8; 13] {
     let mut key = [table; 13];
     key[1..5].copy_from_slice(&document.to_be_bytes());

@@ -14,7 +14,7 @@ use crate::base::seal::{seal, unseal};
 const ENGINE: &str = "log";
 const TIDE: &str = "TIDE";
 
-/// The size of sled's page cache. Its default is a gigabyte.
+/// The size of sled's page cache, reduced from sled's default of a gigabyte.
 const CACHE_BYTES: u64 = 64 << 20;
 
 /// A data folder with an open sled database.
@@ -23,9 +23,8 @@ pub(super) struct Folder {
     path: PathBuf,
     /// A separate handle for fsync. On Linux, sled's `flush` starts the writeback but does not sync the file.
     file: File,
-    /// Holds the number of records that were durable at the last sync. It is written after each sync and never synced
-    /// itself, so it is a lower bound. It detects lost records: sled silently drops everything after a corrupt byte in
-    /// its log.
+    /// A file with the number of records that were durable at the last sync. The file itself is never synced, so the number is
+    /// a lower bound. It reveals lost records: sled silently drops everything after a corrupt byte in its log.
     watermark: File,
 }
 

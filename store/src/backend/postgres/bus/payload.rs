@@ -127,7 +127,7 @@ fn entry(message: &Broadcast) -> Vec<u8> {
     out.into_vec()
 }
 
-/// Returns the sender and the entries; `None` for a malformed payload or another version.
+/// Decodes a `NOTIFY` payload into its sender and events. Returns `None` if it is malformed or has another format version.
 pub(super) fn decode(payload: &str) -> Option<(NodeId, Vec<BusEvent>)> {
     let bytes = BASE64_STANDARD.decode(payload).ok()?;
     let mut input = Reader::new(bytes.strip_prefix(&[VERSION])?);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn coalescing_keeps_the_highest_position_and_failed_sends_are_reported() {
+    fn coalesced_broadcasts_keep_the_highest_log_position_and_are_reported_as_missed_if_unsent() {
         let changed = |head| Broadcast::Changed {
             document: DocumentName::new("notes").expect("a name"),
             head,
