@@ -14,8 +14,8 @@ use driftwood_crdt::{Delta, Doc, ImportError, ReplicaId, VersionVector};
 
 use self::catch_up::{Builder, CatchUp};
 
-/// The most recent records that a checkpoint leaves unmerged, so that a briefly disconnected client downloads a few
-/// deltas instead of the whole state.
+/// The maximum number of recent records that a checkpoint leaves unmerged, so that a briefly disconnected client
+/// downloads a few deltas instead of the whole state.
 pub const TAIL_RECORDS: u64 = 64;
 
 /// The size limit for the recent records that a checkpoint leaves unmerged. Without it, a new client would download
@@ -28,7 +28,8 @@ pub const CHECKPOINT_RECORDS: u64 = 1024;
 /// The number of bytes appended since the last checkpoint above which a log can be due for another.
 const CHECKPOINT_BYTES: u64 = 1 << 20;
 
-/// Replaces `CHECKPOINT_BYTES` for a log with few records. It is higher because merging does not shrink a few large pastes.
+/// The threshold that applies instead of `CHECKPOINT_BYTES` to a log with few records. It is higher because such a log
+/// consists of large insertions, which a checkpoint does not shrink.
 const CHECKPOINT_BYTES_OF_FEW: u64 = 4 << 20;
 
 /// A log with more records than this is always due, because loading it takes one merge per record.
@@ -53,7 +54,8 @@ pub(crate) fn record_bytes(record: &[u8]) -> u64 {
     (record.len() - delta.len()) as u64 + driftwood_sync::counted_bytes(delta)
 }
 
-/// Whether the record at this 1-based position erases content that earlier records may hold.
+/// Whether a record erases content that earlier records may hold, so that a checkpoint must remove it. `at` is the
+/// record's position in the log, starting at 1.
 pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
     at > 1 && Delta::is_erasing(delta)
 }

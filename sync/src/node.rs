@@ -280,8 +280,8 @@ impl Node {
         self.finish_call()
     }
 
-    /// Fails closed: suspends a client's document until the next [`Node::set_access`], and sends the
-    /// client [`ErrorCode::ACCESS_UNAVAILABLE`].
+    /// Reports that the I/O layer cannot check a client's access right now. The node suspends the client's subscription
+    /// to the document until the next [`Node::set_access`], and sends the client [`ErrorCode::ACCESS_UNAVAILABLE`].
     pub fn access_unavailable(
         &mut self,
         now: Time,
@@ -356,8 +356,8 @@ impl Node {
         }
     }
 
-    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth` bytes. The I/O
-    /// layer that cannot tell passes the delta's length.
+    /// Answers [`Event::Measure`]: merging the delta would grow the compacted document by `growth` bytes. If the I/O
+    /// layer cannot compute the growth, it passes the delta's length.
     pub fn measured(
         &mut self,
         now: Time,
@@ -466,8 +466,8 @@ impl Node {
         self.cx.size(document)
     }
 
-    /// Checks a write that the relay makes itself, before [`Input::Local`].
-    /// `growth` is the delta's length, or its measured effect on the compacted document.
+    /// Checks that a write by the relay itself fits the storage limits. Call it before [`Input::Local`]. `growth` is
+    /// the delta's length, or the number of bytes by which the delta grows the compacted document.
     ///
     /// # Errors
     /// The limit that the write would exceed.
@@ -485,9 +485,9 @@ impl Node {
         self.admission.admit(&mut self.cx, document, delta, growth)
     }
 
-    /// The documents to compact before the size of a write of `growth` bytes to `document` is checked again. These
-    /// are the documents that count towards an exceeded limit and have changed since this method last returned
-    /// them.
+    /// Returns the documents to compact before retrying a write that would grow `document` by `growth` bytes. These are
+    /// the documents that count towards a limit that the write would exceed. A document is returned again only after it
+    /// has changed.
     pub fn take_compactable(&mut self, document: &DocumentName, growth: u64) -> Vec<DocumentName> {
         self.admission
             .take_compactable(&mut self.cx, document, growth)
@@ -498,7 +498,7 @@ impl Node {
         self.admission.documents_near_limits(&self.cx)
     }
 
-    /// The document's purge record, if it was ever purged. O(name length + log records).
+    /// The document's purge record, if it was ever purged. O(name length + log(number of purge records)).
     pub fn purge_record(&self, document: &DocumentName) -> Option<&PurgeRecord> {
         self.purges.purge_record(document)
     }
@@ -611,7 +611,7 @@ impl Node {
             .flat_map(|it| it.index.entries())
     }
 
-    /// One entry of a workspace.
+    /// The entry for one document in the workspace (the followed set of documents) with this prefix.
     pub fn workspace_entry(
         &self,
         prefix: &str,
@@ -648,8 +648,8 @@ impl Node {
         self.finish_call()
     }
 
-    /// Fails closed: suspends a subscription until the next [`Node::set_workspace_access`], unless the
-    /// client's token covers the whole prefix.
+    /// Reports that the I/O layer cannot check a client's access to a workspace right now. The node suspends the
+    /// subscription until the next [`Node::set_workspace_access`], unless the client's token covers the whole prefix.
     pub fn workspace_access_unavailable(
         &mut self,
         now: Time,

@@ -18,7 +18,7 @@ const CATCH_UP_TAG: u8 = 0x3f;
 /// The maximum number of log records that one catch-up delta summarizes.
 const SPAN_RECORDS: usize = 128;
 
-/// A catch-up delta is also completed once the log records that it summarizes reach this size.
+/// A catch-up delta summarizes no further log records once their total size reaches this many bytes.
 const SPAN_BYTES: usize = 16 << 10;
 
 /// A checkpoint's catch-up deltas may take at most `1 / SHARE` of the size of its full state.
@@ -82,8 +82,8 @@ impl Builder {
     /// Accounts for a record that has just been merged into `doc`.
     pub(crate) fn note(&mut self, doc: &Doc, record: &CatchUp<'_>) {
         if self.start.is_empty() {
-            // The first record needs no catch-up delta: it is a checkpoint, or a delta that only an empty reader
-            // lacks. Keep the catch-up deltas that it already has.
+            // The log's first record needs no catch-up delta. It is either a checkpoint or a delta that only a reader
+            // with an empty document lacks. If it is a checkpoint, keep its catch-up deltas.
             for (to, delta) in &record.spans {
                 self.push(to.clone(), delta.to_vec());
             }
@@ -163,7 +163,7 @@ mod tests {
 
     /// If a valid delta could start with the tag, a client could craft one that the store parses as catch-up deltas.
     #[test]
-    fn delta_starting_with_the_catch_up_tag_fails_to_decode() {
+    fn bytes_starting_with_the_catch_up_tag_do_not_decode_as_a_delta() {
         let error = Delta::decode(&[CATCH_UP_TAG, 0, 0, 0, 0, 0, 0]).expect_err("not a delta");
         assert_eq!((error.offset(), error.reason()), (1, "unknown format"));
     }

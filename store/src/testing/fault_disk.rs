@@ -184,7 +184,8 @@ pub(crate) enum Loss {
     Writes,
     /// Random sectors survive. The others keep their old content, or are zero if the file grew.
     Sectors,
-    /// Like `Sectors`, but with random bytes instead of zeros.
+    /// Random sectors of the unsynced writes survive. The others keep their old content, or hold random bytes if the
+    /// file grew.
     Garbage,
 }
 

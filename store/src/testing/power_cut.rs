@@ -17,7 +17,7 @@ fn name(text: &str) -> DocumentName {
     DocumentName::new(text).expect("a name")
 }
 
-/// A document under edit, and its canonical state at every version.
+/// A document that the test edits, and its expected encoded state at every version that it has had.
 struct Author {
     doc: Doc,
     states: BTreeMap<Vec<u8>, Vec<u8>>,

@@ -71,8 +71,9 @@ impl PeerVersion {
         version
     }
 
-    /// If this version includes the document's current version `now`, stores it as a difference from the shared
-    /// base vector `known`. Replaces `known` with `now` if it is too old.
+    /// Saves memory by storing this version as its difference from the shared base vector `known`. Does nothing unless
+    /// this version is large and includes the document's current version `now`. If `known` is too far from this
+    /// version, `now` becomes the new base.
     pub(crate) fn share(&mut self, known: &mut Weak<VersionVector>, now: &VersionVector) {
         if self.own.len() < SHARED_MIN || !self.includes(now) {
             return;

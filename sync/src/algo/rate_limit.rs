@@ -12,7 +12,7 @@ use crate::base::time::Time;
 /// The rate-limit cost of verifying an authentication token, as an equivalent number of document changes.
 pub(crate) const LOGIN_CHANGES: u64 = 100;
 
-/// A token bucket. Its level is in thousandths of a unit.
+/// A token bucket. `level` counts thousandths of a token.
 #[derive(Debug)]
 pub(crate) struct TokenBucket {
     level: i64,
@@ -29,7 +29,7 @@ pub(crate) enum Balance {
     Short {
         wait_ms: u64,
     },
-    /// The bucket is a whole burst below zero: the peer has ignored the rate-limit warning.
+    /// The bucket's level is below zero by a whole burst size: the peer has ignored the rate-limit warning.
     Exhausted {
         wait_ms: u64,
     },
@@ -89,7 +89,8 @@ fn rate(pace: Rate) -> i64 {
 pub(crate) enum RateScope {
     Address(IpAddr),
     Principal(Arc<str>),
-    /// The login attempts from one address: those of the given principal, or with `None` the refused ones.
+    /// The login attempts from one address. `Some` counts the accepted logins of that user, and `None` counts all
+    /// refused logins.
     Logins(IpAddr, Option<Arc<str>>),
 }
 
@@ -219,7 +220,7 @@ mod tests {
     const AT: Time = Time::from_millis(5_000);
 
     #[test]
-    fn token_bucket_warns_after_one_burst_and_is_exhausted_after_two() {
+    fn token_bucket_warns_above_burst_size_and_is_exhausted_above_twice_that() {
         let pace = Rate {
             per_second: 10,
             burst: 100,
@@ -236,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_are_grouped_by_ipv4_address_or_ipv6_subnet() {
+    fn rate_limit_applies_per_ipv4_address_and_per_ipv6_subnet() {
         let source = |text: &str| RateScope::address(text.parse().unwrap());
         assert_eq!(source("2001:db8::1"), source("2001:db8::2:3"));
         assert_ne!(source("2001:db8::1"), source("2001:db8:0:1::1"));

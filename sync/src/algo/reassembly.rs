@@ -123,7 +123,8 @@ impl Reassembly {
         }
     }
 
-    /// Evicts interrupted transfers if necessary, and returns whether the limits hold.
+    /// Evicts interrupted transfers if necessary, and returns whether this transfer then fits the memory and count
+    /// limits.
     fn make_room(
         &mut self,
         subject: &TransferId,
@@ -140,7 +141,8 @@ impl Reassembly {
         is_mesh || self.fits(subject, Some(link), limits)
     }
 
-    /// Whether the transfer is within the global limits or the link's guaranteed minimum.
+    /// Whether the transfer fits the limits on the memory and the number of all transfers. A link may exceed the limit
+    /// on the number with up to `BEGUN_MIN` barely started transfers.
     fn fits(&self, subject: &TransferId, link: Option<LinkId>, limits: &Limits) -> bool {
         let is_small = |partial: &Partial| partial.bytes.len() < limits.part_bytes;
         let is_one_of_few = || {
@@ -191,7 +193,7 @@ impl Reassembly {
         std::mem::take(&mut self.waiting)
     }
 
-    /// Detaches a link from a document's transfer, and returns whether it had one.
+    /// Marks the transfer of a document on this link as interrupted, and returns whether there was such a transfer.
     pub(crate) fn lose(&mut self, link: LinkId, document: &DocumentName, key: DocumentKey) -> bool {
         self.waiting.retain(|&waiting| waiting != (link, key));
         self.orphan(link, document)
@@ -406,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hash_mismatch_is_reported_as_damaged() {
+    fn reassembled_delta_with_wrong_hash_is_reported_as_damaged() {
         let (mut assembly, limits) = (Reassembly::default(), Limits::default());
         let wrong = TransferId {
             hash: 1,

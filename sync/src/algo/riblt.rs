@@ -107,7 +107,8 @@ pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>>
             continue;
         };
         left = left.checked_sub(1)?;
-        // A false positive is decoded twice and cancels out.
+        // A symbol with several items can pass the checksum by chance. The false item that it yields is later decoded a
+        // second time, which removes it again.
         if !found.remove(&item) {
             found.insert(item);
         }
@@ -218,7 +219,8 @@ mod tests {
         for place in [1, 2, 10, 100, 255] {
             let wanted = ITEMS as f64 / (1.0 + place as f64 / 2.0);
             let found = hits[place] as f64;
-            // Rounding makes the probability 0.64 instead of 2/3 at index 1. The error shrinks at higher indexes.
+            // An item is in symbol 1 with a probability of 0.64 instead of the ideal 2/3, because indexes are rounded.
+            // The error is smaller for later symbols.
             let off = (found - wanted).abs();
             let most = 0.05 * wanted + 4.0 * wanted.sqrt();
             assert!(off < most, "{place}: {found} for {wanted}");

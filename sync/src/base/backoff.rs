@@ -6,8 +6,8 @@ const FIRST_MS: u64 = 250;
 const LAST_MS: u64 = 15_000;
 const LAST_RELAY_MS: u64 = 2_000;
 
-/// Delays between connection attempts, doubling from 250 ms to 15 s. Each is drawn from the upper half
-/// of its step, so that clients do not all reconnect at once.
+/// Delays between connection attempts. The upper bound doubles from 250 ms to 15 s. Each delay is a random value
+/// between half of the bound and the bound, so that clients do not all reconnect at once.
 ///
 /// ```
 /// use driftwood_sync::Backoff;
@@ -54,7 +54,7 @@ impl Backoff {
         Duration::from_millis(delay.max(floor.saturating_add(jitter)))
     }
 
-    /// Makes the next delay at least `wait`, plus up to as much again of jitter, even after a
+    /// Makes the next delay a random duration between `wait` and twice `wait`, or longer, even after a
     /// [`reset`](Self::reset). See [`Event::RetryAfter`](crate::Event::RetryAfter).
     pub fn at_least(&mut self, wait: Duration) {
         self.floor_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);

@@ -286,8 +286,8 @@ impl Usage {
             let mut total = totals.get(prefix).copied().unwrap_or_default();
             if let Some(report) = self.reports.as_ref().and_then(|it| it.get(prefix)) {
                 total.bytes += report.total.bytes;
-                // Take the maximum and not the sum, because a document with attachments is usually in the store's
-                // count too.
+                // Take the larger of the two document counts and not their sum. A document that is counted for its
+                // attachments is usually in the shared store's count too.
                 total.documents = total.documents.max(report.total.documents);
             }
             let gauge = |code, used, limit| Gauge {

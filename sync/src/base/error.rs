@@ -114,7 +114,7 @@ codes! {
     @constants
     /// The relay cannot send the document; the value is the exceeded limit in bytes, or 0 if its copy is corrupt.
     UNDELIVERABLE = 19;
-    /// The relay cannot check access to the document now. It resumes the document when it can.
+    /// The relay cannot check access to the document now. It resumes syncing the document when it can.
     ACCESS_UNAVAILABLE = 20;
     /// No connected relay speaks protocol version 4, which workspaces need.
     WORKSPACES_UNSUPPORTED = 21;

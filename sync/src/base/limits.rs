@@ -87,8 +87,8 @@ pub struct Limits {
     pub congested_time: Duration,
     /// The interval at which a node renews its presence. 15 s.
     pub presence_time: Duration,
-    /// The least time between presence updates, per other participant. 4 ms, so each node receives at
-    /// most 250 updates a second.
+    /// The minimum interval between a node's presence updates is this time multiplied by the number of other
+    /// participants. 4 ms, so each node receives at most 250 updates a second.
     pub presence_pause: Duration,
     /// The age at which a presence that was not renewed is dropped. 35 s.
     pub presence_expiry: Duration,
@@ -104,8 +104,8 @@ pub struct Limits {
     pub gap_time: Duration,
     /// How long a relay refuses a document's changes after a storage failure. 10 s.
     pub store_retry_time: Duration,
-    /// How far a timestamp may be ahead of the relay's clock. 2 days, so that a wrong time zone or date
-    /// does not delay edits. A fast clock only wins over concurrent writes.
+    /// How far a timestamp may be ahead of the relay's clock. 2 days, so that a wrong time zone or date does not delay
+    /// edits. The only advantage of a fast clock is that its writes win over concurrent ones.
     pub clock_ahead: Duration,
 }
 

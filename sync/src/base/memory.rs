@@ -65,7 +65,7 @@ impl MemoryLimits {
         }
     }
 
-    /// A user's share of a limit for all users.
+    /// How much one user may take of `all`, a memory limit for all users together.
     pub(crate) fn share(&self, user: &User, all: u64) -> u64 {
         user.as_ref().map_or(all, |_| self.user_bytes.min(all))
     }

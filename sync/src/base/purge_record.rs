@@ -81,8 +81,8 @@ pub struct PurgeRecord {
 }
 
 impl PurgeRecord {
-    /// The `count` for the next command, which toggles a record with `count` between purged and not purged. Pass 0
-    /// if there is no record.
+    /// The `count` for a new record that reverses the record with the given `count`: it purges the document, or undoes
+    /// the purge. Pass 0 if there is no record yet.
     pub fn count_after(count: u64, now: Time) -> u64 {
         let next = count + 1;
         next.max(2 * now.as_millis() + next % 2)

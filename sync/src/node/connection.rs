@@ -620,8 +620,8 @@ impl Node {
         }
     }
 
-    /// Charges a link's first login to the rate limit, and closes the link if that is exhausted. Each address
-    /// has one budget per principal and one for refused logins, so no user can lock out another.
+    /// Charges a link's first login to the rate limit, and closes the link if the limit is exhausted. Each IP address
+    /// has a separate budget for each user, and one more for refused logins, so no user can lock out another.
     fn within_login_rate(&mut self, link: LinkId, principal: Option<Arc<str>>) -> bool {
         let session = self.cx.links.get(&link).filter(|it| !it.is_ready());
         let Some(&RateScope::Address(address)) = session.and_then(|it| it.address.as_ref()) else {

@@ -57,15 +57,15 @@ impl Node {
         let Some((delta, decoded_bytes)) = self.decode_delta(link, (channel, key), &bytes) else {
             return;
         };
-        // Charge the user's memory budget for the growth of the peer's version vector, its pending
-        // acknowledgements and its record of refused changes.
+        // Charge the user's memory budget. The delta can grow what the relay keeps for this peer: its version vector,
+        // the acknowledgements that it awaits, and the list of its refused changes.
         self.add_state(link, 4 * ENTRY_BYTES * delta.to().len() as u64);
         if RELAY && !self.cx.links.contains_key(&link) {
             return;
         }
         let (from, to) = (delta.from(), delta.to());
-        // Update the header compression table even if the delta is rejected below, because the sender has already
-        // updated its copy of the table.
+        // Remember this delta's header (replica ID and minute), which the sender may omit from later deltas. Do so even
+        // if the delta is rejected below, because the sender assumes that the header is now known.
         if let Some(step) = LastWrite::of(&bytes, to).filter(|_| came == Arrival::Whole) {
             let document = self.cx.documents.get_mut(key);
             if let Some(peer) = document.and_then(|it| it.peers.get_mut(&link)) {
@@ -127,8 +127,9 @@ impl Node {
         self.accept_delta(key, (from, to), bytes, Some(link));
     }
 
-    /// Whether a peer's delta fits the size limits and may be stored now. If not, this method has refused it,
-    /// queued it for a size measurement, or arranged to request it again later.
+    /// Whether a peer's delta fits the size limits and may be stored now. On `false`, the delta has already been
+    /// handled: it was refused, held back until its effect on the document's size is known, or will be requested again
+    /// later.
     fn has_room(
         &mut self,
         link: LinkId,
@@ -163,7 +164,8 @@ impl Node {
         if matches!(came, Arrival::Measured(_)) || error.code == ErrorCode::QUOTA_DOCUMENTS {
             self.cx.reject_for_now(link, key, error.code, error.value);
         } else if self.admission.wait_for_measurement(&self.cx, link, key) {
-            // The size of another delta of this document is being measured. This delta is requested again afterwards.
+            // The I/O layer is still computing how much an earlier delta grows this document. Drop this delta; it is
+            // requested again afterwards.
         } else if self.admission.can_hold(&self.cx)
             && self.has_upload_room(link, &name, bytes.len() as u64)
         {
@@ -175,8 +177,8 @@ impl Node {
         false
     }
 
-    /// Processes the delta that waited while the I/O layer measured its size, and requests again the deltas that
-    /// were dropped during the measurement.
+    /// Processes the delta that was held back while the I/O layer computed how much it grows the document. Then
+    /// requests again the document's other deltas, which were dropped in the meantime.
     pub(super) fn release_held(&mut self, document: &DocumentName, growth: Growth) {
         let Some(HeldDelta {
             link,
@@ -312,7 +314,7 @@ impl Node {
         }
     }
 
-    /// Warns once when a document has used 75 % of its replica IDs.
+    /// Warns once when a document reaches 75 % of the limit on its number of replica IDs.
     pub(super) fn warn_of_replicas(&mut self, key: DocumentKey) {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
@@ -436,8 +438,8 @@ impl Node {
         let Some(document) = self.cx.documents.get(key) else {
             return;
         };
-        // After a flush, only two kinds of peer need a catch-up: those whose last storage read was empty, and
-        // those that may be sent only durable changes.
+        // After a flush, only two kinds of peer need to be sent missing changes: peers for which the last storage read
+        // returned nothing, and peers that may receive a change only once it is durable.
         let waits = self.cx.config.role() == Role::Client
             || self.cx.config.is_guarded()
             || self.cx.is_shared();
@@ -525,8 +527,8 @@ impl Node {
                 catch_up::request_tombstones(&mut self.cx, link, key, anchors);
             }
             code => {
-                // Suppress the next `Gap` request: the sender's later deltas depend on the refused one, and
-                // requesting it would only fetch it again.
+                // Do not request the missing changes (with a `Gap` message) when the sender's next delta arrives. That
+                // delta depends on the refused one, so the request would only fetch the refused delta again.
                 if let Some(peer) = document.peers.get_mut(&link) {
                     peer.gap = Some(self.cx.now);
                 }
@@ -668,7 +670,8 @@ impl Node {
         incoming::arm_assembly(&mut self.cx, &self.reassembly);
     }
 
-    /// Handles a `Next` message: restores the delta's omitted header, then processes the delta.
+    /// Handles a `Next` message, which carries a delta without its header (replica ID and minute). Restores the header
+    /// from an earlier delta, then processes the delta.
     pub(super) fn on_next(&mut self, link: LinkId, channel: Channel, headerless: &[u8]) {
         let Some(key) = self.cx.key_of(link, channel) else {
             return;

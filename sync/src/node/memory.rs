@@ -25,9 +25,9 @@ use crate::state::download_budget::DownloadBudget;
 /// two `LIMIT_MEMORY` errors on a link.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// The factor by which memory for presence on an empty document is overcharged. Linked relays keep such a document
-/// open after the client has left, about this many times as long as a relay on a shared store keeps a closed
-/// document.
+/// Presence on an empty document is charged to the user at this multiple of `OPEN_BYTES`. Linked relays keep such a
+/// document open after the client has left. It stays in memory about this many times as long as a closed document does
+/// on a relay with a shared store.
 const PRESENCE_LINGER_FACTOR: u64 = 4;
 
 impl Node {
@@ -55,8 +55,8 @@ impl Node {
         self.cx.memory()
     }
 
-    /// A counter of the decoded bytes that a document has received. Read it before measuring the
-    /// document, and pass it to [`Node::set_decoded_size`].
+    /// The running total of the decoded sizes of the deltas that a document has received. Read it before computing the
+    /// document's actual decoded size, and pass it to [`Node::set_decoded_size`].
     pub fn decoded_counter(&self, document: &DocumentName) -> u64 {
         let document = self.cx.documents.by_name(document);
         document.map_or(0, |it| it.size.decoded.counter)
@@ -71,7 +71,8 @@ impl Node {
         }
     }
 
-    /// The full size of the delta that the node holds back until the I/O layer calls [`Node::measured_growth`].
+    /// How much the held-back delta would grow the document if all of its content were new. The node holds a delta back
+    /// until the I/O layer reports the real growth with [`Node::measured_growth`].
     pub fn held_growth(&self, document: &DocumentName) -> Option<Growth> {
         self.admission.held_growth(document)
     }
@@ -125,8 +126,8 @@ impl Node {
             .is_none()
     }
 
-    /// Checks whether the index has room for one more attachment of `principal`, given the number of
-    /// attachments and unfinished uploads that the relay has.
+    /// Checks whether the relay's in-memory index has room for one more attachment of `principal`. The caller passes
+    /// the relay's current number of attachments and unfinished uploads.
     ///
     /// # Errors
     /// `LIMIT_MEMORY`, with the limit of the index.
@@ -177,8 +178,8 @@ impl Node {
                 self.cx.reject_for_now(link, key, code, max as u64);
             }
             Ok(None) => {
-                // Suppress the next `Gap` request: the sender's later deltas depend on the refused one, and
-                // requesting it would only fetch it again.
+                // Do not request the missing changes (with a `Gap` message) when the sender's next delta arrives. That
+                // delta depends on the refused one, so the request would only fetch the refused delta again.
                 let now = self.cx.now;
                 self.cx.peer_mut(link, key)?.gap = Some(now);
                 uplink::on_refusal(&mut self.cx, link, key, ErrorCode::LimitDelta);
@@ -271,8 +272,8 @@ impl Node {
                     let (code, max) = (ErrorCode::LimitDocuments, open.max(1) as u64);
                     return self.cx.refuse(link, document, *channel, code, max);
                 }
-                // An `Open` message adds three vectors: the peer's version, its target and the pending
-                // acknowledgements.
+                // An `Open` message makes the relay keep three version vectors for the peer: the peer's version, the
+                // version at which syncing is complete, and the acknowledgements that the peer awaits.
                 OPEN_BYTES + stored + 3 * entries(version)
             }
             Message::Presence {
@@ -330,7 +331,7 @@ impl Node {
         Ok(())
     }
 
-    /// Charges memory that is already allocated to the link's user, and closes the link if that user is far beyond
+    /// Charges the link's user for memory that has already been allocated. Closes the link if that user is far beyond
     /// the memory limit.
     pub(super) fn add_state(&mut self, link: LinkId, bytes: u64) {
         let budget = self.state_budget.as_mut().filter(|_| RELAY && bytes > 0);
@@ -377,8 +378,8 @@ impl Node {
         self.fail(link, ErrorCode::RateLimited, RETRY_PAUSE.as_millis() as u64);
     }
 
-    /// Whether the user's memory limit allows a client to start an upload, or to have a delta buffered while its
-    /// size is measured. This is always allowed if the user has no other upload or buffered delta.
+    /// Whether the user's memory limit leaves room for a new upload, or for buffering a delta until the I/O layer has
+    /// computed how much it grows the document. Always true if the user has no other upload or buffered delta.
     pub(super) fn has_upload_room(
         &self,
         link: LinkId,

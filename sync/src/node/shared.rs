@@ -90,8 +90,9 @@ impl Node {
         self.cx.shared.as_mut()?.catalog.take_request()
     }
 
-    /// Reports every stored document in the scopes of [`take_listing`](Self::take_listing), and every purged
-    /// one that was asked for by name. `read_only` is ignored. `None` means that the request failed.
+    /// Answers [`take_listing`](Self::take_listing). `documents` must hold every stored document in the requested
+    /// scopes, and every purged document that was requested by name. The `read_only` field of each summary is ignored.
+    /// Pass `None` if the request failed.
     pub fn listed(
         &mut self,
         now: Time,
@@ -181,8 +182,8 @@ impl Node {
         if let Some(store) = &mut self.cx.shared {
             store.catalog.relist(now, true);
             store.polls = self.cx.documents.open().collect();
-            // Force another read after each running store request, which may have read the log before the change
-            // whose broadcast was lost.
+            // If a store request is running for a document, read the document again after that request. The request may
+            // have read the log before another relay appended the change whose broadcast was lost.
             for &key in &store.polls {
                 let tracking = self
                     .cx
@@ -216,9 +217,9 @@ impl Node {
         None
     }
 
-    /// Delays sending loaded deltas until this relay has itself read that far in the shared store's log. Otherwise
-    /// the client would be ahead of its relay: it would upload other users' changes and be refused, and the relay
-    /// would not notice if the store lost those changes.
+    /// Delays sending deltas from a storage read until this relay's own position in the shared store's log has passed
+    /// them. Otherwise the client would be ahead of its relay. It would then upload other users' changes and be
+    /// refused, and the relay would not notice if the store lost those changes.
     pub(super) fn read_before_sending(
         &mut self,
         link: LinkId,

@@ -193,8 +193,8 @@ impl Node {
         }
     }
 
-    /// Closes an empty document that only relays still have open, on all links. It first waits for the replies to
-    /// this relay's `Open` messages, which would otherwise be mistaken for new `Open` messages.
+    /// Closes an empty document on all links if only relays still have it open. It first waits for the replies to this
+    /// relay's `Open` messages. A reply is itself an `Open` message, so a late one would be mistaken for a new request.
     pub(super) fn close_if_abandoned(&mut self, key: DocumentKey) {
         let Some(document) = self
             .cx
@@ -316,7 +316,8 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        // Each `Open` message gets a reply that may be large, so bound them while the client is not reading.
+        // Each `Open` message gets a reply that may be large, so limit the number of `Open` messages that a client may
+        // send while it is not reading the replies.
         if RELAY && session.kind == LinkKind::Down && session.congested.is_some() {
             session.opened_unread += 1;
             if session.opened_unread > UNREAD_OPENS_MIN.max(2 * session.channels.len()) {
@@ -337,11 +338,13 @@ impl Node {
             previous.map(|previous| session.channels.remove(&previous));
             peer.headers_received = HeaderTable::default();
         }
-        // Restart header compression for outgoing deltas, because the peer may have reset its table of headers.
+        // The peer may have forgotten the delta headers (replica ID and minute) that it received earlier, so send them
+        // in full again instead of omitting them.
         peer.headers_sent = HeaderTable::default();
         session.channels.insert(channel, key);
         if session.is_mesh() && !document.version.includes(&version) {
-            // Suppress the next `Gap` request: the other relay sends the missing changes unasked once it has our reply.
+            // Do not request the missing changes with a `Gap` message. The other relay sends them anyway once it has
+            // our reply.
             peer.gap = Some(self.cx.now);
         }
         let is_lost = RELAY
@@ -418,8 +421,8 @@ impl Node {
         let Some(theirs) = peer.theirs.as_ref().map(PeerVersion::version) else {
             return;
         };
-        // Check whether both peers write under the same replica ID. Their versions would reveal this only once one
-        // side is ahead. Browser builds skip this check, because a resumed tab briefly declares its old ID.
+        // Check whether this node and the peer write under the same replica ID. Their versions would reveal this only
+        // once one side is ahead. Browser builds skip this check, because a resumed tab briefly declares its old ID.
         let shared = RELAY && peer.own.is_some() && peer.own == document.own;
         acks::owe_for_open(&mut self.cx, link, key, &theirs);
         if shared {

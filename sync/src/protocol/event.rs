@@ -79,8 +79,9 @@ pub enum Event {
         /// The revocations that this relay lacked, or had with a lower `value`.
         entries: Vec<RevocationEntry>,
     },
-    /// A delta may exceed a size limit, depending on how much it deletes or repeats. Measure how much it would
-    /// grow the document, and answer with [`Node::measured`](crate::Node::measured). Relays only.
+    /// A delta may exceed a size limit, depending on how much content it deletes and how much of it is already stored.
+    /// Compute how much it would grow the document, and answer with [`Node::measured`](crate::Node::measured). Relays
+    /// only.
     Measure {
         /// The document.
         document: DocumentName,
@@ -137,8 +138,9 @@ pub enum Event {
         document: DocumentName,
         /// The version entries that the change would have raised.
         version: VersionVector,
-        /// `GAP` if the document has advanced, `PURGED`, `LIMIT_REPLICAS`, or `TIMEOUT` if the store has lost
-        /// what the change depends on.
+        /// Why the change was not stored: `GAP` if the document has advanced, `PURGED` if it was purged,
+        /// `LIMIT_REPLICAS` if it has too many replica IDs, or `TIMEOUT` if the store has lost changes that this one
+        /// depends on.
         code: ErrorCode,
     },
     /// Answers [`Node::refresh`](crate::Node::refresh).

@@ -162,9 +162,9 @@ pub enum Input {
         link: LinkId,
         /// The document.
         document: DocumentName,
-        /// Deltas in merge order, from the requested version towards the durable one. The node requests
-        /// any remainder. Empty if nothing is missing or the load failed.
-        /// [`Limits::delta_bytes`](crate::Limits) bounds each.
+        /// Deltas in merge order, starting at the requested version. They may stop before the durable version; the node
+        /// then requests the rest. Empty if nothing is missing or the load failed. Each delta is at most
+        /// [`Limits::delta_bytes`](crate::Limits) long.
         deltas: Vec<Arc<[u8]>>,
     },
     /// The I/O layer could not merge the delta of an [`Output::Store`](crate::Output::Store).

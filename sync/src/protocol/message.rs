@@ -91,7 +91,7 @@ pub struct Symbols {
 pub struct PurgeRecords {
     /// The sender's persistent ID.
     pub relay: RelayId,
-    /// The sum of the hashes of all the relay's records.
+    /// The sum of the hashes of all purge records that the sender has.
     pub digest: u64,
     /// The records. An empty batch asks the receiver to compare digests.
     pub marks: Vec<PurgeRecord>,
@@ -145,7 +145,7 @@ pub enum Message {
     Next {
         /// The sender's channel for the document.
         channel: Channel,
-        /// The delta without its header.
+        /// The delta without its header (the replica ID and the minute of its timestamp).
         step: Arc<[u8]>,
     },
     /// A byte range of a large delta.
@@ -214,7 +214,8 @@ pub enum Message {
         number: u64,
         /// The latest position in the sender's change feed at the time of the comparison.
         head: u64,
-        /// The hashes of the document versions that only the receiver has, in ascending order.
+        /// The hashes of the documents that differ, as the receiver hashed them, in ascending order. Each hash covers a
+        /// document's name and version, and is one that the sender does not have.
         items: Vec<u64>,
     },
     /// Replicates purge records between relays.

@@ -63,7 +63,8 @@ pub struct Append {
     pub erases: bool,
     /// Whether the store must refuse this record if the log has any record after the request's cursor.
     pub exact: bool,
-    /// The digest of the resulting version, if the record directly follows the cursor.
+    /// The digest of the document's version after this record. It is valid only if no other record was appended after
+    /// the request's cursor.
     pub digest: u64,
     /// Whether the document is [deleted](crate::deletion) at the version that results from this record.
     pub deleted: bool,
@@ -91,7 +92,8 @@ pub struct Outcome {
     pub bytes: u64,
     /// Whether the log up to `cursor` is also durable on a second machine.
     pub replicated: bool,
-    /// The answer to [`Exchange::quotas`], including an appended record. An unused prefix has zeros.
+    /// The usage of each prefix in [`Exchange::quotas`], including the record that this request appended. A prefix
+    /// without documents has a usage of zero.
     pub usage: Vec<QuotaUsage>,
 }
 

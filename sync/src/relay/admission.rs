@@ -34,7 +34,8 @@ pub(crate) struct HeldDelta {
     pub(crate) link: LinkId,
     pub(crate) key: DocumentKey,
     pub(crate) delta: Arc<[u8]>,
-    /// The links whose deltas were dropped during the size measurement and must be requested again.
+    /// The links that sent further deltas for the document while this one was held back. Those deltas were dropped, and
+    /// must be requested again.
     pub(crate) waiting: Vec<LinkId>,
     growth: Growth,
     user: User,
@@ -69,7 +70,7 @@ impl Admission {
         }
     }
 
-    /// The code and limit of a quota that `growth` more bytes would exceed.
+    /// The error code and the limit of a quota that would be exceeded if the document grew by `growth` bytes.
     pub(crate) fn exceeded_quota(
         &self,
         cx: &Context,
@@ -109,7 +110,7 @@ impl Admission {
         self.index.as_mut()
     }
 
-    /// The code and value of the first limit that `growth` would exceed.
+    /// The error code and the value of the first limit that would be exceeded if the document grew by `growth`.
     pub(crate) fn exceeded(
         &self,
         cx: &Context,
@@ -351,8 +352,8 @@ impl Admission {
         }
     }
 
-    /// If the size of another delta of this document is being measured, arranges to request the delta from `link`
-    /// again afterwards.
+    /// If the I/O layer is still computing how much an earlier delta grows this document, notes that `link` must be
+    /// asked for its delta again afterwards.
     pub(crate) fn wait_for_measurement(
         &mut self,
         cx: &Context,
@@ -369,8 +370,8 @@ impl Admission {
         true
     }
 
-    /// Whether to measure the document before accepting a delta that fits, so that a warning about the decoded
-    /// size limit is not based on an outdated estimate.
+    /// Whether the I/O layer should compute the document's actual decoded size before a delta is accepted, even though
+    /// the delta fits. This keeps a warning about the decoded size limit from being based on an outdated estimate.
     pub(crate) fn wants_measurement(
         &self,
         cx: &Context,
@@ -413,8 +414,8 @@ impl Admission {
         cx.events.push(Event::Measure { document, delta });
     }
 
-    /// The longest delta that is accepted on a link. A client may always upload a whole document that is
-    /// within the size limit or no larger than the stored one, unless the relay could not decode it.
+    /// The longest delta that is accepted on a link. A client may upload a whole document at once, up to the document
+    /// size limit or the document's stored size, whichever is larger. The relay's limit on the decoded size caps this.
     pub(crate) fn incoming_bytes_max(
         &self,
         cx: &Context,

@@ -123,9 +123,9 @@ pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) 
     session.exchange().to_answer = Some(after);
     let (remote, initiates) = (session.remote, session.initiates(own));
     send_feed(cx, feed, link);
-    // Request the peer's whole change feed if the peer has requested all of ours, or if we have no saved position
-    // in its feed. Use our active link to that relay: with two links, its request may have arrived on the one that
-    // we keep as a backup.
+    // Request the peer's whole change feed if the peer has requested all of ours, or if we have no saved position in
+    // its feed. Two relays can have two links, one active and one as a backup. Send our request on the active link,
+    // even if the peer's request arrived on the backup.
     let known = remote.is_some_and(|remote| feed.cursor(remote).is_some());
     let mut links = cx.links.iter();
     let first = links.find(|(_, it)| it.remote == remote && it.is_mesh() && it.pushes());

@@ -17,7 +17,7 @@ use crate::state::shared::{Queued, Running, Tracking};
 /// How often every tracked document is read, in case the announcement of a change was lost.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The age at which a quota's usage is read again for a client that opens a document.
+/// When a client opens a document, a quota's cached usage is read again if it is at least this old.
 const USAGE_AGE_AT_OPEN: Duration = Duration::from_secs(1);
 
 /// The most documents in one batch.
@@ -26,8 +26,8 @@ const BATCH_DOCUMENTS_MAX: usize = 512;
 /// The size limit of a record, and of a batch. A larger delta is appended alone.
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Within this distance of the replica limit, a record with a new replica ID must directly follow the cursor.
-/// Two relays could otherwise both take the last ID, and no replica could merge the log.
+/// With fewer replica IDs than this left in a document, a record with a new ID is appended only if this relay has read the
+/// whole log. Otherwise two relays could both take the last ID, and no replica could merge the log.
 const REPLICAS_MARGIN: usize = 1_024;
 
 /// Returns a document's key, and starts to track the document if necessary.
@@ -156,8 +156,8 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         raises.merge(&queued.to);
     }
     owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));
-    // A record with a client's claim that changes are missing (see `recovery`) must directly follow the cursor,
-    // because an unread record may hold those changes.
+    // A record that holds a client's report of lost changes (see `recovery`) is appended only if this relay has read
+    // the whole log, because an unread record may hold those changes.
     let has_testimony = notes.iter().any(|it| it.note.is_testimony());
     let mut version = document.durable.clone();
     version.merge(&raises);
@@ -193,7 +193,7 @@ fn start(
     };
     tracking.running = Some(Running {
         deltas: append.as_ref().map_or(0, |it| it.deltas.len()),
-        // If there are pending recovery notes, this request is always an append that includes them.
+        // This request is the one that stores the pending recovery notes (evidence of lost changes), if there are any.
         notes: tracking.notes.clone(),
         waiters: std::mem::take(&mut tracking.waiters),
         hinted: std::mem::take(&mut tracking.hinted),

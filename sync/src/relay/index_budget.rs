@@ -14,13 +14,14 @@ use crate::base::time::Time;
 use crate::state::context::Context;
 use crate::state::document::Document;
 
-/// The estimated bytes of each entry, in the node and the store together.
+/// The estimated memory, in bytes, that indexing one document, replica ID or attachment takes in the node and the store
+/// together.
 const DOCUMENT_BYTES: u64 = 2 << 10;
 const REPLICA_BYTES: u64 = 160;
 pub(crate) const ATTACHMENT_BYTES: u64 = 1 << 10;
 
-/// A user who has added fewer bytes than the index limit divided by this may use the reserved last quarter of the
-/// limit.
+/// The last quarter of the index's memory limit is reserved for light users: those who have added fewer bytes than the
+/// limit divided by this number.
 const LIGHT_USER_DIVISOR: u64 = 64;
 
 /// The least time between two recounts of all documents. A recount releases the bytes of purged documents.
@@ -91,7 +92,7 @@ impl IndexBudget {
         self.bytes() + bytes <= limit
     }
 
-    /// Counts the growth of a document, whoever caused it.
+    /// Adds `bytes` to the index's memory use for documents, without charging any user.
     pub(crate) fn grow(&mut self, bytes: u64, is_new: bool) {
         self.document_bytes += bytes;
         self.documents += u64::from(is_new);

@@ -39,7 +39,8 @@ const ITEMS_PER_MESSAGE: usize = 16;
 /// Bounds a `Documents` message. It leaves room for documents that grew after they were listed.
 const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 
-/// The estimated bytes of a subscription, of a reference-counted name in its backlog, and of a name in a `Fetch`.
+/// The estimated memory, in bytes, of a subscription, of a name in its queue of unsent entries, and of a name in a
+/// `Fetch` request. The queued names are reference-counted.
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
 const BACKLOG_NAME_BYTES: usize = 48;
 const FETCH_NAME_BYTES: usize = 304;
@@ -74,8 +75,8 @@ struct Subscription {
 /// What a subscriber has yet to receive.
 #[derive(Debug, Default)]
 struct Backlog {
-    /// The hashes of the client's listing entries that the relay lacks. `Some` until the first `Listing` message,
-    /// which is sent even if it is empty.
+    /// The hashes of the entries that are in the client's listing but not in the relay's. `Some` until the first
+    /// `Listing` message is sent. That message is sent even if it has no content.
     stale: Option<Vec<u64>>,
     names: BTreeSet<DocumentName>,
     fetches: VecDeque<Vec<DocumentName>>,
@@ -96,7 +97,7 @@ pub(crate) struct Listings {
     by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
     /// The links that may have a subscription that waits for a listing from the shared store.
     waiting: BTreeSet<LinkId>,
-    /// The bytes by which each link's queues of unsent listing entries have grown because documents changed.
+    /// For each link, the memory in bytes that document changes have added to its queues of unsent listing entries.
     growth: Vec<(LinkId, u64)>,
 }
 
@@ -352,8 +353,8 @@ impl Listings {
 }
 
 impl Subscription {
-    /// Starts a subscription by reconciling the client's listing with the documents that it may read. If its
-    /// rights are not known yet, asks the I/O layer for them first.
+    /// Starts a subscription by comparing the client's listing with the documents that the client may read. If the
+    /// client's rights are not known yet, asks the I/O layer for them first.
     fn start(
         &mut self,
         cx: &mut Context,
@@ -477,7 +478,7 @@ impl Subscription {
         Some(self.request)
     }
 
-    /// The stored size of a document that the client may fetch.
+    /// A document's stored size; `None` if it is missing or purged, or if the client may not fetch it.
     fn fetch_bytes(
         &self,
         cx: &Context,

@@ -53,8 +53,8 @@ pub(crate) fn on_read_only_delta(
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    // Wait for just one of the missing version entries. That is enough to trigger a retry, and keeps the check
-    // after each change cheap.
+    // Request the delta again once one of its missing version entries has arrived from another source. Watching only
+    // one entry is enough to trigger the retry, and keeps the check after each change cheap.
     let news: VersionVector = to.difference(&document.version).take(1).collect();
     if !news.is_empty() {
         withhold(cx, link, key, news);
@@ -70,8 +70,8 @@ pub(crate) fn withhold(cx: &mut Context, link: LinkId, key: DocumentKey, others:
     cx.reject(link, key, ErrorCode::Forbidden, 0);
 }
 
-/// Requests a delta again that was refused because it contained other users' changes. This happens once one of
-/// those users has uploaded the changes, or once there is evidence that the store has lost all of them.
+/// Requests a refused delta again if the reason was that it contained other users' changes. This happens once one of
+/// those users has uploaded the changes, or once there is evidence that the store has lost all of the changes.
 pub(crate) fn request_withheld(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key).filter(|_| RELAY) else {
         return;

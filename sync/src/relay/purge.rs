@@ -21,7 +21,7 @@ use crate::state::context::Context;
 #[derive(Debug, Default)]
 pub(crate) struct Purges {
     marks: BTreeMap<PurgeId, PurgeRecord>,
-    /// The sum of the hashes of all the relay's records.
+    /// The sum of the hashes of all purge records that this relay has.
     digest: u64,
     /// Purges that storage is still executing. Their names stay refused, because otherwise a late storage answer
     /// about the old document could be applied to a new one with the same name.
@@ -34,7 +34,7 @@ pub(crate) struct Purges {
 pub(crate) struct MergedPurges {
     /// The records that changed.
     pub(crate) news: Vec<PurgeRecord>,
-    /// The changed records that differ from the received ones, to be returned to the sender.
+    /// The purge records that changed here and now differ from the received ones. They are sent back to the sender.
     pub(crate) answer: Vec<PurgeRecord>,
     pub(crate) to_remove: BTreeSet<PurgeId>,
     pub(crate) lifted: BTreeSet<PurgeId>,
@@ -63,7 +63,7 @@ impl Purges {
         })
     }
 
-    /// Returns the records that report the completion of these purges on this relay.
+    /// Notes that this relay has finished executing these purges, and returns the updated purge records.
     pub(crate) fn finish(&mut self, cx: &Context, ids: &[PurgeId]) -> Vec<PurgeRecord> {
         let own = cx.config.relay();
         let mut news = Vec::new();

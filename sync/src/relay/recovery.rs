@@ -35,7 +35,8 @@ pub const RECOVERY_PERIOD: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 /// writer can cause such notes, and no quota counts them.
 const TESTIMONY_NOTES_MAX: usize = 4_096;
 
-/// The newest rollback of the store or of this document, if its recovery period is still running.
+/// The time at which the store or this document was last found to have lost changes; `None` if that was more than
+/// `RECOVERY_PERIOD` ago, or never.
 fn current_rollback(cx: &Context, document: &Document) -> Option<Time> {
     let recovery = document.recovery.as_deref();
     let known = cx.rollback.max(recovery.and_then(|it| it.notes.rollback));
@@ -95,8 +96,8 @@ pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let recovery = document.recovery.get_or_insert_default();
     let (mut own, mut others) = (VersionVector::new(), VersionVector::new());
     for (replica, seq) in theirs.version().difference(&document.version) {
-        // Do not extend the client's earlier claim about its own changes: no other user has received the edits
-        // that it has made since it was refused.
+        // If the client has already reported lost changes of its own, keep that report as it is. The edits that it has
+        // made since were refused, so no other user can have them to restore.
         let is_repeat = peer.has_testified
             && recovery.notes.written.get(replica) > document.version.get(replica);
         match document.authors.get(&replica) {
@@ -128,8 +129,8 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
-    // A note is stored under an unused replica ID. Derive that ID from a secret, because a writer who could
-    // predict it could claim it first.
+    // A recovery note is stored as the owner of an unused replica ID. Derive that ID from a secret, because a client
+    // that could predict the ID could claim it first.
     let notes = notes.into_iter().map(|note| {
         let id = ReplicaId::new(siphash(secret, 0, note.encode().as_bytes()));
         QueuedNote { id, note }
@@ -144,7 +145,8 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     for QueuedNote { id, note } in notes {
         let stored = &mut document.recovery.get_or_insert_default().notes;
         stored.add(note);
-        // Beyond the limit, a client's claim of lost changes is kept only in memory, until the relay restarts.
+        // Beyond `TESTIMONY_NOTES_MAX`, a client's report of lost changes is not stored. It stays in memory until the
+        // relay restarts.
         if !note.is_testimony() || stored.testimony_count <= TESTIMONY_NOTES_MAX {
             cx.outbox.push(Output::Bind {
                 document: document.name.clone(),
@@ -155,7 +157,7 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Applies the recovery notes that this relay has appended to a shared store.
+/// Applies recovery notes (stored evidence of lost changes) once this relay has appended them to a shared store.
 pub(crate) fn notes_committed(cx: &mut Context, key: DocumentKey, notes: &[QueuedNote]) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -167,10 +169,10 @@ pub(crate) fn notes_committed(cx: &mut Context, key: DocumentKey, notes: &[Queue
     }
 }
 
-/// The notes to store about a rollback: one for a loss of records that this relay has seen, and one for each
-/// replica ID whose changes are fully recovered.
+/// The recovery notes to store after the store has lost changes. One note records the loss, if this relay saw log
+/// records disappear. There is also one note for each replica ID whose changes are all in the store again.
 fn rollback_notes(cx: &Context, key: DocumentKey) -> Vec<Note> {
-    // A note must not create a document that the store has lost entirely.
+    // Store no recovery note for a document that the store has lost entirely, because that would create the document.
     let document = cx.documents.get(key).filter(|it| !it.durable.is_empty());
     let Some((document, time)) = document.and_then(|it| Some((it, current_rollback(cx, it)?)))
     else {
@@ -193,8 +195,8 @@ fn rollback_notes(cx: &Context, key: DocumentKey) -> Vec<Note> {
     loss.into_iter().chain(complete).collect()
 }
 
-/// The notes for clients' claims of lost changes that are still true and not stored yet. Drops all other pending
-/// claims.
+/// Builds the recovery notes for clients' reports that the store has lost changes. Drops a pending report if the
+/// changes have arrived since, if it is already stored, or if it would exceed a shared store's limit on notes.
 fn testimony_notes(cx: &mut Context, key: DocumentKey) -> Vec<Note> {
     let is_shared = cx.is_shared();
     let Some(Document {

@@ -21,7 +21,7 @@ use crate::protocol::control::{Control, NOTICE_BYTES_MAX};
 use crate::protocol::event::Event;
 use crate::state::context::Context;
 
-/// Starts each payload, and names its format.
+/// The first bytes of every revocation message. They identify the message format.
 const PREFIX: &[u8] = b"revocations 1\n";
 
 /// The tag of a message with the sender's digests of its revocation list. The receiver replies with [`ANSWER`] if
@@ -94,8 +94,8 @@ impl Revocations {
         }
     }
 
-    /// Handles a [`message`](Self::message). A malformed one leaves the link open, because the peer may only
-    /// have forwarded it.
+    /// Handles a revocation message that [`message`](Self::message) has extracted from a notice. A malformed message
+    /// does not close the link, because the peer may only have forwarded it.
     pub(crate) fn receive(&mut self, cx: &mut Context, link: LinkId, message: &[u8]) {
         match decode(message) {
             Ok(Message::Entries(entries)) => self.merge(cx, Some(link), entries),

@@ -15,7 +15,8 @@ use crate::base::time::Time;
 use crate::relay::listings::Listings;
 use crate::state::context::Context;
 
-/// The estimated bytes of each item, including the I/O layer's part.
+/// The estimated memory, in bytes, of a link and of each other kind of connection state. The estimates include what the
+/// I/O layer allocates.
 const LINK_BYTES: u64 = 16 << 10;
 const GRANT_BYTES: u64 = 256;
 pub(crate) const OPEN_BYTES: u64 = 2 << 10;
@@ -25,11 +26,11 @@ pub(crate) const ENTRY_BYTES: u64 = 32;
 
 const RECOUNT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The time in which a user's allowance for lingering state refills completely. Lingering state stays in
-/// memory for a while after its document is closed.
+/// Some state stays in memory for a while after its document is closed. Each user has an allowance for such state,
+/// which refills completely in this time.
 const LINGER_TIME: Duration = Duration::from_secs(10);
 
-/// How full a user's share is, or the limit for all users if that is fuller.
+/// How close memory use is to a limit: the user's own limit or the limit for all users, whichever is closer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Pressure {
     Low,
@@ -131,7 +132,8 @@ impl StateBudget {
         self.total.bytes -= freed;
     }
 
-    /// Adds an upper bound of the state that a message has added.
+    /// Adds `bytes` to the estimated memory use of a user and of all users. `bytes` is an upper bound of the memory
+    /// that handling one message has allocated.
     pub(crate) fn add(&mut self, user: &User, bytes: u64) {
         if let Some(account) = self.users.get_mut(user) {
             account.estimate.add(bytes);
@@ -139,7 +141,8 @@ impl StateBudget {
         }
     }
 
-    /// Subtracts state that the user has closed, so that it can open something else at once.
+    /// Lowers a user's estimated memory use by the `bytes` that closing something has freed, so that the user can open
+    /// something else at once.
     pub(crate) fn closed(&mut self, user: &User, bytes: u64) {
         if let Some(account) = self.users.get_mut(user) {
             let freed = bytes.min(account.estimate.bytes);

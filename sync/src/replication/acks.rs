@@ -48,8 +48,8 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
     }
 }
 
-/// Records the acknowledgements that a peer awaits after its `Open` message. At the replicated level only the
-/// peer's own replica counts; otherwise a relay without peer relays would track every entry forever.
+/// Records which acknowledgements a peer awaits after its `Open` message. `Level::Replicated` is awaited only for the
+/// peer's own replica ID. Otherwise a relay that is not linked to another would track every version entry forever.
 pub(crate) fn owe_for_open(
     cx: &mut Context,
     link: LinkId,
@@ -177,7 +177,8 @@ pub(crate) fn saved_elsewhere(cx: &mut Context, key: DocumentKey, version: &Vers
     }
 }
 
-/// Tells a document's clients when the shared store starts or stops keeping only a single copy.
+/// Tells a document's clients whether the shared store keeps only one copy of its data, without a standby. A client is
+/// told only when this changes.
 pub(crate) fn report_copies(cx: &mut Context, key: DocumentKey, is_single: bool) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -212,8 +213,8 @@ pub(crate) fn on_copies(cx: &mut Context, link: LinkId, key: DocumentKey, is_sin
     }
 }
 
-/// Adds replicas to the next batched acknowledgement. Batching keeps acknowledgements from doubling a
-/// reader's traffic.
+/// Adds these replicas' version entries to the next batched acknowledgement. Without batching, a client that only reads
+/// would receive one acknowledgement per delta, which would double its traffic.
 pub(crate) fn queue_batch(cx: &mut Context, key: DocumentKey, replicas: Vec<ReplicaId>) {
     let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
         return;

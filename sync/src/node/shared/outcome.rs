@@ -65,8 +65,8 @@ impl Node {
         let has_lost_records = self.adopt(name, key, outcome);
         self.forward_committed(name, key, outcome, &committed);
         if has_lost_records {
-            // Announce the lower version in a new `Open` message. A client that was still downloading would
-            // otherwise wait forever for the lost changes.
+            // The store has lost changes, so announce the document's lower version in a new `Open` message. A client
+            // that was still downloading would otherwise wait forever for the lost changes.
             opens::reopen(&mut self.cx, key);
         }
         for queued in recheck {
@@ -88,7 +88,8 @@ impl Node {
         exchanges::update(&mut self.cx, key, |_| {});
     }
 
-    /// Ends all subscriptions and queued writes. The document stays tracked, under a new key.
+    /// Ends all subscriptions to a purged document and drops its queued writes. The relay keeps tracking the document
+    /// under a new key, which is returned.
     fn restart_after_purge(&mut self, name: &DocumentName, key: DocumentKey) -> DocumentKey {
         for queued in exchanges::dequeue(&mut self.cx, key, usize::MAX) {
             if queued.origin.is_none() {
@@ -242,9 +243,9 @@ impl Node {
         }
     }
 
-    /// Validates a rolled-back delta again. Returns the delta if it is already in the store, appended by another
-    /// relay or by an earlier request whose outcome was unknown. The delta of a closed link is dropped; it was
-    /// never acknowledged.
+    /// Validates a delta again after its acceptance was rolled back. Returns the delta if the store already has it:
+    /// another relay may have appended it, or an earlier request whose outcome was unknown. If the sender's link has
+    /// closed, the delta is dropped, which is safe because it was never acknowledged.
     fn check_again(
         &mut self,
         name: &DocumentName,
@@ -256,7 +257,8 @@ impl Node {
         }
         if let Some(link) = queued.origin {
             let channel = self.cx.peer_mut(link, key)?.their_channel?;
-            // This delta has already passed the size limits, so it is not measured again.
+            // This delta has already passed the size limits, so its effect on the document's size is not computed
+            // again.
             self.delta_arrived(
                 link,
                 channel,
