@@ -139,7 +139,8 @@ impl Workspaces {
         }
     }
 
-    /// Runs at the end of every call into the node.
+    /// Chooses the relay, and starts each workspace's due requests and downloads. Runs at the end of every call into the
+    /// node.
     pub(crate) fn advance(&mut self, cx: &mut Context) {
         if self.open.is_empty() {
             return;

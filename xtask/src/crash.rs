@@ -12,7 +12,7 @@ pub(crate) struct Args {
     rounds: u64,
 }
 
-/// Runs the test in a release build, where the relay writes the most between two kills.
+/// Runs the crash test in a release build, so that the relay writes as much as possible between two kills.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let mut command = workspace.command("cargo");
     command.args([

@@ -106,7 +106,7 @@ pub(crate) fn for_tests(workspace: &Workspace) -> Result<()> {
     for program in PROGRAMS {
         let file = folder.join(platform.executable(program));
         copy(&workspace.bin(program), &file)?;
-        // Stripping only saves compression time.
+        // Stripping symbols is optional: it only makes the programs faster to compress.
         if process::find("strip").is_some() {
             process::run(workspace.command("strip").arg(file))?;
         }

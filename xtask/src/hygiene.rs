@@ -1,4 +1,5 @@
-//! Project rules that no linter checks: layers, machine-specific paths, debug leftovers and lock files.
+//! Checks project rules that no linter covers: module import order, machine-specific paths, leftover debug code and
+//! outdated lock files.
 
 use crate::workspace::Workspace;
 use crate::{layers, process};
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn leftover_markers_match_whole_words() {
+    fn leftover_debug_markers_are_detected_only_as_whole_words() {
         assert!(stands_alone("// TODO: later", "TODO"));
         assert!(stands_alone("    dbg!(x)", "dbg!("));
         assert!(!stands_alone("const TODOS: &str", "TODO"));

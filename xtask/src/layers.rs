@@ -151,7 +151,7 @@ fn is_cfg_test(attribute: &TokenTree) -> bool {
 
 /// Skips one item, statement or field.
 fn after_item(tokens: &[TokenTree]) -> &[TokenTree] {
-    // A comma ends a field, but not the generic parameters of an item.
+    // A comma ends a field. It does not end an item such as a function, where it may separate generic parameters.
     let mut is_item = false;
     let end = tokens.iter().position(|token| {
         let keywords = ["fn", "impl", "struct", "enum", "trait", "type", "let"];

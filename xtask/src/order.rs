@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn similar_functions_are_adjacent() {
+    fn ordering_places_similar_wasm_functions_next_to_each_other() {
         let sources: [&[u8]; 6] = [
             b"one thing is this, and there it ends, at last",
             b"nobody knows 0123456789 of those numbers",

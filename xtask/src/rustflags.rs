@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn user_flags_are_kept() {
+    fn added_compiler_flags_do_not_replace_the_users_rustflags() {
         for (set, value, variable, merged) in [
             ("OTHER", "-b", TARGET_FLAGS, "-a"),
             (TARGET_FLAGS, "-b", TARGET_FLAGS, "-a -b"),

@@ -1,4 +1,4 @@
-//! `cargo xtask soak`, and the commands that run the engine's random schedules.
+//! `cargo xtask soak`, and the commands that run the engine's *schedules*: random sequences of edits and syncs.
 
 use crate::process;
 use crate::tally::{self, Suite};
@@ -65,7 +65,7 @@ pub(crate) fn suites(lines: &[String]) -> Vec<Suite> {
 pub(crate) fn closing(lines: &[String]) -> Option<&str> {
     let ends = |line: &&String| line.contains(" passed, seeds ") || line.contains("FAILED after ");
     let line = lines.iter().find(ends)?;
-    // The test runner's own output may precede it on the same line.
+    // The test runner's own output may precede the result on the same line.
     line.find("schedules: ").map(|at| &line[at..])
 }
 

@@ -76,7 +76,8 @@ impl Server {
             );
             return Ok(std::path::absolute(path)?);
         }
-        // PATH may hold links to only some of the programs, so follow the link.
+        // The program on PATH may be a symlink in a folder that lacks the other programs, so also search its target's
+        // folder.
         let on_path = process::find(self.programs[0]);
         let linked = on_path.as_ref().and_then(|file| file.canonicalize().ok());
         let on_path = [on_path, linked].into_iter().flatten();
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_only_installation_is_not_a_server() {
+    fn postgres_folder_without_the_server_binary_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         for program in ["initdb", "pg_ctl", "psql"] {
@@ -243,7 +244,7 @@ mod tests {
             for program in ["initdb", "pg_ctl", "psql"] {
                 create(folder.path(), program);
             }
-            // A child writes the script, because a file that this process has open cannot be executed.
+            // Write the script from a child process. Executing a file fails while this process has it open for writing.
             let script = format!("#!/bin/sh\necho 'postgres (PostgreSQL) {version}'");
             let mut write = Command::new("sh");
             write.args([

@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn node_counts_cancelled_tests_as_failed() {
+    fn cancelled_nodejs_tests_are_counted_as_failed() {
         let output = lines("ℹ tests 9\nℹ pass 4\nℹ fail 1\nℹ cancelled 1\nℹ skipped 3\nℹ todo 0");
         assert_eq!(node(&output)[0].tally, tally(4, 2, 3));
         assert!(node(&lines("ℹ pass 0")).is_empty());

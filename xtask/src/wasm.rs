@@ -4,10 +4,7 @@ use anyhow::{Context, Result};
 use std::collections::BTreeMap;
 use wasmparser::{BinaryReader, Name, NameSectionReader, Parser, Payload, TypeRef};
 
-/// Returns the module without the custom sections that only tools read.
-///
-/// # Errors
-/// The input is not a valid module.
+/// Returns the module without its `name`, `producers` and `target_features` sections, which are not needed to run it.
 pub(crate) fn bare(module: &[u8]) -> Result<Vec<u8>> {
     without(module, &["name", "producers", "target_features"])
 }

@@ -18,7 +18,7 @@ use crate::state::header_compression::{HeaderTable, LastWrite};
 use crate::state::outgoing::{ResumableUpload, Transfer};
 use crate::state::peer::Loading;
 
-/// The most tombstones from earlier requests that a new tombstone request repeats.
+/// The maximum number of previously requested tombstones that a new tombstone request includes again.
 const ASKED_MAX: usize = 4_096;
 
 /// Queues a storage read if the peer lacks changes.
@@ -94,7 +94,8 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
     }
 }
 
-/// Sends loaded deltas. Each is checked again, because both versions may have advanced.
+/// Sends the deltas that were read from storage for a peer. Each is checked against the peer's current version, which may
+/// have advanced during the read.
 pub(crate) fn loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Arc<[u8]>]) {
     // A storage read that started before the peer closed the document is still useful if the peer has reopened it.
     let made_room = RELAY && was_abandoned(cx, link, name);
@@ -273,7 +274,7 @@ pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKe
     }
 }
 
-/// Sends a `Gap` request to every peer that is known to have more.
+/// Requests the missing changes, with a `Gap` message, from every peer that is known to have changes that this node lacks.
 pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;

@@ -54,8 +54,11 @@ pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
     }
 }
 
-/// Refuses a delta that contradicts a known change or follows one that did. A client stays refused for
-/// that replica until it reopens. A relay only gets the error, because it forwards the changes of many clients.
+/// Refuses a delta that conflicts with a known change, or that depends on a conflicting one. Returns whether it was
+/// refused.
+///
+/// If a client sent the conflict, its further changes under that replica ID are refused until it reopens the document. A
+/// sending relay only receives the error, because it forwards the changes of many clients.
 pub(crate) fn is_conflict(
     cx: &mut Context,
     link: LinkId,

@@ -1,7 +1,7 @@
 //! Live forwarding of new deltas.
 //!
-//! A delta is not sent to a peer that is known to have it, and a known delta is not forwarded, so
-//! nothing echoes or loops. A peer that lacks the delta's start catches up from storage instead.
+//! A delta is not sent to a peer that is known to have it, and a duplicate delta is not forwarded, so nothing echoes or
+//! loops. A peer that lacks the changes preceding a delta catches up from storage instead.
 
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ pub(crate) fn broadcast(
     }
 }
 
-/// Raises a peer's version, on all links to the same relay.
+/// Records that the peer has all changes in `to`. If the peer is a relay, this is recorded on every link to that relay.
 pub(crate) fn learn(cx: &mut Context, link: LinkId, key: DocumentKey, to: &VersionVector) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;

@@ -97,7 +97,7 @@ pub(crate) fn on_presence(
     receive(cx, key, (link, kind), update);
 }
 
-/// Handles the presence of another relay's client on a shared store.
+/// Handles a presence update that another relay on the shared store broadcast for one of its clients.
 pub(crate) fn on_broadcast(
     cx: &mut Context,
     name: &DocumentName,
@@ -205,8 +205,8 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
             },
         );
     }
-    // Send the new count on the other links too. Otherwise only this link would carry it, and the presence
-    // would end when this link closes.
+    // Send this node's presence with its new update counter on the other links too. Otherwise only this link would carry
+    // the newest update, and the presence would end when this link closes.
     if let Some(own) = presences.own.clone() {
         let count = presences.count;
         spread(cx, key, cx.config.node, count, Some(own), Some(link));
@@ -248,7 +248,7 @@ fn drop_presences(cx: &mut Context, key: DocumentKey, gone: impl Fn(&mut RemoteP
     }
 }
 
-/// Reports an update to a client's I/O layer, or forwards it on a relay.
+/// Passes on a presence update: a client reports it to its I/O layer, and a relay forwards it.
 fn pass_on(
     cx: &mut Context,
     key: DocumentKey,

@@ -65,7 +65,8 @@ fn next_transfer(cx: &Context, link: LinkId) -> Option<DocumentKey> {
     ranks.min().map(|(_, key)| key)
 }
 
-/// Sends one part. Returns the bytes that await an answer, or `None` if the window is full.
+/// Sends one part of a large delta. Returns the number of bytes that it adds to the congestion window, or `None` if the
+/// window is full.
 fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> {
     let session = cx.links.get_mut(&link)?;
     let peer = cx.documents.get_mut(key)?.peers.get_mut(&link)?;
@@ -101,7 +102,7 @@ fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> 
     Some(0)
 }
 
-/// Advances a transfer to the receiver's offset.
+/// Handles a `Want` message, in which the receiver of a large delta requests the bytes from `offset` on.
 pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u64, offset: u64) {
     let Some(key) = cx.key_of(link, channel) else {
         return;
@@ -122,7 +123,7 @@ pub(crate) fn on_want(cx: &mut Context, link: LinkId, channel: Channel, hash: u6
     resume_transfers(cx, link);
 }
 
-/// Cancels a transfer and lets others use its window.
+/// Cancels a document's outgoing transfer, and frees its share of the congestion window for other transfers.
 pub(crate) fn end_transfer(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let document = cx.documents.get_mut(key);
     if let Some(peer) = document.and_then(|document| document.peers.get_mut(&link)) {

@@ -18,7 +18,8 @@ const PROGRESS_STEP_BYTES: u64 = 32 << 10;
 /// A refused upload is retried this long after the refusal if the document has changed on this device.
 const RETRY_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
-/// The retry delay after a change from a relay. Busy collaborators must not cause an upload every second.
+/// The delay before a refused upload is retried after a remote change to the document. It is long so that busy
+/// collaborators do not cause an upload every second.
 const RETRY_AFTER_REMOTE_CHANGE: Duration = Duration::from_secs(30);
 
 /// Bounds on the exponential backoff for a refused upload whose document has not changed. A retry can still
@@ -46,8 +47,8 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
     transfer::end_transfer(cx, link, key);
 }
 
-/// A client's I/O layer may still refuse the delta that completes a download. `Synced` therefore waits for the
-/// flush, or for the next tick if storage is slower.
+/// Schedules the `Synced` check if a download is complete. The client's I/O layer may still refuse the last delta, so the
+/// check runs when that delta is flushed, or at the next tick if that comes first.
 pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;
@@ -196,7 +197,7 @@ pub(crate) fn retry_later(cx: &mut Context, link: LinkId, key: DocumentKey, code
     let Some(document) = cx.documents.get_mut(key) else {
         return;
     };
-    // The retry must encode the current state, which may include a deletion.
+    // Discard the cached upload. The retry must encode the document again, because content may be deleted before then.
     document.resumable_upload = None;
     let Some(peer) = document.peers.get_mut(&link) else {
         return;
@@ -213,7 +214,7 @@ pub(crate) fn retry_later(cx: &mut Context, link: LinkId, key: DocumentKey, code
     cx.arm_document(key);
 }
 
-/// Retries refused uploads sooner, because a change to the document may have made room.
+/// Retries refused uploads sooner, because a change may have shrunk the document enough to fit the relay's limits.
 pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
     let Some(document) = cx.documents.get_mut(key) else {
         return;

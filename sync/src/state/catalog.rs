@@ -12,10 +12,10 @@ use crate::base::rights::Scope;
 use crate::base::time::Time;
 use crate::protocol::workspace::Summary;
 
-/// How often a scope is listed again, in case the announcement of a change was lost.
+/// How often a watched name or prefix (a `Scope`) is listed again, in case the announcement of a change was lost.
 const RELIST_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The most prefixes, and the most single names, in one request.
+/// The maximum numbers of prefixes and of individual document names in one listing request to the store.
 const PREFIXES_MAX: usize = 16;
 const NAMES_MAX: usize = 1_024;
 
@@ -55,7 +55,7 @@ impl Catalog {
         names.take_while(|name| scope.includes(name))
     }
 
-    /// Starts to follow a scope, and returns whether it has been listed already.
+    /// Starts watching a document name or prefix, and returns whether the store has listed it already.
     pub(crate) fn watch(&mut self, scope: &Scope) -> bool {
         let (watches, key) = self.watches(scope);
         if let Some(watch) = watches.get(key) {

@@ -36,7 +36,8 @@ pub(crate) struct Context {
     pub(crate) frames: FrameCache,
     pub(crate) outbox: Outbox,
     pub(crate) events: Vec<Event>,
-    /// Whether the I/O layer decides on access beyond what tokens grant.
+    /// Whether an `Open` message that the client's token does not fully permit waits for an access decision from the I/O
+    /// layer.
     pub(crate) defers_opens: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
@@ -222,8 +223,8 @@ impl Context {
         let now = self.now;
         if let Some(peer) = self.peer_mut(link, key) {
             peer.owes_gap = true;
-            // Suppress the next `Gap` request: deltas in flight depend on the refused one, and requesting it would
-            // only fetch it again.
+            // Suppress the next `Gap` request. The deltas in flight depend on the refused delta, so they would trigger a
+            // request that only fetches the refused delta again.
             peer.gap = Some(now);
         }
         let code = if self.knows_control(link) {

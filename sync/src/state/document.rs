@@ -123,7 +123,7 @@ pub(crate) struct Document {
     /// After a storage failure, deltas are dropped until this time.
     pub(crate) failed_until: Option<Time>,
     pub(crate) presences: Presences,
-    /// The replicas for the next batched acknowledgement.
+    /// The replica IDs that the next batched acknowledgement will cover.
     pub(crate) ack_batch: BTreeSet<ReplicaId>,
     /// When the next batched acknowledgement is due.
     pub(crate) ack_batch_due: Option<Time>,
@@ -286,14 +286,16 @@ pub(crate) const UNMEASURED_EXPANSION: u64 = 512;
 pub(crate) struct DecodedSize {
     /// The sum of the decoded sizes of all deltas accepted by this process.
     pub(crate) counter: u64,
-    /// The last measured decoded size, and the value of `counter` when that measurement started.
+    /// The last exact decoded size that the I/O layer computed, and the value of `counter` when that computation started.
     pub(crate) measured: Option<(u64, u64)>,
-    /// Like [`Size::overdraft`], the bytes of deletions accepted beyond the limit, but for the decoded size.
+    /// The bytes of deletion-only deltas that were accepted although the decoded size exceeded its limit. Compare
+    /// [`Size::overdraft`].
     pub(crate) overdraft: u64,
 }
 
 impl Size {
-    /// An upper estimate of the decoded size. The I/O layer measures the log before a write is refused.
+    /// An upper estimate of the document's decoded size. Before a write is refused because of this estimate, the I/O layer
+    /// computes the exact size.
     pub(crate) fn decoded_bytes(&self) -> u64 {
         match self.decoded.measured {
             Some((bytes, at)) => bytes.saturating_add(self.decoded.counter.saturating_sub(at)),
@@ -301,12 +303,13 @@ impl Size {
         }
     }
 
-    /// The estimated decoded size; `None` if the document has never been measured.
+    /// The estimated decoded size of the document; `None` if the I/O layer has never computed the exact size.
     pub(crate) fn known_decoded_bytes(&self) -> Option<u64> {
         self.decoded.measured.map(|_| self.decoded_bytes())
     }
 
-    /// Whether `growth` takes the estimate near `max`, and the last measurement is too old to justify a warning.
+    /// Whether the I/O layer must compute the exact decoded size before a size warning is sent. This is so if the estimate
+    /// plus `growth` is near the limit `max`, and the last exact size is missing or outdated.
     pub(crate) fn needs_measurement(&self, growth: u64, max: u64) -> bool {
         let is_stale = |(_, at)| self.decoded.counter.saturating_sub(at) >= max / 16;
         self.bytes > 0

@@ -16,7 +16,7 @@ const SMALL_BYTES: u64 = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct DownloadBudget {
     limits: MemoryLimits,
-    /// An entry outlives its link until the I/O layer has answered the link's loads.
+    /// The memory that each link has reserved. After a link closes, its entry stays until its storage reads have finished.
     links: BTreeMap<LinkId, Reservation>,
     users: BTreeMap<User, u64>,
     /// The bytes reserved by all users. Each user counts with at most its own limit, so one oversized document
@@ -102,7 +102,8 @@ impl DownloadBudget {
         self.waiting.keys().cloned().collect()
     }
 
-    /// Takes the user's link that has waited longest, unless the user has no room at all.
+    /// Dequeues the user's link that has waited longest for memory. Returns `None` if the user's memory budget is still
+    /// exhausted.
     pub(crate) fn next_waiting(&mut self, user: &User) -> Option<LinkId> {
         if !self.has_room(user, SMALL_BYTES) {
             return None;

@@ -42,7 +42,8 @@ impl HeaderTable {
         let mut continues = false;
         self.0.retain(|old| {
             continues |= (old.header, old.last) == (step.header, step.seen);
-            // Drop an entry that is indistinguishable from the new one, or the next delta would match both.
+            // Drop an old entry with the same sequence number and header prefix as the new one. Otherwise the next
+            // headerless delta would match both entries.
             let is_alike = old.last == step.last && old.header.has_same_prefix(step.header);
             !is_alike && old.header.replica() != step.header.replica()
         });

@@ -55,7 +55,7 @@ pub(crate) struct Link {
     pub(crate) standby: bool,
     /// Maps the peer's channel numbers to this node's documents.
     pub(crate) channels: BTreeMap<Channel, DocumentKey>,
-    /// The documents that have state for this link.
+    /// The documents that keep sync state (a `Peer`) for this link.
     pub(crate) documents: BTreeSet<DocumentKey>,
     /// The documents that wait to be read from storage for this peer.
     pub(crate) queue: BTreeSet<DocumentKey>,
@@ -142,12 +142,12 @@ impl Link {
         self.rights.as_ref().and_then(|rights| rights.expires)
     }
 
-    /// Whether document data has to wait.
+    /// Whether sending document data must wait, because the link is congested or the peer requested a pause.
     pub(crate) fn is_busy(&self) -> bool {
         self.congested.is_some() || self.paused.is_some()
     }
 
-    /// Whether data of this document has to wait.
+    /// Whether sending this document's data must wait, because the link is busy or the document's stream is congested.
     pub(crate) fn is_busy_with(&self, key: DocumentKey) -> bool {
         self.is_busy() || self.is_stream_congested(key)
     }
@@ -184,7 +184,7 @@ impl Link {
         self.admitted
     }
 
-    /// Whether the peer understands `Next`.
+    /// Whether the peer's protocol version supports `Next` messages, which are deltas without a header.
     pub(crate) fn compresses_headers(&self) -> bool {
         self.version >= VERSION_OF_NEXT
     }
@@ -266,7 +266,7 @@ impl Link {
         self.exchange.get_or_insert_default()
     }
 
-    /// Whether this is the active link to another relay, which a backup link to that relay replaces when it closes.
+    /// Whether this is the active link to another relay, as opposed to a backup link to the same relay.
     pub(crate) fn is_mesh_primary(&self) -> bool {
         self.is_mesh() && !self.standby
     }

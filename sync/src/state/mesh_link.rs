@@ -7,13 +7,15 @@ use crate::base::time::Time;
 /// The progress of anti-entropy with one relay.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropyState {
-    /// The position in the peer's change feed after which our unanswered request starts.
+    /// While this relay's request for the peer's change feed is unanswered, the feed position after which it requested
+    /// entries.
     pub(crate) asked: Option<u64>,
     /// The latest known position of the peer's change feed when our request was sent.
     pub(crate) seen: u64,
     /// The change feed position just before the first document that differed in this poll. The next poll starts there.
     pub(crate) differed: Option<u64>,
-    /// The position in our change feed after which the peer's unanswered request starts.
+    /// While the peer's request for this relay's change feed is unanswered, the feed position after which it requested
+    /// entries.
     pub(crate) to_answer: Option<u64>,
     /// The time of the next poll.
     pub(crate) due: Option<Time>,

@@ -56,8 +56,9 @@ pub(crate) struct ResumableUpload {
 
 impl ResumableUpload {
     /// Resumes the earlier upload in `kept` if the peer still needs it, and otherwise starts uploading `self`.
-    /// `self` is kept for resumption only if it brings the peer up to the local version `here`, because a change
-    /// that it lacks may have erased some of its content.
+    ///
+    /// `self` is kept for resumption only if it brings the peer up to the local version `here`. Otherwise it could contain
+    /// content that a later local change has erased.
     pub(crate) fn or_earlier(
         self,
         kept: &mut Option<Box<Self>>,

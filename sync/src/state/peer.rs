@@ -40,9 +40,10 @@ pub(crate) struct Peer {
     pub(crate) anchors: Vec<Dot>,
     /// The tombstones requested from the peer, oldest first.
     pub(crate) asked: Vec<Dot>,
-    /// A replica ID that the peer shares with another writer.
+    /// A replica ID under which this peer sent a conflicting change, which means that two writers use that ID.
     pub(crate) conflict: Option<ReplicaId>,
-    /// The other users' changes that must arrive before this peer's refused delta is requested again.
+    /// If this peer's delta was refused because it contained other users' new changes, the version of those changes.
+    /// `ownership::request_withheld` uses it to decide when to request the delta again.
     pub(crate) withheld: Option<Box<VersionVector>>,
     /// Whether the relay has recorded this client's claim that the store lacks some of its own changes; see
     /// `relay::recovery`.
@@ -55,18 +56,19 @@ pub(crate) struct Peer {
     /// The acknowledgements that the peer awaits.
     pub(crate) owed_relay: PendingAcks,
     pub(crate) owed_replicated: PendingAcks,
-    /// How far the peer's own replica has been acknowledged at each level.
+    /// The highest sequence number of the peer's own replica that this node has acknowledged, for each durability `Level`.
     pub(crate) told: SentAcks,
     /// Whether this node has caught up to the version in the peer's `Open` message, and the peer still sends updates.
     pub(crate) synced: bool,
     /// Whether the peer's next `Open` message retries a refused upload. If so, this node answers with a `Gap`
     /// request so that the peer sends its changes again.
     pub(crate) owes_gap: bool,
-    /// Whether the next delta is too large for the peer. Loading stops until the peer asks again.
+    /// Whether the next delta is too large for the peer. Storage reads for the peer stop until it requests the changes
+    /// again.
     pub(crate) undeliverable: bool,
     /// One bit for each storage limit that the peer has been warned of.
     pub(crate) warned: u8,
-    /// Whether the relay has told the client that its store keeps a single copy.
+    /// Whether the relay has told the client that the relay's store is not replicated.
     pub(crate) single_copy: bool,
     /// The client's access, download progress and upload retries for this document. Set only on a client's links
     /// to relays.
@@ -79,7 +81,7 @@ impl Peer {
         self.open_sent && self.theirs.is_some()
     }
 
-    /// Whether the peer lacks part of `sendable`, and no load or transfer is running.
+    /// Whether the peer lacks changes in `sendable`, and no storage read or large-delta transfer is running for it.
     pub(crate) fn needs(&self, sendable: &VersionVector) -> bool {
         let busy = self.loading.is_some() || self.transfer.is_some() || self.undeliverable;
         let theirs = self.theirs.as_ref().filter(|_| self.open_sent && !busy);
@@ -107,7 +109,7 @@ impl Peer {
         self.gap.is_none_or(|at| now >= at + gap_time)
     }
 
-    /// Raises the peer's version.
+    /// Records that the peer has all changes in `version`.
     pub(crate) fn learn(&mut self, version: &VersionVector) {
         if let Some(theirs) = &mut self.theirs {
             theirs.merge(version);
@@ -133,7 +135,7 @@ pub(crate) enum Loading {
     Outdated,
 }
 
-/// How far the peer's own replica has been acknowledged at each level.
+/// The highest sequence number of the peer's own replica that this node has acknowledged, for each durability `Level`.
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct SentAcks {
     relay: u64,
@@ -174,7 +176,8 @@ impl PendingAcks {
         self.replicas.is_empty()
     }
 
-    /// Adds entries to acknowledge, even if they are already saved.
+    /// Records that the peer awaits an acknowledgement for each replica up to the given sequence number, even if those
+    /// changes are already saved.
     pub(crate) fn note(&mut self, version: impl IntoIterator<Item = (ReplicaId, u64)>) {
         for (replica, want) in version {
             let claim = self
@@ -185,7 +188,8 @@ impl PendingAcks {
         }
     }
 
-    /// Returns the entries that have advanced, and drops those that are fully acknowledged.
+    /// Returns the version to acknowledge now: the replicas whose `saved` sequence number has grown since their last
+    /// acknowledgement. Stops tracking the replicas that are fully acknowledged.
     pub(crate) fn take_due(&mut self, saved: impl Fn(ReplicaId) -> u64) -> VersionVector {
         let mut news = VersionVector::new();
         self.replicas.retain(|&replica, claim| {
@@ -218,7 +222,7 @@ pub(crate) struct UplinkState {
 }
 
 impl UplinkState {
-    /// Ends the initial download. Returns the last progress event, if there were earlier ones.
+    /// Ends the initial download. Returns a final progress event, unless no progress was reported during the download.
     pub(crate) fn finish_download(&mut self, name: &DocumentName) -> Option<Event> {
         let Download {
             received, reported, ..

@@ -59,7 +59,8 @@ impl Presences {
         true
     }
 
-    /// Applies an update if it is newer, and returns whether to report it.
+    /// Applies a presence update if it is newer than the known one. Returns whether the update must be reported or
+    /// forwarded.
     pub(crate) fn take(&mut self, peer: PeerId, mut news: RemotePresence, limits: &Limits) -> bool {
         let known = self.others.get(&peer);
         let fresh = known.is_none_or(|known| {

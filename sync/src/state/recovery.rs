@@ -11,19 +11,22 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::time::Time;
 
-/// Starts the text of every note. A principal with this prefix never gets a replica ID.
+/// The prefix of every note's text. Notes are stored in place of a replica ID's owner, so a user whose name has this prefix
+/// is never stored as an owner.
 pub(crate) const NOTE_PREFIX: &str = "\0note ";
 
 /// One stored piece of evidence about changes that the store has lost from a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Note {
-    /// At this time, a relay found that records which it had read were gone.
+    /// At this time, a relay found that the store had lost log records that the relay had read earlier.
     Rollback(Time),
-    /// After the rollback at this time, the store had every change of the client that writes under this ID.
+    /// The store has caught up with the client that uses this replica ID: after the rollback at the given time, it had all
+    /// of that client's changes.
     Complete(ReplicaId, Time),
-    /// The ID's owner has its changes up to this sequence number, and was refused when it uploaded them.
+    /// The owner of this replica ID has its own changes up to this sequence number, but the relay refused their upload.
     Written(ReplicaId, u64),
-    /// Another user was refused because it had changes under this ID that the store lacked.
+    /// The relay refused an upload because it contained changes of this replica ID that the store lacked, and the uploader
+    /// does not own the ID.
     Awaited(ReplicaId),
 }
 
@@ -54,7 +57,8 @@ impl Note {
         }
     }
 
-    /// Whether the note is based on a client's claim, which is true only while the store lacks certain changes.
+    /// Whether the note records a client's claim that the store lacks certain changes. Such a claim holds only until the
+    /// store has those changes.
     pub(crate) fn is_testimony(self) -> bool {
         matches!(self, Self::Written(..) | Self::Awaited(_))
     }
@@ -108,9 +112,9 @@ pub(crate) struct Testimony {
 #[derive(Debug, Default)]
 pub(crate) struct Recovery {
     pub(crate) notes: Notes,
-    /// Whether this relay has seen records disappear, and has not stored a note of it yet.
+    /// Whether this relay has found that the store lost log records, and has not yet stored a `Note` about the loss.
     pub(crate) has_lost_records: bool,
-    /// The clients' claims of lost changes that are not stored yet, by principal.
+    /// For each principal, its clients' claim that the store has lost changes, until that claim is stored as `Note`s.
     pub(crate) testimony: BTreeMap<Arc<str>, Testimony>,
 }
 

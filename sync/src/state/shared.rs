@@ -12,7 +12,8 @@ use crate::protocol::shared::Cursor;
 use crate::state::catalog::Catalog;
 use crate::state::recovery::Note;
 
-/// The placeholder link for a presence that came from another relay on the shared store.
+/// The placeholder link ID for a presence update that another relay broadcast. Relays on a shared store have no direct
+/// links.
 pub(crate) const BUS: LinkId = LinkId(u64::MAX);
 
 /// The memory that a queued delta takes besides its bytes.
@@ -82,14 +83,16 @@ pub(crate) struct Running {
     pub(crate) hinted: u64,
 }
 
-/// Operations that wait for a read of the shared store that starts after they arrived.
+/// Operations that wait for a fresh read of the shared store. A read that was already running when they arrived does not
+/// count.
 #[derive(Debug, Default)]
 pub(crate) struct Waiters {
     /// The links whose `Open` message waits for the read of the store.
     pub(crate) opens: BTreeSet<LinkId>,
     /// The tickets of the `Node::refresh` calls that wait for the read of the store.
     pub(crate) tickets: Vec<u64>,
-    /// Deltas loaded for clients that this relay has not yet read from the log itself, with their recipients.
+    /// Deltas that were loaded from the store for a client, each batch with that client's link. They wait because they
+    /// contain changes that this relay has not yet read from the log.
     pub(crate) loads: Vec<(LinkId, Vec<Arc<[u8]>>)>,
 }
 
@@ -115,8 +118,8 @@ pub(crate) struct Queued {
     /// The link that delivered the delta; `None` if the relay wrote it itself.
     pub(crate) origin: Option<LinkId>,
     pub(crate) claim: Option<(ReplicaId, Arc<str>)>,
-    /// If set, this delta, which the relay wrote itself, is committed only if the document has not advanced beyond
-    /// this version.
+    /// Makes the commit conditional: the delta is committed only if the document has not advanced beyond this version. Set
+    /// only for deltas that the relay wrote itself.
     pub(crate) only_at: Option<Box<VersionVector>>,
     pub(crate) accepted: Time,
 }

@@ -88,7 +88,8 @@ impl Downloads {
         }
     }
 
-    /// The numbers of pending and of failed downloads. An open, synced document keeps itself current.
+    /// The numbers of pending and of failed downloads. A document that is open and synced needs no download, so it is not
+    /// pending.
     pub(super) fn counts(&self, cx: &Context) -> (usize, usize) {
         let blocked = self
             .blocked

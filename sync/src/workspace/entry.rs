@@ -9,7 +9,7 @@ use crate::protocol::workspace::Summary;
 
 const FORMAT: u8 = 1;
 
-/// Whether a document belongs to its workspace.
+/// The state of a document in a workspace's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DocumentState {
     /// The document exists, on this device or on the relay.
@@ -25,7 +25,7 @@ pub enum DocumentState {
 }
 
 impl DocumentState {
-    /// The name in lower case.
+    /// The variant's name in lower case.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Live => "live",
@@ -55,7 +55,7 @@ pub enum ChangeKind {
 }
 
 impl ChangeKind {
-    /// The name in lower case.
+    /// The variant's name in lower case.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Created => "created",
@@ -109,8 +109,8 @@ impl WorkspaceEntry {
         &self.name
     }
 
-    /// The document's state. A stored copy decides whether it is deleted, because the copy may hold
-    /// changes that the relay lacks.
+    /// The document's state. If this device has a copy, that copy determines whether the document counts as deleted,
+    /// because it may hold changes that the relay lacks.
     pub fn state(&self) -> DocumentState {
         match (self.local, self.remote) {
             (None, Summary::Missing | Summary::Purged) => DocumentState::Absent,

@@ -114,7 +114,7 @@ impl Workspace {
         }
     }
 
-    /// Abandons the current subscription. Without an error, a new one follows.
+    /// Abandons the current subscription. If `error` is `None`, the workspace subscribes again.
     pub(super) fn reset(&mut self, error: Option<ErrorCode>) {
         let error = (self.prefix.len() > NAME_BYTES_MAX)
             .then_some(ErrorCode::LimitName)
@@ -128,15 +128,15 @@ impl Workspace {
         }
     }
 
-    /// Subscribes again if the connection had too many workspaces.
+    /// Subscribes again if the relay refused the subscription because the connection had too many workspaces.
     pub(super) fn retry_over_limit(&mut self) {
         if self.phase == Phase::Refused(ErrorCode::LIMIT_WORKSPACES) {
             self.reset(None);
         }
     }
 
-    /// Sends the requests and starts the downloads that are due. `link` is the relay, or `None` if there is none
-    /// or it is busy.
+    /// Sends the subscription request and starts the downloads, if they are due. `link` is the link to the relay, or `None`
+    /// if no relay is connected or the link is congested or paused.
     pub(super) fn advance(
         &mut self,
         cx: &mut Context,
@@ -169,8 +169,8 @@ impl Workspace {
 
     fn subscribe(&mut self, cx: &mut Context, link: LinkId) {
         let key = self.key(cx);
-        // Request the whole listing instead: beyond two symbols per entry, it is about as small as the set
-        // reconciliation sketch.
+        // If the set reconciliation sketch would be too large, request the whole listing instead. At two symbols per entry,
+        // the sketch is already about as large as the listing.
         if self.symbols > SUBSCRIBE_SYMBOLS_MAX.min(2 * self.index.entries().count()) {
             self.symbols = 0;
             self.unconfirm(key, &|_| true);
@@ -277,8 +277,8 @@ impl Workspace {
         });
     }
 
-    /// Records the version that this device stores. A local edit starts no sync here, because the I/O layer's
-    /// outbox uploads it.
+    /// Records the version that this device stores. A local edit does not queue a workspace sync, because the I/O layer
+    /// uploads local edits itself.
     pub(super) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
         if self.update(name, &|entry| entry.set_stored(version)) && version.is_empty() {
             self.schedule(name);

@@ -109,7 +109,7 @@ fn older_client_gets_a_backward_compatible_error_code() {
 }
 
 #[test]
-fn client_reports_synced_only_after_merging_even_if_its_disk_is_full() {
+fn synced_event_requires_a_successful_merge_but_not_a_successful_disk_write() {
     let mut world = relay_with(10);
     let [refusing, full] = [(); 2].map(|()| world.client(&[0], "album"));
     world.hosts[refusing].refuses = true;

@@ -64,7 +64,7 @@ struct Browser {
     /// The undelivered messages for each sender and receiver. Order is kept only within such a pair, and messages are
     /// still delivered after their sender crashes.
     in_flight: BTreeMap<(Session, Session), VecDeque<Message>>,
-    /// The number of changes that a tab merged before their author had stored them and sent them through normal sync.
+    /// How often a tab merged another tab's change before the authoring tab had stored it and sent it through normal sync.
     merged_early: usize,
 }
 

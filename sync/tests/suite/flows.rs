@@ -271,7 +271,7 @@ fn client_refetches_tombstones_to_merge_edits_to_two_erased_texts() {
 }
 
 #[test]
-fn outdated_store_read_result_is_ignored() {
+fn loaded_deltas_are_not_sent_if_the_client_already_has_them_or_has_disconnected() {
     let (mut world, relay, anna, ben) = three();
     world.type_text(anna, "notes", "a");
     world.settle();
@@ -362,7 +362,7 @@ fn a_silent_peer_times_out() {
 }
 
 #[test]
-fn a_stalled_node_does_not_time_out_its_peer() {
+fn time_that_a_node_spends_suspended_does_not_count_towards_the_peer_timeout() {
     let (mut world, relay, anna, _) = three();
     let link = world.link_between(anna, relay).unwrap();
     let is_up = |world: &World| world.hosts[anna].node.links().any(|info| info.link == link);

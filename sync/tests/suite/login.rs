@@ -386,7 +386,7 @@ fn users_with_each_others_unsent_changes_do_not_deadlock() {
 }
 
 #[test]
-fn user_cannot_upload_more_of_another_users_changes_than_the_author_reported() {
+fn forwarded_changes_beyond_the_version_claimed_by_their_author_are_refused() {
     each_holds_the_others(true);
 }
 
@@ -445,7 +445,7 @@ fn refused_upload_is_requested_again_when_two_users_hold_each_others_changes() {
         doc.merge_quietly(&both).unwrap();
         states.push(both);
     }
-    // Ada has a change by Bob that the relay lacks. Bob has such changes by Ada and by a third user.
+    // Ada holds a change by Bob that the relay lacks. Bob holds changes by Ada and by a third user that the relay lacks.
     let mut outputs = Vec::new();
     for ((id, doc), count) in (1..).zip(&mut docs).zip([2, 3]) {
         for delta in &states[..count] {
@@ -681,7 +681,7 @@ fn connections_of_one_principal_or_address_share_a_rate_limit() {
     // Each connection gets one warning, and a second error when it is closed.
     assert_eq!(flood(principal, false, ["ada", "ada"]), (4, false, false));
     assert_eq!(flood(address, true, ["ada", "bob"]), (4, false, false));
-    // When the two connections do not share a rate limit, 14 changes each cause at most a warning and no disconnect.
+    // When the two connections do not share a rate limit, each can send 14 changes with at most a warning, and stays open.
     assert_eq!(flood(principal, false, ["ada", "bob"]), (2, true, true));
     assert_eq!(flood(address, false, ["ada", "bob"]), (0, true, true));
 }

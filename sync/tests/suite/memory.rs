@@ -73,7 +73,7 @@ fn inject(world: &mut World, host: usize, frame: &[u8]) {
 }
 
 #[test]
-fn opens_over_the_per_user_memory_limit_are_refused_and_retried() {
+fn opening_a_document_over_the_per_user_memory_limit_is_refused_and_retried() {
     let mut world = world(1, |it| it.user_bytes = 128 * KIB);
     let names: Vec<String> = (0..80).map(|number| format!("n{number}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -154,7 +154,7 @@ fn relay_advertises_only_flushed_changes_to_other_relays() {
 }
 
 #[test]
-fn a_change_is_replicated_only_after_the_second_relay_flushes() {
+fn a_change_counts_as_replicated_only_after_the_second_relay_flushes() {
     let mut world = World::new(2);
     let (a, b) = (world.relay(), world.relay());
     link(&mut world, a, b);
@@ -407,7 +407,7 @@ fn a_relay_that_dials_itself_closes_the_link() {
 }
 
 #[test]
-fn a_third_relay_detects_a_duplicate_node_id() {
+fn relay_detects_that_two_of_its_peer_relays_share_a_node_id() {
     let mut world = World::new(14);
     let twin = |config: &mut Config| config.node = NodeId(99);
     let (a, b) = (world.add(Role::Relay, twin), world.add(Role::Relay, twin));

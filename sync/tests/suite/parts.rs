@@ -84,7 +84,7 @@ fn a_large_delta_is_sent_in_parts_and_stored_whole() {
 }
 
 #[test]
-fn later_deltas_wait_for_a_large_delta() {
+fn edits_made_during_a_large_transfer_arrive_after_it_without_a_gap() {
     let (mut world, _, [anna, ben]) = three(7);
     world.type_text(anna, "notes", &noise(200));
     for round in 0..40 {
@@ -285,7 +285,7 @@ fn large_delta_transfer_pauses_while_the_link_is_congested() {
 }
 
 #[test]
-fn a_delta_over_the_limit_is_refused_and_not_retried() {
+fn a_delta_over_the_size_limit_is_refused_and_not_retried() {
     let mut world = World::new(6);
     let relay = world.add(Role::Relay, |config| {
         small(config);

@@ -123,7 +123,7 @@ fn presence_is_visible_immediately_after_a_reopen() {
 /// Every client updates its presence constantly. Traffic must not grow quadratically with the
 /// number of clients.
 #[test]
-fn updates_are_throttled_with_many_clients() {
+fn presence_updates_are_throttled_when_a_document_has_many_clients() {
     const PEOPLE: usize = 40;
     let mut world = World::new(7);
     let relay = world.relay();
@@ -271,7 +271,7 @@ fn presence_on_two_relays_lasts_until_both_links_close() {
 }
 
 #[test]
-fn presence_for_another_node_id_is_ignored() {
+fn presence_sent_by_a_client_under_a_forged_node_id_is_ignored() {
     let (mut world, [a, _], [anna, ben]) = four();
     let link = world.link_between(anna, a).unwrap();
     let forged = driftwood_sync::Message::Presence {

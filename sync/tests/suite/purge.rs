@@ -228,7 +228,7 @@ fn latest_timestamp_wins_between_a_purge_and_a_concurrent_revocation() {
 }
 
 #[test]
-fn relay_that_missed_a_revoked_purge_restores_the_document() {
+fn document_is_restored_from_a_relay_that_was_offline_during_a_purge_and_its_revocation() {
     let mut world = parted(6);
     for lift in [false, true] {
         purge(&mut world, 0, lift);

@@ -193,7 +193,7 @@ fn an_oversized_message_closes_the_link() {
 }
 
 #[test]
-fn an_open_over_the_document_limit_is_refused() {
+fn opening_more_documents_than_the_limit_is_refused() {
     let mut relay = Relay::with(|config| config.limits.documents = 256);
     relay.say(&hello());
     for channel in 0..256 {
@@ -206,9 +206,10 @@ fn an_open_over_the_document_limit_is_refused() {
     assert_eq!(sent(&relay.open(256, "one more")).len(), 1);
 }
 
-/// If a reply that arrives after its document was closed counted, it would occupy a document slot until the link closes.
+/// The relay's reply to an `Open` message can arrive after the client has closed the document. If that reply counted as an
+/// open document, it would occupy a slot until the link closes.
 #[test]
-fn open_replies_for_closed_documents_do_not_count_towards_the_limit() {
+fn late_reply_for_a_closed_document_does_not_count_towards_the_open_document_limit() {
     let config = Config::new(Role::Client, NodeId(2));
     let mut client = Relay {
         node: Node::new(config),

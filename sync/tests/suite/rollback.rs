@@ -431,8 +431,8 @@ fn forged_changes_are_refused_when_there_was_no_rollback() {
     }
 }
 
-/// The forged change reuses the dot of a stored change, so the relay accepts the delta for the forger's own new change.
-/// A client that is still downloading the document must not receive the forged content.
+/// The forger's delta holds a new change of its own, and a forged change that reuses the dot of a stored change. The relay
+/// accepts the delta, but a client that is still downloading the document must not receive the forged content.
 #[test]
 fn forged_copy_of_a_stored_change_does_not_reach_a_downloading_client() {
     let mut team = Team::new(0, Mesh::new(0, 1));

@@ -78,7 +78,7 @@ fn only_flushed_changes_are_acknowledged() {
 }
 
 #[test]
-fn a_duplicate_is_acknowledged_again_but_not_before_it_is_flushed() {
+fn duplicate_delta_is_acknowledged_only_after_the_original_is_flushed() {
     let (deltas, versions) = two_deltas();
     let mut relay = Relay::greeted();
     relay.open(1, "a");
@@ -115,7 +115,7 @@ fn store_read_that_returns_nothing_is_retried_after_the_next_flush() {
 }
 
 #[test]
-fn finished_load_of_a_closed_document_stops_counting_towards_the_load_limit() {
+fn store_read_for_a_closed_document_frees_its_concurrency_slot_when_it_finishes() {
     let (_, versions) = two_deltas();
     let mut relay = Relay::greeted();
     let opened = Input::Open {
@@ -187,7 +187,7 @@ fn a_client_that_changes_its_replica_id_gets_acks_for_the_new_id() {
     later(&mut relay);
     relay.say(&open(&versions[1], 7));
 
-    // The client's change as replica 7 reaches the relay through another client.
+    // Another client forwards the change that the first client made under its new replica ID, 7.
     let (link, kind) = (LinkId(2), LinkKind::Down);
     relay.input(Input::Connected { link, kind });
     let Message::Hello(mut other) = hello() else {
@@ -212,7 +212,7 @@ fn a_client_that_changes_its_replica_id_gets_acks_for_the_new_id() {
 }
 
 #[test]
-fn ack_from_a_tab_for_a_closed_document_does_not_suppress_a_later_saved_event() {
+fn saved_event_is_emitted_even_if_a_tab_acked_the_document_while_it_was_closed() {
     let mut node = Node::new(Config::new(Role::Client, NodeId(3)));
     let mut input = |input| -> Vec<Output> {
         let outputs = node.handle(Time::from_millis(5_000), input);

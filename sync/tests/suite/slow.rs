@@ -66,7 +66,8 @@ fn large_documents_upload_one_at_a_time_across_reconnects() {
         let all = documents.iter();
         saved.push(all.filter(|it| is_saved(&world, anna, it)).count());
     }
-    // Skip the count of saved documents after the first connection. It varies with which document's `Open` is answered first.
+    // Ignore `saved[0]`, the number of documents saved during the first connection. It depends on which document's `Open`
+    // message is answered first.
     assert_eq!(saved[1..], [2, 3, 4]);
 }
 
@@ -186,7 +187,7 @@ fn a_half_open_link_does_not_block_an_upload() {
 }
 
 #[test]
-fn a_partial_delta_does_not_expire_while_a_shorter_one_is_sent() {
+fn large_upload_does_not_expire_while_a_smaller_upload_overtakes_it() {
     let (mut world, anna) = offline_with(
         |it| it.limits.assembly_time = Duration::from_secs(10),
         &["a"],

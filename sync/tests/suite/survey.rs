@@ -194,14 +194,14 @@ fn check_search(documents: usize, differ: usize, bytes_max: usize) {
 
 #[cfg(not(target_arch = "wasm32"))]
 #[test]
-fn finds_100_differences_among_100_000_documents_in_10_kb() {
+fn finds_100_differences_among_100_000_documents_with_10_kb_of_traffic() {
     check_search(100_000, 100, 10_000);
 }
 
 #[cfg(not(target_arch = "wasm32"))]
 #[test]
 #[ignore = "takes a gigabyte and minutes when it is not optimised"]
-fn finds_1000_differences_among_a_million_documents_in_60_kb() {
+fn finds_1000_differences_among_a_million_documents_with_60_kb_of_traffic() {
     check_search(1_000_000, 1_000, 60_000);
 }
 
@@ -255,12 +255,12 @@ fn a_reconnect_lists_only_changed_documents() {
     pair.hold(1, &document(19), 20);
     pair.hold(0, &document(19), 20);
     pair.meet();
-    // Document 0 has differed from the start, and these relays have no deltas to repair it.
+    // Document 0 has differed from the start. It still differs, because these test relays hold only versions and no deltas.
     let both: BTreeSet<_> = [0, 17, 18].map(document).into();
     assert_eq!(&pair.opened[0] | &pair.opened[1], both);
     assert!(pair.is_replicated(0, &document(19), 20));
     assert!(pair.is_replicated(1, &document(19), 20));
-    // Documents 17 and 18 are listed once. Documents 19 and 0 may be listed by both sides.
+    // Documents 17 and 18 each appear in one relay's change feed. Documents 19 and 0 may appear in both feeds.
     assert!(pair.listed <= 6, "{} were listed", pair.listed);
     assert_eq!(pair.bytes.get(&0x12), None, "no symbols");
 

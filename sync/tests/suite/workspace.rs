@@ -171,7 +171,7 @@ fn concurrent_deletions_by_two_users_converge_and_can_be_undone() {
 }
 
 #[test]
-fn a_reader_cannot_delete() {
+fn read_only_user_cannot_delete_a_document() {
     let mut world = shared_note("bob read notes/", Keep::All);
     assert!(world.hosts[BOB]
         .node

@@ -229,7 +229,7 @@ impl World {
         host.docs[&name(document)].version().get(host.replica)
     }
 
-    /// Returns the client's highest sequence number that `host` knows to be saved at `level`.
+    /// Returns the highest sequence number of `client`'s own changes that `host` considers saved at the durability `level`.
     pub(crate) fn saved(&self, client: usize, host: usize, document: &str, level: Level) -> u64 {
         let own = self.hosts[client].replica;
         self.hosts[host].node.saved(&name(document), level).get(own)

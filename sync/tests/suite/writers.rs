@@ -76,7 +76,7 @@ fn relay_for(version_max: u64) -> Relay {
 }
 
 #[test]
-fn a_keystroke_takes_ten_bytes_in_each_direction() {
+fn a_keystroke_takes_ten_bytes_to_upload_and_ten_to_forward() {
     let mut world = World::new(1);
     let relay = world.relay();
     let [anna, ben] = [(); 2].map(|()| world.client(&[relay], "notes"));
@@ -120,11 +120,12 @@ fn relay_restores_omitted_delta_headers_for_storage_and_older_clients() {
 }
 
 #[test]
-fn a_headerless_delta_without_a_predecessor_is_requested_again() {
+fn delta_is_requested_again_if_its_omitted_header_cannot_be_restored() {
     let (mut relay, mut anna) = (relay_for(2), Typist::new(5));
     let steps = [(); 3].map(|()| anna.keystroke());
     relay.say(&signed(&steps[0]));
-    // The second keystroke reaches the relay on another link, so the writer's link has no header to restore the third from.
+    // The second keystroke reaches the relay on another link. The relay therefore cannot restore the omitted header of the
+    // third keystroke, which arrives on the writer's link.
     tell(&mut relay, READER, &signed(&steps[1]));
     let outputs = relay.say(&unsigned(&steps[2]));
     assert!(stored(&outputs).is_empty());

@@ -100,7 +100,7 @@ impl Args {
     }
 }
 
-/// Builds and installs what is needed, and measures.
+/// Builds the relay, installs the selected other servers, and runs the benchmark.
 pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     let peers: Vec<&str> = PEERS.into_iter().filter(|peer| args.wants(peer)).collect();
     let profile = if args.smoke {

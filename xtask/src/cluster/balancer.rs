@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_rotate_and_skip_a_relay_that_has_exited() {
+    fn connections_are_distributed_round_robin_and_skip_exited_relays() {
         let ports = vec![backend("a", 3), backend("b", 1)];
         let (listener, port) = listen();
         thread::spawn(move || serve(&listener, ports));

@@ -31,8 +31,8 @@ impl Database {
             format!("postgres://driftwood:{password}@127.0.0.1:{port}/postgres?sslmode=disable");
         let mut server = folder.command("postgres");
         server.args(["-D", "data", "-h", "127.0.0.1", "-k", "", "-p", &port]);
-        // Log only fatal errors and LOG messages, which this setting ranks above WARNING and ERROR. The relays report
-        // the errors of their own statements.
+        // Log only fatal errors and LOG messages (PostgreSQL ranks LOG above ERROR here). The relays already report the
+        // errors of their own SQL statements.
         server.args(["-c", "log_min_messages=fatal"]);
         // Detect readiness from the status line in `postmaster.pid`, as `pg_ctl` does. A connection attempt during
         // start-up would log a fatal error.

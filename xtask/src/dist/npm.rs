@@ -22,7 +22,8 @@ pub(super) fn pack_client(workspace: &Workspace, out: &Path) -> Result<()> {
     pack(workspace, &folder, out)
 }
 
-/// Packs `driftwood-relay` and its platform packages. The launcher depends only on packages that are packed with it.
+/// Packs the npm package `driftwood-relay`, a launcher, and one package with the relay binary for each platform in `all`.
+/// The launcher lists only those platforms as optional dependencies.
 pub(super) fn pack_relay(workspace: &Workspace, all: &[Binaries], out: &Path) -> Result<()> {
     let source = workspace.path("packaging/relay");
     let mut manifest = read_manifest(&source)?;

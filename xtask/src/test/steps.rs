@@ -514,10 +514,10 @@ fn types(workspace: &Workspace) -> Result<()> {
 
 fn wasm_tests(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &WASM);
-    // The engine's default features have no effect, but with them this step and `wasm32` share one build of the engine.
+    // Enable the engine's default features only so that this step shares one build of the engine with the `wasm32` step.
     test.args(["--features", "driftwood-crdt/default"])
         .env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
-        // Seconds until a silent page counts as hung. The default is too short for a busy machine.
+        // The timeout, in seconds, for a test page that prints nothing. The default is too short for a busy machine.
         .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
     process::run(&mut test)
 }

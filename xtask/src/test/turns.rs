@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_in_an_earlier_run_skips_its_dependents() {
+    fn step_is_skipped_if_its_dependency_failed_in_an_earlier_run() {
         static STEPS: [Step; 3] = [
             step("a", &["bad"], true),
             step("b", &["a"], false),

@@ -47,7 +47,7 @@ pub(super) struct Cluster {
     /// Store requests that failed from the relay's point of view, but that the store may still execute.
     pub(super) delayed: Vec<Exchange>,
     pub(super) commits: Vec<Commit>,
-    /// The events that the simulation only records, each with the index of the relay that emitted it.
+    /// The emitted events that the simulation does not act on, kept for assertions. Each has the index of its relay.
     pub(super) events: Vec<(usize, Event)>,
     /// Whether tasks fail, and broadcasts are lost and repeated, at random.
     pub(super) is_faulty: bool,

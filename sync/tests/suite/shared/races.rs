@@ -68,7 +68,7 @@ fn user_who_loses_a_race_for_a_replica_id_gets_no_ack() {
 }
 
 #[test]
-fn rejected_delta_does_not_conflict_with_the_stored_delta_of_the_same_dot() {
+fn reupload_of_a_stored_delta_is_accepted_after_a_rival_delta_with_its_dot_was_rejected() {
     let mut cluster = Cluster::new(0, true);
     cluster.omits_deltas = true;
     let reader = cluster.join(1);
