@@ -88,10 +88,7 @@ impl World {
                         }
                     }
                     Err(error) => {
-                        assert!(
-                            doc.canonical() == before,
-                            "a rejected operation changed the document: {error}"
-                        );
+                        assert!(doc.canonical() == before, "a failed edit wrote: {error}");
                     }
                 }
             }
@@ -104,17 +101,11 @@ impl World {
                     Ok(_) => {}
                     Err(MergeError::MissingAnchors { .. }) => {
                         assert!(self.reclaimed, "nothing was dropped");
-                        assert!(
-                            doc.canonical() == before,
-                            "a rejected operation changed the document"
-                        );
+                        assert!(doc.canonical() == before, "a failed merge wrote");
                     }
                     Err(error) => {
                         assert!(!doc.version().includes(delta.from()), "{error}");
-                        assert!(
-                            doc.canonical() == before,
-                            "a rejected operation changed the document"
-                        );
+                        assert!(doc.canonical() == before, "a failed merge wrote");
                     }
                 }
             }
