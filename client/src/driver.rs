@@ -54,6 +54,7 @@ mod client;
 
 use std::sync::Arc;
 
+use driftwood_client_core::{self as core, Command};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 pub use driftwood_net::connection::Transport;
 pub use driftwood_net::dialer::{DialError, LinkState};
@@ -111,6 +112,22 @@ pub trait Host {
 
     /// Called before control returns to the program. The host can close files here.
     fn rest(&mut self) {}
+
+    /// Receives the commands that concern neither a connection nor the log. Only a [`Repo`](crate::Repo) needs them all.
+    #[doc(hidden)]
+    fn command(&mut self, command: Command) {
+        let Command::Notify(notice) = command else { return };
+        let notice = match notice {
+            core::Notice::Saved { document, level, version } => Notice::Saved { document, level, version },
+            core::Notice::Presence { document, peer, state } => Notice::Presence { document, peer, state },
+            core::Notice::Synced { document, link } => Notice::Synced { document, link },
+            core::Notice::Forked { document, replica } => Notice::Forked { document, replica },
+            core::Notice::Problem { document, link, error, .. } => Notice::Problem { document, link, error },
+            core::Notice::Event(event) => return self.event(event),
+            _ => return,
+        };
+        self.notice(notice);
+    }
 }
 
 /// A rejected merge.

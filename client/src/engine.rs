@@ -1,10 +1,12 @@
-//! The state machine behind a repo. It runs on the worker thread, in turns.
+//! Connects the client core to a data folder and a relay. It runs on the worker thread, in turns.
 //!
-//! A turn merges the writes of other processes, flushes all new deltas with one fsync, handles the protocol's
-//! notifications and publishes the results. The data folder is unlocked between turns.
+//! A turn merges the writes of other processes, flushes all new deltas with one fsync, executes the core's
+//! commands and publishes the results. The data folder is unlocked between turns.
 
 mod cache;
-mod scheduler;
+mod commands;
+mod documents;
+mod queries;
 mod uplink;
 pub(crate) mod worker;
 mod workspaces;
@@ -12,24 +14,24 @@ mod workspaces;
 use std::mem::take;
 use std::sync::Arc;
 
+use driftwood_client_core::identity::Identity;
+use driftwood_client_core::{Goal, LocalCopy};
 use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_net::clock::now;
 use driftwood_net::connection::TokenSource;
 use driftwood_net::random;
 use driftwood_net::tls::Trust;
-use driftwood_sync::{
-    Config, DocumentName, ErrorCode, Input, Keep, Level, Node, NodeId, ProtocolError, Reporter,
-    Right, Role, WorkspaceEntry,
-};
+use driftwood_sync::{Config, DocumentName, FetchedDocument, Input, Keep, Level, NodeId, Role};
 
-use self::cache::{Cache, External, Report};
-use self::scheduler::{Scheduler, Tracked};
+use self::cache::{Cache, External};
+use self::documents::{Documents, Tracked};
 use self::uplink::Uplink;
 use self::workspaces::Workspaces;
-use crate::driver::{Client, Notice};
+use crate::driver::Client;
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers};
 use crate::replica::SharedReplica;
-use crate::status::{Connection, Status, WorkspaceStatus};
+use crate::status::Connection;
 use crate::storage::{Lease, Storage};
 
 #[derive(Clone, Default)]
@@ -45,9 +47,11 @@ pub(crate) struct Settings {
 
 pub(crate) struct Engine {
     client: Client<Cache>,
-    scheduler: Scheduler,
+    documents: Documents,
     uplink: Uplink,
     pub(crate) workspaces: Workspaces,
+    /// The replica ID of all documents. The pool detects a copied folder, so no relay has to confirm it.
+    identity: Identity,
     /// `None` if the replica ID does not come from the folder's pool.
     lease: Option<Lease>,
     selective: bool,
@@ -77,7 +81,8 @@ impl Engine {
         }
         Ok(Self {
             client,
-            scheduler: Scheduler::new(replica),
+            documents: Documents::default(),
+            identity: Identity::trusted(replica),
             uplink,
             workspaces: Workspaces::default(),
             lease,
@@ -101,22 +106,34 @@ impl Engine {
         self.uplink.set_token(&mut self.client, token);
     }
 
+    /// Keeps a document in sync in the background.
     pub(crate) fn track(&mut self, name: &DocumentName, level: Level) {
-        self.scheduler.track(&mut self.client, name, level);
+        self.with_copy(name, |core, copy| core.follow(name, level, copy));
+    }
+
+    /// Passes the stored copy of a document to the core. One that cannot be read counts as empty, and fails.
+    fn with_copy(&mut self, name: &DocumentName, method: impl FnOnce(&mut driftwood_client_core::Core, &LocalCopy)) {
+        self.tracked(name);
+        let copy = self.client.host_mut().entry(name).map(|entry| entry.copy());
+        self.client.update(|core| method(core, copy.as_ref().unwrap_or(&LocalCopy::default())));
+        if let Err(error) = copy {
+            self.fail(name.clone(), error);
+        }
     }
 
     pub(crate) fn tracked(&mut self, name: &DocumentName) -> &mut Tracked {
-        self.scheduler.documents.entry(name.clone()).or_default()
+        self.documents.all.entry(name.clone()).or_default()
     }
 
     /// Registers a handle. The caller must release it, even after an error.
     pub(crate) fn acquire(&mut self, name: &DocumentName) -> Result<SharedReplica> {
-        self.tracked(name).handles += 1;
+        self.documents.touch(name);
+        self.client.update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
         // Under the folder's lock, nothing can change between the refresh and the load.
         self.client.host_mut().disk.open()?;
         self.refresh()?;
         let replica = self.client.host_mut().replica(name)?;
-        self.scheduler.open(&mut self.client, name)?;
+        self.open(name)?;
         self.assign_replica_id(name);
         if !self.selective || self.workspaces.contains(name) {
             self.track(name, Level::Relay);
@@ -125,13 +142,17 @@ impl Engine {
     }
 
     pub(crate) fn release(&mut self, name: &DocumentName) {
-        let Some(tracked) = self.scheduler.touch(name) else {
-            return;
-        };
-        tracked.handles -= 1;
-        if tracked.handles == 0 {
+        self.client.update(|core| core.release(name));
+        if !self.client.core().is_held(name) {
             self.set_presence(name, None);
         }
+    }
+
+    /// Opens a document in the core, or updates its durable version and replica ID there.
+    fn open(&mut self, name: &DocumentName) -> Result<()> {
+        let copy = self.client.host_mut().entry(name)?.copy();
+        self.client.update(|core| core.open(name, &copy, Some(self.identity.current())));
+        Ok(())
     }
 
     pub(crate) fn acquire_workspace(&mut self, prefix: &Arc<str>, keep: Keep) -> Result<()> {
@@ -152,21 +173,13 @@ impl Engine {
 
     /// Passes a document's local commits to the protocol.
     pub(crate) fn collect_commits(&mut self, name: &DocumentName) {
-        let (Some(replica), Some(tracked)) = (self.loaded(name), self.scheduler.touch(name)) else {
+        let Some(replica) = self.loaded(name) else {
             return;
         };
         let mut replica = replica.lock();
         let deltas = take(&mut replica.outbox);
-        tracked.unreported.append(&mut replica.changes);
+        self.documents.touch(name).unreported.append(&mut replica.changes);
         drop(replica);
-        if deltas.is_empty() {
-            return;
-        }
-        // The edit may have made room, so the relay decides again.
-        tracked
-            .status
-            .error
-            .take_if(|error| error.is_over_capacity());
         for delta in deltas {
             self.client.handle(Input::Local {
                 document: name.clone(),
@@ -177,153 +190,6 @@ impl Engine {
 
     fn loaded(&self, name: &DocumentName) -> Option<SharedReplica> {
         self.client.host().entries.get(name)?.replica.clone()
-    }
-
-    pub(crate) fn status(&self) -> Status {
-        let node = self.client.node();
-        let documents = self.scheduler.documents.iter().map(|(name, tracked)| {
-            let mut status = tracked.status.clone();
-            let transfers = [node.receiving(name), node.sending(name)];
-            status.partial_bytes = transfers.iter().flatten().map(|(bytes, _)| bytes).sum();
-            (name.clone(), status)
-        });
-        Status {
-            connection: self.uplink.state.clone(),
-            documents: documents.collect(),
-        }
-    }
-
-    pub(crate) fn is_saved(
-        &self,
-        name: &DocumentName,
-        level: Level,
-        version: &VersionVector,
-    ) -> Result<bool> {
-        let is_saved = |level| self.client.node().unsaved(name, level, version).is_empty();
-        if !is_saved(Level::Local) {
-            return self.check_storage().map(|()| false);
-        }
-        if is_saved(level) {
-            return Ok(true);
-        }
-        self.uplink.check()?;
-        if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
-            return Err(Error::Protocol(error));
-        }
-        let tracked = self.scheduler.documents.get(name).ok_or(Error::Closed)?;
-        tracked.status.error.clone().map_or(Ok(false), Err)
-    }
-
-    pub(crate) fn is_downloaded(&self, name: &DocumentName) -> Result<bool> {
-        self.uplink.check()?;
-        let status = &self
-            .scheduler
-            .documents
-            .get(name)
-            .ok_or(Error::Closed)?
-            .status;
-        match &status.error {
-            Some(error) if !status.synced && !error.is_over_capacity() => Err(error.clone()),
-            _ => Ok(status.synced && self.is_online()),
-        }
-    }
-
-    /// Returns whether all documents under a prefix have settled, and then the first error among them.
-    pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
-        self.check_storage()?;
-        self.uplink.check()?;
-        let mut failed = 0;
-        for open in self
-            .workspaces
-            .open
-            .keys()
-            .filter(|it| it.starts_with(prefix))
-        {
-            let status = self.node().workspace_status(open).unwrap_or_default();
-            if let Some(error) = status.error {
-                return Err(Error::Protocol(error));
-            }
-            // A failed download shows below, as the error of its document.
-            failed += status.failed;
-            if !status.listed || status.pending > 0 {
-                return Ok(false);
-            }
-        }
-        let documents = self.scheduler.documents.iter();
-        let mut documents = documents
-            .filter(|(name, _)| name.as_str().starts_with(prefix))
-            .map(|(_, it)| it);
-        if !self.is_online() || !documents.clone().all(Tracked::is_settled) {
-            return Ok(false);
-        }
-        // A purged document can never sync again, so it must not fail every later call.
-        let error = documents.find_map(|it| {
-            it.status
-                .error
-                .clone()
-                .filter(|error| error.code() != Some(ErrorCode::Purged))
-        });
-        error.map_or(Ok(failed == 0), Err)
-    }
-
-    pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
-        let (listing, synced) = (
-            self.node().workspace_status(prefix)?,
-            self.is_synced(prefix),
-        );
-        let documents = self.scheduler.documents.iter();
-        Some(WorkspaceStatus {
-            documents: listing.documents,
-            stored: listing.stored,
-            bytes: listing.bytes,
-            stored_bytes: listing.stored_bytes,
-            pending: listing.pending + listing.failed,
-            unsent: documents
-                .filter(|(name, it)| it.status.unsent > 0 && name.as_str().starts_with(prefix))
-                .count(),
-            synced: matches!(synced, Ok(true)),
-            error: synced.err(),
-        })
-    }
-
-    /// A deletion applies to one version, so it waits for the relay's version unless the relay is unreachable.
-    pub(crate) fn is_ready_to_delete(&self, prefix: &str, name: &DocumentName) -> Result<bool> {
-        if (self.is_online() || self.uplink.state == Connection::Connecting)
-            && !self.is_downloaded(name)?
-        {
-            return Ok(false);
-        }
-        if self
-            .node()
-            .version(name)
-            .is_none_or(VersionVector::is_empty)
-        {
-            return Err(Error::NotFound(name.clone()));
-        }
-        let was_read_only = self
-            .node()
-            .workspace_entry(prefix, name)
-            .is_some_and(WorkspaceEntry::is_read_only);
-        if self
-            .node()
-            .access(name)
-            .map_or(was_read_only, |right| right < Right::Write)
-        {
-            return Err(Error::Protocol(ProtocolError {
-                code: ErrorCode::Forbidden,
-                value: 0,
-                reporter: Reporter::Here,
-            }));
-        }
-        Ok(true)
-    }
-
-    pub(crate) fn node(&self) -> &Node {
-        self.client.node()
-    }
-
-    pub(crate) fn is_online(&self) -> bool {
-        matches!(self.uplink.state, Connection::Online(_))
     }
 
     fn check_storage(&self) -> Result<()> {
@@ -348,16 +214,15 @@ impl Engine {
                 self.on_report(report);
                 self.report_connection();
             }
-            self.workspaces
-                .store_fetched(&mut self.client, &mut self.scheduler, &mut self.events);
-            self.scheduler.publish(&mut self.client, &mut self.events);
-            self.workspaces
-                .publish(&mut self.client, &mut self.scheduler);
-            self.scheduler.fill_window(&mut self.client);
-            if self.client.host().reports.is_empty() && self.scheduler.touched.is_empty() {
+            self.store_fetched();
+            self.documents.unload(&mut self.client);
+            let has_more = self.client.update(|core| core.advance(now()));
+            if !has_more && self.client.host().reports.is_empty() {
                 break;
             }
         }
+        self.documents.publish(&mut self.client, &mut self.events);
+        self.workspaces.publish(&mut self.client);
         let failure = self.check_storage().err();
         let message = failure.as_ref().map(Error::to_string);
         if let Some(error) = failure.filter(|_| message != self.reported_failure) {
@@ -376,7 +241,7 @@ impl Engine {
         let _ = self.client.host_mut().write_back();
         self.workspaces
             .store_listings(&self.client, &mut self.events);
-        self.scheduler.evict(&mut self.client);
+        self.documents.evict(&mut self.client);
     }
 
     /// Picks up the documents that other processes created, edited or removed.
@@ -387,21 +252,21 @@ impl Engine {
         }
         let stored = disk.open()?.documents()?;
         disk.seen = Some(disk.storage.revision());
-        for name in self.scheduler.documents.keys().cloned().collect::<Vec<_>>() {
+        for name in self.documents.all.keys().cloned().collect::<Vec<_>>() {
             match self.client.host_mut().refresh(&name) {
                 Ok(External::Unchanged) => {}
                 Ok(External::Edited) => {
-                    if self.client.node().version(&name).is_some() {
-                        self.scheduler.open(&mut self.client, &name)?;
+                    if self.client.core().progress(&name).is_some() {
+                        self.open(&name)?;
                     }
-                    self.scheduler.enqueue(&mut self.client, &name);
+                    self.with_copy(&name, |core, copy| core.copy_changed(&name, copy));
                     self.events.send(&Event::Stored(name));
                 }
-                Ok(External::Removed) => {
-                    self.scheduler.park(&mut self.client, &name);
-                    workspaces::set_stored(&mut self.client, &name, &VersionVector::new());
-                    self.scheduler.enqueue(&mut self.client, &name);
-                }
+                Ok(External::Removed) => self.with_copy(&name, |core, copy| {
+                    core.close(&name);
+                    core.set_stored(&name, &VersionVector::new());
+                    core.copy_changed(&name, copy);
+                }),
                 Err(error) => self.fail(name, error),
             }
         }
@@ -410,7 +275,7 @@ impl Engine {
         }
         for document in stored {
             if !self.selective || self.workspaces.contains(&document.name) {
-                workspaces::set_stored(&mut self.client, &document.name, &document.version);
+                self.client.update(|core| core.set_stored(&document.name, &document.version));
                 self.track(&document.name, Level::Relay);
             }
         }
@@ -424,154 +289,38 @@ impl Engine {
         self.reported_connection = self.uplink.state.clone();
         self.events
             .send(&Event::Connection(self.uplink.state.clone()));
-        self.scheduler.touch_all();
-        if self.is_online() {
-            for tracked in self.scheduler.documents.values_mut() {
-                tracked
-                    .status
-                    .error
-                    .take_if(|error| matches!(error, Error::Protocol(_)));
+        let is_online = self.is_online();
+        self.client.update(|core| {
+            core.set_reachable(is_online);
+            if is_online {
+                core.retry_all();
             }
-            self.scheduler.on_connected(&mut self.client);
-        }
+        });
     }
 
-    fn on_report(&mut self, report: Report) {
-        match report {
-            Report::Failed(name, error) => self.fail(name, error),
-            Report::Notice(notice) => self.on_notice(notice),
-            Report::Event(driftwood_sync::Event::NearLimit {
-                document,
-                code,
-                used,
-                limit,
-            }) => {
-                if self.tracked(&document).warned.insert(code) {
-                    self.events.send(&Event::NearLimit {
-                        document,
-                        code,
-                        used,
-                        limit,
-                    });
-                }
-            }
-            Report::Event(driftwood_sync::Event::Fetched { documents }) => {
-                self.workspaces.fetched.extend(documents);
-            }
-            Report::Event(driftwood_sync::Event::Refresh { document }) => {
-                self.workspaces
-                    .refresh(&mut self.client, &mut self.scheduler, document);
-            }
-            Report::Event(driftwood_sync::Event::Workspace { prefix }) => {
-                if self
-                    .node()
-                    .workspace_status(&prefix)
-                    .is_some_and(|it| it.listed)
-                {
-                    self.uplink.on_accepted();
-                }
-            }
-            Report::Event(_) => {}
-        }
-    }
-
-    fn on_notice(&mut self, notice: Notice) {
-        match notice {
-            Notice::Link { url, state } => self.uplink.on_link(self.client.host_mut(), url, state),
-            Notice::Saved {
-                document,
-                level: Level::Local,
-                ..
-            } => {
-                self.scheduler.touch(&document);
-                self.events.send(&Event::Stored(document));
-            }
-            Notice::Saved { document, .. } | Notice::Synced { document, .. } => {
-                self.uplink.on_accepted();
-                let node = self.client.node();
-                let is_uploaded =
-                    |version| node.unsaved(&document, Level::Relay, version).is_empty();
-                let has_recovered = node.is_synced(&document)
-                    && !node.is_refused(&document)
-                    && node.version(&document).is_some_and(is_uploaded);
-                if let Some(tracked) = self.scheduler.touch(&document).filter(|_| has_recovered) {
-                    tracked.status.error = None;
-                }
-            }
-            Notice::Presence {
-                document,
-                peer,
-                state,
-            } => {
-                let peers = &mut self.tracked(&document).peers;
-                match &state {
-                    Some(state) => peers.insert(peer, Arc::clone(state)),
-                    None => peers.remove(&peer),
-                };
-                self.events.send(&Event::Presence {
-                    document,
-                    peer,
-                    state,
-                });
-            }
-            Notice::Forked { document, replica } => {
-                if replica == self.scheduler.replica {
-                    self.change_replica_id(Some(document));
-                }
-            }
-            Notice::Problem {
-                document, error, ..
-            } => self.on_problem(document, error),
-        }
-    }
-
-    fn on_problem(&mut self, document: Option<DocumentName>, error: ProtocolError) {
-        match (error.code, document) {
-            (ErrorCode::Unauthenticated | ErrorCode::UnsupportedVersion, _) => {
-                self.uplink.on_refused(&mut self.client, error);
-            }
-            // Another user wrote under this ID before.
-            (ErrorCode::ForgedReplica, _) => self.change_replica_id(None),
-            (ErrorCode::LimitDocuments, Some(name)) => {
-                let max = error.value as usize;
-                if self.scheduler.capacity.replace(max).is_none() {
-                    self.scheduler.touch_all();
-                }
-                // Parking cannot make room if handles alone exceed the limit.
-                if self
-                    .scheduler
-                    .documents
-                    .values()
-                    .filter(|it| it.handles > 0)
-                    .count()
-                    > max
-                {
-                    self.fail(name, Error::Protocol(error));
-                }
-            }
-            // The protocol recovers from these by itself.
-            (ErrorCode::Gap | ErrorCode::NeedSkeleton | ErrorCode::RateLimited, _) => {}
-            // The cache reports its own failures, with their cause.
-            (ErrorCode::StorageFull | ErrorCode::StoreCorrupt, _)
-                if error.reporter == Reporter::Here => {}
-            (code, Some(name)) if code != ErrorCode::LimitPresence => {
-                self.fail(name, Error::Protocol(error));
-            }
-            (_, document) => self.events.send(&Event::Error {
-                document,
-                error: Error::Protocol(error),
-            }),
-        }
-    }
-
-    fn fail(&mut self, name: DocumentName, error: Error) {
-        let previous = self.tracked(&name).status.error.as_ref().map(Error::code);
-        self.scheduler.fail(&name, error.clone());
-        if previous != Some(error.code()) {
-            self.events.send(&Event::Error {
-                document: Some(name),
-                error,
+    fn store_fetched(&mut self) {
+        for FetchedDocument { name, version, .. } in workspaces::store_fetched(&mut self.client) {
+            self.with_copy(&name, |core, copy| {
+                core.set_stored(&name, &version);
+                core.follow(&name, Level::Relay, copy);
+                core.copy_changed(&name, copy);
+                core.fetch_done(&name, true);
             });
+            self.events.send(&Event::Stored(name));
+        }
+    }
+
+    /// Records that a document's copy cannot be read or written.
+    fn fail(&mut self, name: DocumentName, error: Error) {
+        self.client.update(|core| core.fail(&name));
+        self.report_fault(name, error);
+    }
+
+    /// Reports why a document cannot sync, unless the app knows already.
+    fn report_fault(&mut self, name: DocumentName, error: Error) {
+        let previous = self.documents.touch(&name).status.error.replace(error.clone());
+        if previous.as_ref().map(Error::code) != Some(error.code()) {
+            self.events.send(&Event::Error { document: Some(name), error });
         }
     }
 
@@ -585,22 +334,20 @@ impl Engine {
                 error,
             }),
         }
-        // A random ID is safe without the pool.
-        let replica = self
-            .lease
-            .as_ref()
-            .map_or_else(|| ReplicaId::new(random()), Lease::replica);
-        self.scheduler.replica = replica;
+        match &self.lease {
+            Some(lease) => self.identity.use_lease(lease.replica()),
+            None => self.identity.use_private(&|| ReplicaId::new(random())),
+        }
         // The last holder of the ID may have stored changes that the loaded documents lack.
         self.refresh_failure = self.refresh().err();
         for name in self.client.node().documents().cloned().collect::<Vec<_>>() {
             self.assign_replica_id(&name);
-            if let Err(error) = self.scheduler.open(&mut self.client, &name) {
+            if let Err(error) = self.open(&name) {
                 self.fail(name, error);
             }
         }
         self.events.send(&Event::ReplicaChanged {
-            replica: self.scheduler.replica,
+            replica: self.identity.current(),
             forked,
         });
     }
@@ -608,7 +355,7 @@ impl Engine {
     fn assign_replica_id(&mut self, name: &DocumentName) {
         if let Some(replica) = self.loaded(name) {
             let mut replica = replica.lock();
-            let uncommitted = replica.doc.set_replica(self.scheduler.replica);
+            let uncommitted = replica.doc.set_replica(self.identity.current());
             replica.queue(&uncommitted);
         }
         self.collect_commits(name);
@@ -616,7 +363,7 @@ impl Engine {
 
     /// Refuses further edits, and stores the earlier ones.
     fn finish(&mut self) -> Result<()> {
-        for name in self.scheduler.documents.keys().cloned().collect::<Vec<_>>() {
+        for name in self.documents.all.keys().cloned().collect::<Vec<_>>() {
             if let Some(replica) = self.loaded(&name) {
                 replica.lock().closed = true;
                 self.collect_commits(&name);

@@ -30,7 +30,6 @@ use std::time::SystemTime;
 pub use driftwood_store::{make_folder, StoreError, Stored};
 
 pub use self::replica_pool::Lease;
-pub(crate) use self::sync_state::Acknowledged;
 pub use self::transaction::Transaction;
 use crate::error::{Error, Result};
 

@@ -15,9 +15,10 @@ use std::{fs, panic, thread};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["driftwood", "driftwood-relay"];
-const CRATES: [&str; 7] = [
+const CRATES: [&str; 8] = [
     "driftwood-crdt",
     "driftwood-sync",
+    "driftwood-client-core",
     "driftwood-net",
     "driftwood-store",
     "driftwood-client",

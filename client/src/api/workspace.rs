@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_client_core::{Action, Deletion};
 use driftwood_net::clock::now;
 use driftwood_sync::{deletion, DocumentName, DocumentState, Keep, Level};
 
@@ -91,7 +91,7 @@ impl Workspace {
     /// # Errors
     /// If the document is read-only, or is neither stored nor available from the relay.
     pub async fn delete(&self, name: impl AsRef<str>) -> Result<()> {
-        mark(&self.open_writable(name).await?, deletion::delete).await
+        mark(&self.open_for(name, Action::Delete).await?, Action::Delete).await
     }
 
     /// Clears a document's content and then [deletes](Self::delete) it. A concurrent edit survives on its own.
@@ -99,7 +99,7 @@ impl Workspace {
     /// # Errors
     /// As for [`delete`](Self::delete).
     pub async fn discard(&self, name: impl AsRef<str>) -> Result<()> {
-        let document = self.open_writable(name).await?;
+        let document = self.open_for(name, Action::Delete).await?;
         document.commit_with(|doc| {
             // Clearing a copy makes a failure harmless, and merging the result reports the changes.
             let (mut copy, now_ms) = (doc.clone(), now().as_millis());
@@ -108,7 +108,7 @@ impl Workspace {
             let changes = doc.merge(&delta)?;
             Ok(Some((delta, changes)))
         })?;
-        mark(&document, deletion::delete).await
+        mark(&document, Action::Delete).await
     }
 
     /// Undoes a deletion.
@@ -116,15 +116,17 @@ impl Workspace {
     /// # Errors
     /// As for [`delete`](Self::delete).
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
-        mark(&self.open_writable(name).await?, deletion::restore).await
+        mark(&self.open_for(name, Action::Restore).await?, Action::Restore).await
     }
 
-    async fn open_writable(&self, name: impl AsRef<str>) -> Result<Document> {
+    /// Opens a document, and waits until an action can be applied to it.
+    async fn open_for(&self, name: impl AsRef<str>, action: Action) -> Result<Document> {
         let document = self.open(name).await?;
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
+        let deletion = document.read(|doc| Deletion::new(name.clone(), action, doc.version()));
         self.0
             .worker
-            .wait_until(move |engine| engine.is_ready_to_delete(&prefix, &name))
+            .wait_until(move |engine| engine.is_ready(&prefix, &name, &deletion))
             .await?;
         Ok(document)
     }
@@ -168,9 +170,9 @@ impl Workspace {
 }
 
 /// Applies a deletion or restoration marker to the document's current version.
-async fn mark(document: &Document, marker: fn(&VersionVector) -> Option<Delta>) -> Result<()> {
+async fn mark(document: &Document, action: Action) -> Result<()> {
     document.commit_with(|doc| {
-        let Some(delta) = marker(doc.version()) else {
+        let Some(delta) = action.marker(doc.version()) else {
             return Ok(None);
         };
         let changes = doc.merge(&delta)?;

@@ -1,14 +1,15 @@
-//! Carries out the protocol node's outputs on the connections and the host.
+//! Executes the client core's commands on the connections and the host.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_client_core::{Command, Core, MergeRefusal, Settings};
 use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{Close, Event, Links, Outboxes, TokenSource};
 use driftwood_net::dialer::{keep_connected, Address, DialOptions, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node, Output, Time};
+use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep_until, timeout, Instant};
@@ -29,7 +30,7 @@ const DONE: Close = Close {
 
 /// A node with its links, driven by the task that owns it.
 pub struct Client<H> {
-    node: Node,
+    core: Core,
     host: H,
     links: Links,
     outboxes: Outboxes,
@@ -64,7 +65,7 @@ impl<H: Host> Client<H> {
         let (links, events) = Links::new(config.limits.clone());
         let (report, states) = mpsc::unbounded_channel();
         Self {
-            node: Node::new(config),
+            core: Core::new(config, Settings::NATIVE),
             host,
             links,
             outboxes: Outboxes::default(),
@@ -153,30 +154,20 @@ impl<H: Host> Client<H> {
     }
 
     fn react(&mut self, input: Input) {
-        self.call(|node, now| node.handle(now, input).collect());
+        self.update(|core| core.handle(input));
     }
 
-    /// Calls a method of the node, and carries out its outputs and all that follow from them.
-    pub(crate) fn call(&mut self, method: impl FnOnce(&mut Node, Time) -> Vec<Output>) {
-        let mut outputs = method(&mut self.node, driftwood_net::clock::now());
-        let mut inputs = VecDeque::new();
-        loop {
-            self.node.events().for_each(|event| self.host.event(event));
-            for output in outputs {
-                self.carry_out(output, &mut inputs);
-            }
-            let Some(input) = inputs.pop_front() else {
-                return;
-            };
-            outputs = self
-                .node
-                .handle(driftwood_net::clock::now(), input)
-                .collect();
+    /// Calls a method of the core, and executes all commands that follow.
+    pub(crate) fn update<R>(&mut self, method: impl FnOnce(&mut Core) -> R) -> R {
+        let result = method(&mut self.core);
+        while let Some(command) = self.core.poll(driftwood_net::clock::now()) {
+            self.execute(command);
         }
+        result
     }
 
-    pub(crate) fn node_mut(&mut self) -> &mut Node {
-        &mut self.node
+    pub(crate) fn core(&self) -> &Core {
+        &self.core
     }
 
     /// Flushes appended deltas, or else handles the next network or timer event. This method is cancel safe.
@@ -191,7 +182,7 @@ impl<H: Host> Client<H> {
             return;
         }
         let deadline = self
-            .node
+            .core
             .next_deadline()
             .map(|at| Instant::now() + (at - driftwood_net::clock::now()));
         let retry_at = self.retry_at;
@@ -225,7 +216,7 @@ impl<H: Host> Client<H> {
 
     /// Returns the protocol state, including versions and acknowledgements.
     pub fn node(&self) -> &Node {
-        &self.node
+        self.core.node()
     }
 
     /// Sends the queued messages for up to three seconds, closes all connections and returns the host.
@@ -279,27 +270,26 @@ impl<H: Host> Client<H> {
     }
 
     pub(crate) fn flush(&mut self) {
-        for input in self.flushed() {
-            self.react(input);
-        }
+        self.flush_host();
+        self.update(|_| ());
     }
 
-    /// Flushes the host, and returns the resulting inputs for the node.
-    fn flushed(&mut self) -> Vec<Input> {
+    /// Flushes the host, and reports the result to the core.
+    fn flush_host(&mut self) {
         if self.unflushed.is_empty() {
-            return Vec::new();
+            return;
         }
         match self.host.flush() {
-            Ok(()) => std::mem::take(&mut self.unflushed)
-                .into_iter()
-                .map(|(document, version)| Input::Flushed { document, version })
-                .collect(),
+            Ok(()) => {
+                for (document, version) in std::mem::take(&mut self.unflushed) {
+                    self.core.stored(&document, &version);
+                }
+            }
             Err(code) => {
                 self.retry_later();
-                let documents = self.unflushed.keys().cloned();
-                documents
-                    .map(|document| Input::StoreFailed { document, code })
-                    .collect()
+                for document in self.unflushed.keys().cloned() {
+                    self.core.handle(Input::StoreFailed { document, code });
+                }
             }
         }
     }
@@ -329,138 +319,45 @@ impl<H: Host> Client<H> {
         }
     }
 
-    fn append(
-        &mut self,
-        document: DocumentName,
-        delta: Arc<[u8]>,
-        to: VersionVector,
-    ) -> Option<Input> {
+    fn append(&mut self, document: DocumentName, delta: Arc<[u8]>, to: VersionVector) {
         if self.unstored.is_empty() {
-            match self.host.append(&document, &delta, &to) {
-                Ok(()) => {
-                    self.unflushed.entry(document).or_default().merge(&to);
-                    return None;
-                }
-                Err(code) => {
-                    self.retry_later();
-                    self.unstored.push_back(Unstored {
-                        document: document.clone(),
-                        delta,
-                        to,
-                    });
-                    return Some(Input::StoreFailed { document, code });
-                }
-            }
+            let Err(code) = self.host.append(&document, &delta, &to) else {
+                return self.unflushed.entry(document).or_default().merge(&to);
+            };
+            self.retry_later();
+            self.core.handle(Input::StoreFailed { document: document.clone(), code });
         }
-        self.unstored.push_back(Unstored {
-            document,
-            delta,
-            to,
-        });
-        None
+        self.unstored.push_back(Unstored { document, delta, to });
     }
 
-    /// Carries out one output, and queues the resulting inputs.
-    fn carry_out(&mut self, output: Output, inputs: &mut VecDeque<Input>) {
-        match output {
-            Output::Send {
-                link,
-                channel,
-                frame,
-            } => inputs.extend(self.outboxes.send(link, channel, frame)),
-            Output::Store {
-                document,
-                delta,
-                from: _,
-                to,
-                origin,
-            } => {
-                let merged =
-                    origin.map_or(Ok(()), |origin| self.host.merge(&document, &delta, origin));
-                inputs.extend(match merged {
-                    Ok(()) => self.append(document, delta, to),
-                    Err(Refusal {
-                        code,
-                        version,
-                        anchors,
-                    }) => Some(Input::Refused {
-                        document,
-                        link: origin,
-                        code,
-                        version,
-                        anchors,
-                    }),
-                });
+    fn execute(&mut self, command: Command) {
+        match command {
+            Command::Send { link, channel, frame } => {
+                if let Some(input) = self.outboxes.send(link, channel, frame) {
+                    self.core.handle(input);
+                }
             }
-            Output::Load {
-                link,
-                document,
-                since,
-                anchors,
-            } => {
-                // Nothing leaves this device before it is safe here.
-                inputs.extend(self.flushed());
+            Command::Disconnect { link, code, reason } => self.outboxes.close(link, code, reason),
+            Command::Merge { document, delta, link } => {
+                if let Err(Refusal { code, version, anchors }) = self.host.merge(&document, &delta, link) {
+                    self.core.refuse(MergeRefusal { code, anchors }, Some(version));
+                }
+            }
+            Command::Store { document, delta, to, .. } => self.append(document, delta, to),
+            Command::Export { document, link, since, anchors } => {
+                // A host loads only durable changes, so the answer need not wait for any version.
+                self.flush_host();
                 let deltas = if self.unflushed.is_empty() {
                     self.host.load(&document, &since, &anchors)
                 } else {
                     Ok(Vec::new())
                 };
-                inputs.extend(deltas.as_ref().err().map(|&code| Input::StoreFailed {
-                    document: document.clone(),
-                    code,
-                }));
-                let deltas = deltas.unwrap_or_default();
-                inputs.push_back(Input::Loaded {
-                    link,
-                    document,
-                    deltas,
-                });
+                if let Err(code) = deltas {
+                    self.core.handle(Input::StoreFailed { document: document.clone(), code });
+                }
+                self.core.exported(&document, link, VersionVector::new(), deltas.unwrap_or_default());
             }
-            Output::Disconnect { link, code, reason } => self.outboxes.close(link, code, reason),
-            // Only relays authenticate and purge.
-            Output::Login { .. }
-            | Output::Bind { .. }
-            | Output::Mark { .. }
-            | Output::Purge { .. } => {}
-            Output::Saved {
-                document,
-                level,
-                version,
-            } => {
-                self.host.notice(Notice::Saved {
-                    document,
-                    level,
-                    version,
-                });
-            }
-            Output::Presence {
-                document,
-                peer,
-                state,
-            } => {
-                self.host.notice(Notice::Presence {
-                    document,
-                    peer,
-                    state,
-                });
-            }
-            Output::Synced { document, link } => {
-                self.host.notice(Notice::Synced { document, link });
-            }
-            Output::Forked { document, replica } => {
-                self.host.notice(Notice::Forked { document, replica });
-            }
-            Output::Problem {
-                document,
-                link,
-                error,
-            } => {
-                self.host.notice(Notice::Problem {
-                    document,
-                    link,
-                    error,
-                });
-            }
+            command => self.host.command(command),
         }
     }
 }

@@ -7,15 +7,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_crdt::limits::Limit;
-use driftwood_crdt::{Delta, Doc, Dot, MergeError, VersionVector};
+use driftwood_client_core::{self as core, Acks, Command, LocalCopy, MergeRefusal};
+use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Level, LinkId};
 
-use crate::driver::{Host, Notice, Refusal};
+use crate::driver::{Host, LinkState, Notice, Refusal};
 use crate::error::{Error, Result};
 use crate::event::{authors, Change, Origin};
 use crate::replica::SharedReplica;
-use crate::storage::{Acknowledged, Revision, Storage, Transaction};
+use crate::storage::{Revision, Storage, Transaction};
 
 /// A longer run of local commits is stored as one delta.
 const SINGLE_RECORDS_MAX: usize = 64;
@@ -67,11 +67,9 @@ pub(super) struct Entry {
     has_remote: bool,
     /// Whether collected tombstones were requested, and the answer is not stored yet.
     restores_tombstones: bool,
-    pub(super) acknowledged: Acknowledged,
+    pub(super) acknowledged: Acks,
     /// Whether a purge has invalidated the stored acknowledgements.
     purged: bool,
-    /// The changes that came from the relay.
-    pub(super) downloaded: VersionVector,
     pub(super) received: u64,
     pub(super) sent: u64,
 }
@@ -79,6 +77,11 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn is_flushed(&self) -> bool {
         self.pending.is_empty()
+    }
+
+    /// Describes the durable copy.
+    pub(super) fn copy(&self) -> LocalCopy {
+        LocalCopy { version: self.stored.clone(), acks: self.acknowledged.clone(), is_volatile: false }
     }
 
     /// Appends the pending deltas. A retry after a failure stores nothing twice.
@@ -116,8 +119,8 @@ pub(super) enum External {
 
 /// A message from the cache to the engine.
 pub(super) enum Report {
-    Notice(Notice),
-    Event(driftwood_sync::Event),
+    Command(Command),
+    Link(String, LinkState),
     Failed(DocumentName, Error),
 }
 
@@ -293,16 +296,6 @@ fn storage_code(error: &Error) -> ErrorCode {
     error.code().unwrap_or(ErrorCode::StorageFull)
 }
 
-fn merge_code(error: &MergeError) -> ErrorCode {
-    match (error, error.exceeded()) {
-        (MergeError::Gap { .. }, _) => ErrorCode::Gap,
-        (MergeError::DotConflict { .. }, _) => ErrorCode::DotConflict,
-        (_, Some(Limit::Replicas)) => ErrorCode::LimitReplicas,
-        (_, Some(Limit::Siblings)) => ErrorCode::LimitSiblings,
-        _ => ErrorCode::LimitDelta,
-    }
-}
-
 impl Host for Cache {
     fn merge(&mut self, name: &DocumentName, delta: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
         let replica = self.replica(name).map_err(|error| self.failed(name, error));
@@ -316,19 +309,13 @@ impl Host for Cache {
         let delta = Delta::decode(delta).map_err(|_| refusal(ErrorCode::BadFrame))?;
         let mut replica = replica.lock();
         let authors = authors(replica.doc.version(), delta.to());
-        let changes = replica.doc.merge(&delta).map_err(|error| match error {
-            MergeError::MissingAnchors { anchors } => {
-                entry.restores_tombstones = true;
-                Refusal {
-                    anchors,
-                    ..refusal(ErrorCode::NeedSkeleton)
-                }
-            }
-            error => refusal(merge_code(&error)),
+        let changes = replica.doc.merge(&delta).map_err(|error| {
+            let MergeRefusal { code, anchors } = error.into();
+            entry.restores_tombstones |= code == ErrorCode::NeedSkeleton;
+            Refusal { anchors, ..refusal(code) }
         })?;
         entry.has_remote = true;
         entry.received += delta.to().ahead_of(&entry.version);
-        entry.downloaded.merge(delta.to());
         if !authors.is_empty() {
             replica.changes.push(Change {
                 document: name.clone(),
@@ -368,33 +355,27 @@ impl Host for Cache {
     }
 
     fn notice(&mut self, notice: Notice) {
-        match &notice {
-            Notice::Saved {
-                document,
-                level,
-                version,
-            } if *level > Level::Local => {
+        if let Notice::Link { url, state } = notice {
+            self.reports.push(Report::Link(url, state));
+        }
+    }
+
+    fn command(&mut self, command: Command) {
+        match &command {
+            Command::Notify(core::Notice::Saved { document, level, version }) if *level > Level::Local => {
                 if let Some(entry) = self.entries.get_mut(document) {
                     entry.acknowledged.add(*level, version);
                     self.dirty.insert(document.clone());
                 }
             }
-            Notice::Problem {
-                document: Some(document),
-                error,
-                ..
-            } if error.code == ErrorCode::Purged => {
+            Command::Notify(core::Notice::Problem { document: Some(document), error, .. }) if error.code == ErrorCode::Purged => {
                 if let Some(entry) = self.entries.get_mut(document) {
-                    (entry.acknowledged, entry.purged) = (Acknowledged::default(), true);
+                    (entry.acknowledged, entry.purged) = (Acks::default(), true);
                     self.dirty.insert(document.clone());
                 }
             }
             _ => {}
         }
-        self.reports.push(Report::Notice(notice));
-    }
-
-    fn event(&mut self, event: driftwood_sync::Event) {
-        self.reports.push(Report::Event(event));
+        self.reports.push(Report::Command(command));
     }
 }

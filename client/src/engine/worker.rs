@@ -14,8 +14,6 @@ use crate::error::{Error, Result};
 
 /// How often to check for writes by other processes, and to store acknowledgements.
 const TICK_PERIOD: Duration = Duration::from_millis(200);
-/// How often parked documents are synced again.
-const ROTATION_PERIOD: Duration = Duration::from_secs(30);
 /// A busy engine pauses this long once per tick, so that processes which poll for the folder's lock can get it.
 const FAIRNESS_PAUSE: Duration = Duration::from_millis(10);
 
@@ -111,7 +109,7 @@ impl Drop for Worker {
 
 async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>) {
     let mut waiters: Vec<Waiter> = Vec::new();
-    let (mut ticked, mut rotated) = (Instant::now(), Instant::now());
+    let mut ticked = Instant::now();
     let mut batch = Vec::new();
     let reply = 'running: loop {
         tokio::select! {
@@ -130,10 +128,6 @@ async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>)
         let is_tick = ticked.elapsed() >= TICK_PERIOD;
         if is_tick {
             engine.tick();
-        }
-        if rotated.elapsed() >= ROTATION_PERIOD && engine.is_online() {
-            engine.scheduler.rotate(&mut engine.client);
-            rotated = Instant::now();
         }
         let has_locked = engine.turn();
         waiters.retain_mut(|waiter| !waiter(&engine));

@@ -1,4 +1,4 @@
-//! Runs the download jobs of open workspaces and stores their listings. The protocol node decides what to download.
+//! Stores the listings and the downloaded documents of open workspaces.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -8,7 +8,6 @@ use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{DocumentName, FetchedDocument, Keep, Level, LinkId, WorkspaceEntry};
 
 use super::cache::Cache;
-use super::scheduler::Scheduler;
 use crate::driver::{Client, Host as _};
 use crate::error::Result;
 use crate::event::{Event, Subscribers, WorkspaceChange};
@@ -25,10 +24,6 @@ pub(crate) struct OpenWorkspace {
 #[derive(Default)]
 pub(crate) struct Workspaces {
     pub(crate) open: BTreeMap<Arc<str>, OpenWorkspace>,
-    /// Documents that arrived whole, and are not stored yet.
-    pub(super) fetched: Vec<FetchedDocument>,
-    /// One name per running job.
-    jobs: Vec<DocumentName>,
 }
 
 impl Workspaces {
@@ -69,10 +64,7 @@ impl Workspaces {
         }
         // The next refresh tracks the stored documents, which uploads their unsent changes.
         disk.seen = None;
-        client.call(|node, now| {
-            node.open_workspace(now, prefix, keep, entries.into_values().collect())
-                .collect()
-        });
+        client.update(|core| core.open_workspace(prefix, keep, true, entries.into_values().collect()));
         Ok(())
     }
 
@@ -89,7 +81,7 @@ impl Workspaces {
         if workspace.handles == 0 {
             self.store_listings(client, events);
             self.open.remove(prefix);
-            client.call(|node, now| node.close_workspace(now, prefix).collect());
+            client.update(|core| core.close_workspace(prefix));
         }
     }
 
@@ -99,61 +91,10 @@ impl Workspaces {
             .any(|prefix| name.as_str().starts_with(&**prefix))
     }
 
-    /// Starts a job that syncs one document through the ordinary exchange.
-    pub(super) fn refresh(
-        &mut self,
-        client: &mut Client<Cache>,
-        scheduler: &mut Scheduler,
-        name: DocumentName,
-    ) {
-        scheduler.exchange(client, &name);
-        self.jobs.push(name);
-    }
-
-    /// Stores the fetched documents with one fsync. A document that fails here gets an ordinary exchange.
-    pub(super) fn store_fetched(
-        &mut self,
-        client: &mut Client<Cache>,
-        scheduler: &mut Scheduler,
-        events: &mut Subscribers<Event>,
-    ) {
-        let mut merged = Vec::new();
-        for document in take(&mut self.fetched) {
-            if client.node().version(&document.name).is_none()
-                && merge(client.host_mut(), &document).is_some()
-            {
-                merged.push(document);
-            } else {
-                self.refresh(client, scheduler, document.name);
-            }
-        }
-        let is_stored = !merged.is_empty() && client.host_mut().write_back().is_ok();
-        for FetchedDocument { name, version, .. } in merged {
-            if is_stored {
-                set_stored(client, &name, &version);
-                scheduler.track(client, &name, Level::Relay);
-                scheduler.touch(&name);
-                client.call(|node, now| node.workspace_job_done(now, &name, true).collect());
-                events.send(&Event::Stored(name));
-            } else {
-                self.refresh(client, scheduler, name);
-            }
-        }
-    }
-
-    /// Completes finished jobs, and reports the changes of each listing.
-    pub(super) fn publish(&mut self, client: &mut Client<Cache>, scheduler: &mut Scheduler) {
-        self.jobs.retain(|name| {
-            let status = &scheduler.documents[name].status;
-            let is_done = status.is_settled(Level::Local);
-            if is_done {
-                client
-                    .call(|node, now| node.workspace_job_done(now, name, status.synced).collect());
-            }
-            !is_done
-        });
+    /// Reports the changes of each listing.
+    pub(super) fn publish(&mut self, client: &mut Client<Cache>) {
         for (prefix, workspace) in &mut self.open {
-            for change in client.node_mut().take_workspace_changes(prefix) {
+            for change in client.update(|core| core.take_workspace_changes(prefix)) {
                 workspace.dirty = true;
                 if let Some(kind) = change.kind {
                     workspace.subscribers.send(&WorkspaceChange {
@@ -163,14 +104,6 @@ impl Workspaces {
                 }
             }
         }
-        let is_served = |prefix: &&Arc<str>| {
-            client
-                .node()
-                .workspace_status(prefix)
-                .is_some_and(|it| it.error.is_none())
-        };
-        let served = self.open.keys().filter(is_served).cloned().collect();
-        scheduler.set_subscribed(client, served);
     }
 
     pub(super) fn store_listings(
@@ -192,11 +125,21 @@ impl Workspaces {
     }
 }
 
-/// Tells the node the durable version of a document that it does not have open.
-pub(super) fn set_stored(client: &mut Client<Cache>, name: &DocumentName, version: &VersionVector) {
-    if client.node().version(name).is_none() {
-        client.call(|node, now| node.workspace_stored(now, name, version).collect());
+/// Stores the fetched documents with one fsync, and returns them. A document that fails here gets an ordinary exchange.
+pub(super) fn store_fetched(client: &mut Client<Cache>) -> Vec<FetchedDocument> {
+    let mut merged = Vec::new();
+    while let Some(document) = client.update(|core| core.take_fetched("")) {
+        match merge(client.host_mut(), &document) {
+            Some(()) => merged.push(document),
+            None => client.update(|core| core.refresh(document.name)),
+        }
     }
+    if !merged.is_empty() && client.host_mut().write_back().is_err() {
+        for document in take(&mut merged) {
+            client.update(|core| core.refresh(document.name));
+        }
+    }
+    merged
 }
 
 /// Adds a fetched document to the cache, unless a local copy has appeared meanwhile.

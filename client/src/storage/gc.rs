@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_crdt::Delta;
+use driftwood_client_core::gc::{self, Peers, Scan};
+use driftwood_client_core::Settings;
+use driftwood_crdt::{Delta, VersionVector};
 use driftwood_store::{make_folder, Store as _};
 use driftwood_sync::{DocumentName, PurgeId};
 use fs4::fs_std::FileExt;
@@ -17,11 +19,6 @@ use fs4::fs_std::FileExt;
 use super::{replica_pool, Storage, Transaction};
 use crate::error::{Error, Result};
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-/// How long a tombstone must have been unreferenced.
-const GRACE_MS: u64 = 7 * DAY_MS;
-/// Smaller documents are not worth a scan.
-const DOCUMENT_BYTES_MIN: u64 = 4 << 10;
 /// No further scan starts after this time. The next collection continues.
 const TIME_BUDGET: Duration = Duration::from_millis(250);
 const AGES_FOLDER: &str = "tombstones";
@@ -91,16 +88,14 @@ impl Storage {
         }
         let started = Instant::now();
         for document in store.documents()? {
-            if document.damaged || document.bytes < DOCUMENT_BYTES_MIN {
+            if document.damaged || document.bytes < gc::STORED_BYTES_MIN as u64 {
                 continue;
             }
             // Collection discards the individual deltas, so unsent changes would need a full upload.
-            if store.last_relay().is_none()
-                || store
-                    .acknowledged(&document.name)
-                    .includes(&document.version)
-            {
-                store.collect(&document.name, now_ms)?;
+            let acknowledged = store.acknowledged(&document.name);
+            let peers = store.last_relay().map_or(Peers::None, |_| Peers::Relay(&acknowledged));
+            if gc::is_safe(peers, &document.version) {
+                store.collect(&document.name, &document.version, now_ms)?;
                 if started.elapsed() > TIME_BUDGET {
                     break;
                 }
@@ -118,21 +113,22 @@ impl Storage {
 }
 
 impl Transaction {
-    fn collect(&self, name: &DocumentName, now_ms: u64) -> Result<()> {
+    fn collect(&self, name: &DocumentName, version: &VersionVector, now_ms: u64) -> Result<()> {
         // A missing or damaged file only restarts the grace period.
         let path = self.storage.ages_path(name);
         let state = fs::read(&path).unwrap_or_default();
         let (scanned_ms, ages) = state.split_first_chunk().unwrap_or((&[0; 8], &[]));
-        if now_ms.abs_diff(u64::from_le_bytes(*scanned_ms)) < DAY_MS {
+        let mut scan = Scan { scanned_ms: u64::from_le_bytes(*scanned_ms), ages: ages.to_vec(), ..Scan::default() };
+        if !scan.is_due(now_ms, version, false) {
             return Ok(());
         }
         let mut doc = self.read(name)?;
-        let _ = doc.set_tombstone_ages(ages);
-        if doc.collect_garbage(now_ms, GRACE_MS, &[]) > 0 {
+        if scan.begin(&mut doc, now_ms, false, &Settings::NATIVE) && gc::collect(&mut doc, now_ms, &[]) {
             self.storage.check(self.store.replace(name, &doc))?;
             self.storage.check(self.store.tidy())?;
         }
-        let state = [&now_ms.to_le_bytes()[..], &doc.tombstone_ages()].concat();
+        scan.finish(&mut doc, now_ms, &[]);
+        let state = [&scan.scanned_ms.to_le_bytes()[..], &scan.ages].concat();
         make_folder(&self.storage.folder.join(AGES_FOLDER))
             .and_then(|()| fs::write(&path, state))
             .map_err(Error::io("write", &path))

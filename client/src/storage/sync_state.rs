@@ -8,9 +8,10 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
+use driftwood_client_core::Acks;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_store::sync_folder;
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::DocumentName;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
@@ -37,25 +38,6 @@ struct Entry {
     changed_ms: u64,
     relay: BTreeMap<String, u64>,
     replicated: BTreeMap<String, u64>,
-}
-
-/// The versions of a document that are durable on relays.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Acknowledged {
-    /// On one relay.
-    pub(crate) relay: VersionVector,
-    /// On two relays.
-    pub(crate) replicated: VersionVector,
-}
-
-impl Acknowledged {
-    pub(crate) fn add(&mut self, level: Level, version: &VersionVector) {
-        match level {
-            Level::Local => {}
-            Level::Relay => self.relay.merge(version),
-            Level::Replicated => self.replicated.merge(version),
-        }
-    }
 }
 
 impl SyncState {
@@ -100,9 +82,9 @@ impl SyncState {
             .map(|entry| entry.changed_ms)
     }
 
-    pub(crate) fn acknowledged(&self, name: &DocumentName) -> Acknowledged {
+    pub(crate) fn acknowledged(&self, name: &DocumentName) -> Acks {
         let entry = self.documents.get(name.as_str());
-        entry.map_or_else(Acknowledged::default, |entry| Acknowledged {
+        entry.map_or_else(Acks::default, |entry| Acks {
             relay: to_version(&entry.relay),
             replicated: to_version(&entry.replicated),
         })
@@ -125,7 +107,7 @@ impl SyncState {
     }
 
     /// Merges acknowledgements. Returns whether any was new.
-    pub(crate) fn acknowledge(&mut self, name: &DocumentName, saved: &Acknowledged) -> bool {
+    pub(crate) fn acknowledge(&mut self, name: &DocumentName, saved: &Acks) -> bool {
         let known = self.acknowledged(name);
         if known.relay.includes(&saved.relay) && known.replicated.includes(&saved.replicated) {
             return false;
@@ -161,6 +143,8 @@ fn raise(entries: &mut BTreeMap<String, u64>, version: &VersionVector) {
 
 #[cfg(test)]
 mod tests {
+    use driftwood_sync::Level;
+
     use super::*;
 
     #[test]
@@ -170,7 +154,7 @@ mod tests {
         let name = DocumentName::new("trip").expect("a name");
         let mut state = SyncState::read(&path);
         let version: VersionVector = [(ReplicaId::new(7), 12)].into_iter().collect();
-        let mut saved = Acknowledged::default();
+        let mut saved = Acks::default();
         saved.add(Level::Relay, &version);
         assert!(state.acknowledge(&name, &saved));
         assert!(!state.acknowledge(&name, &saved));

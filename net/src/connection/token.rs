@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use base64::Engine as _;
+use driftwood_client_core::{renewal_delay, Settings};
 use driftwood_sync::{Input, Time, Token};
 use futures_util::future::BoxFuture;
 use tokio::time::{sleep, timeout};
@@ -13,15 +14,6 @@ use tokio::time::{sleep, timeout};
 use super::Links;
 
 const CALLBACK_TIME_MAX: Duration = Duration::from_secs(30);
-
-/// A token is renewed this long before it expires, but not before half of its remaining lifetime has passed.
-const RENEWAL_MARGIN: Duration = Duration::from_secs(60);
-
-/// The minimum time between renewals. It prevents a busy loop if the callback fails or returns a cached token.
-const RENEWAL_PAUSE_MIN: Duration = Duration::from_millis(500);
-
-/// The time between renewals if the token has already expired according to this device's clock, which may be wrong.
-const RENEWAL_PAUSE_SKEWED: Duration = Duration::from_secs(30);
 
 /// A callback that supplies access tokens.
 #[derive(Clone)]
@@ -57,17 +49,7 @@ impl TokenSource {
     /// and the next connection attempt reports the callback's error.
     pub(crate) async fn keep_fresh(&self, links: &Links, mut expires: Option<Time>) {
         while let Some(at) = expires {
-            let left = at - crate::util::clock::system();
-            let pause = left
-                .saturating_sub(RENEWAL_MARGIN)
-                .max(left / 2)
-                .max(RENEWAL_PAUSE_MIN);
-            sleep(if left.is_zero() {
-                RENEWAL_PAUSE_SKEWED
-            } else {
-                pause
-            })
-            .await;
+            sleep(renewal_delay(crate::util::clock::system(), at, &Settings::NATIVE)).await;
             match self.refresh(links).await {
                 Ok(next) => expires = next,
                 Err(error) => tracing::warn!(error, "token renewal failed; retrying"),

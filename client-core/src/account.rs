@@ -1,0 +1,60 @@
+//! Keeps the changes of different users apart on one device.
+//!
+//! Each user has their own copy of a document. A copy that was made without a login, a *guest copy*, passes to the first
+//! user who opens it. No change ever moves from one user's copy to another's.
+
+/// What becomes of an open copy when it is about to exchange changes on behalf of a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Handover {
+    /// The copy is that user's.
+    Keep,
+    /// The guest copy passes to the user. It needs new replica IDs, and all of its changes count as unsent.
+    Adopt,
+    /// The copy belongs to another user, and must be closed.
+    Close,
+}
+
+impl Handover {
+    /// Compares the owner of a copy with a user. `None` stands for a guest.
+    pub fn of(owner: Option<&str>, user: Option<&str>) -> Self {
+        match owner {
+            _ if owner == user => Self::Keep,
+            None => Self::Adopt,
+            Some(_) => Self::Close,
+        }
+    }
+}
+
+/// Where changes go, and as whom. It describes a connection, or the unsent changes of an outbox entry.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Destination {
+    /// The relays' addresses, separated by spaces.
+    pub relays: String,
+    /// The user's name, which is empty for a guest.
+    pub user: String,
+    /// A fingerprint of the token's user and grants.
+    pub grants: String,
+}
+
+impl Destination {
+    /// Returns whether the changes wait for storage rather than for a relay.
+    pub fn is_local(&self) -> bool {
+        self.relays.is_empty()
+    }
+
+    /// Returns whether the changes and a connection have a relay in common.
+    pub fn shares_relay_with(&self, connection: &Self) -> bool {
+        let is_connected = |relay| connection.relays.split(' ').any(|other| other == relay);
+        !self.is_local() && self.relays.split(' ').any(is_connected)
+    }
+
+    /// Returns whether a connection may upload the changes in the background.
+    pub fn is_for(&self, connection: &Self) -> bool {
+        (self.user.is_empty() || self.user == connection.user) && self.shares_relay_with(connection)
+    }
+
+    /// Returns whether the changes were made under a token with other grants than the connection's, which explains a refusal.
+    pub fn has_other_grants(&self, connection: &Self) -> bool {
+        !self.user.is_empty() && self.grants != connection.grants
+    }
+}

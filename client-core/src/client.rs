@@ -1,0 +1,359 @@
+//! [`Core`]: the public API, which connects the policies.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_sync::{
+    Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, Node, ProtocolError, Right, Time,
+    WorkspaceChange, WorkspaceEntry,
+};
+
+use crate::command::{Command, Notice};
+use crate::outbox::OutboxEntry;
+use crate::problem::{Impact, MergeRefusal};
+use crate::progress::{Acks, Fault, LocalCopy, Progress};
+use crate::scheduler::Scheduler;
+use crate::session::{earliest, Call, Session};
+use crate::settings::Settings;
+use crate::status::{Goal, Status};
+use crate::token::Renewal;
+use crate::workspace::{Deletion, Outcome, Readiness, Workspaces};
+
+/// A client's protocol node with the policies around it. The [crate documentation](crate) shows how a shell drives it.
+#[derive(Debug)]
+pub struct Core {
+    session: Session,
+    scheduler: Scheduler,
+    workspaces: Workspaces,
+    renewal: Renewal,
+}
+
+/// Running the core.
+impl Core {
+    /// Creates a client without documents or links.
+    pub fn new(config: Config, settings: Settings) -> Self {
+        Self {
+            session: Session::new(config, settings),
+            scheduler: Scheduler::default(),
+            workspaces: Workspaces::default(),
+            renewal: Renewal::default(),
+        }
+    }
+
+    /// Queues an input for the protocol node.
+    pub fn handle(&mut self, input: Input) {
+        match input {
+            Input::Open { document, version, own } => {
+                let copy = LocalCopy { version, ..LocalCopy::default() };
+                self.open(&document, &copy, own);
+            }
+            Input::Shut { document } => drop(self.close(&document)),
+            Input::Flushed { document, version } => self.stored(&document, &version),
+            input => self.session.input(input),
+        }
+    }
+
+    /// Returns the next command. The shell must complete or start it before it polls again.
+    pub fn poll(&mut self, now: Time) -> Option<Command> {
+        loop {
+            let mut command = self.session.poll(now)?;
+            match command {
+                Command::Notify(Notice::Event(Event::Refresh { document })) => self.workspaces.to_refresh.push(document),
+                Command::Notify(Notice::Event(Event::Fetched { documents })) => {
+                    self.workspaces.fetched.extend(documents);
+                    return Some(Command::Notify(Notice::Workspace));
+                }
+                Command::Notify(Notice::Event(Event::Workspace { .. })) => {
+                    self.workspaces.has_changed = true;
+                    return Some(Command::Notify(Notice::Workspace));
+                }
+                Command::Notify(Notice::Problem { document: Some(ref name), error, ref mut impact, .. })
+                    if *impact == Impact::Document =>
+                {
+                    *impact = self.on_fault(name, error);
+                    return Some(command);
+                }
+                command => return Some(command),
+            }
+        }
+    }
+
+    fn on_fault(&mut self, name: &DocumentName, error: ProtocolError) -> Impact {
+        let is_limit = error.code == ErrorCode::LimitDocuments;
+        if is_limit && self.scheduler.on_document_limit(&mut self.session, name, error.value as usize) {
+            return Impact::None;
+        }
+        if let Some(progress) = self.session.update(name) {
+            progress.fault = Some(Fault::Protocol(error));
+        }
+        Impact::Document
+    }
+
+    /// Makes the decisions that are cheaper for many events at once. Call it when [`Self::poll`] has returned `None`.
+    /// Returns whether to poll and advance again.
+    pub fn advance(&mut self, now: Time) -> bool {
+        let session = &mut self.session;
+        session.advance(now);
+        self.workspaces.advance(session, &mut self.scheduler);
+        self.scheduler.advance(session, now);
+        if self.renewal.advance(now, &session.settings) {
+            session.commands.push_back(Command::RenewToken);
+        }
+        session.has_work()
+    }
+
+    /// Returns when the shell must next pass [`Input::Tick`], poll and advance.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let policies = earliest(self.scheduler.next_deadline(), self.renewal.due);
+        earliest(self.session.next_deadline(), policies)
+    }
+
+    /// Returns the protocol state. It does not reflect the inputs that are still queued.
+    pub fn node(&self) -> &Node {
+        &self.session.node
+    }
+
+    /// Asks for [`Command::RenewToken`] in time before a token expires. `None` cancels the renewal.
+    pub fn renew_token_before(&mut self, expires: Option<Time>) {
+        self.renewal.schedule(expires);
+    }
+}
+
+/// Open documents.
+impl Core {
+    /// Starts syncing a document. If it is open already, this adds a copy whose content the shell has merged into it.
+    pub fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
+        self.session.open(name, copy, own);
+        self.scheduler.opened(name);
+    }
+
+    /// Stops syncing a document, and returns its last progress.
+    pub fn close(&mut self, name: &DocumentName) -> Option<Progress> {
+        let status = self.session.status(name);
+        let progress = self.session.close(name);
+        self.scheduler.closed(&mut self.session, name, status?);
+        progress
+    }
+
+    /// Declares the replica ID under which an open document is written from now on.
+    pub fn set_replica(&mut self, name: &DocumentName, own: ReplicaId) {
+        self.session.announce(name, Some(own));
+    }
+
+    /// Answers [`Command::Merge`] with a failure. `version` is the document's, if the shell tracks it itself.
+    pub fn refuse(&mut self, refusal: MergeRefusal, version: Option<VersionVector>) {
+        self.session.refuse(refusal, version);
+    }
+
+    /// Reports that the changes up to `version` are durable on this device, and that the document contains them.
+    pub fn stored(&mut self, name: &DocumentName, version: &VersionVector) {
+        self.session.stored(name, version);
+    }
+
+    /// Reports the new version of a document that exists only in memory, in place of [`Input::Local`]. This saves encoding
+    /// deltas while there is no link. Peers that connect later request the changes.
+    pub fn applied(&mut self, name: &DocumentName, version: &VersionVector) {
+        self.session.applied(name, version);
+    }
+
+    /// Answers [`Command::Export`]. The deltas are sent once `version` is durable.
+    pub fn exported(&mut self, name: &DocumentName, link: LinkId, version: VersionVector, deltas: Vec<Arc<[u8]>>) {
+        self.session.exported(name, link, version, deltas);
+    }
+
+    /// Passes on a change that a sibling tab has not stored yet; see [`Node::receive_early`].
+    pub fn receive_early(&mut self, link: LinkId, name: &DocumentName, delta: Arc<[u8]>) {
+        self.session.call(Call::ReceiveEarly(link, name.clone(), delta));
+    }
+
+    /// Forwards the changes of sibling tabs at once, instead of waiting for those tabs to upload them.
+    pub fn release_deferred(&mut self, name: &DocumentName) {
+        self.session.release_deferred(name);
+    }
+
+    /// Sets whether changes are sent without being stored. That is safe only while no later session can use a replica ID
+    /// under which this client holds unstored changes.
+    pub fn set_bypasses_storage(&mut self, bypasses: bool) {
+        self.session.set_bypasses_storage(bypasses);
+    }
+
+    /// Returns whether a document's changes are sent without being stored.
+    pub fn sends_unstored(&self, name: &DocumentName) -> bool {
+        self.session.sends_unstored(name)
+    }
+
+    /// Records that the changes up to `version` need uploading. Returns `false` if a relay has them, or there is no relay.
+    pub fn mark_unsent(&mut self, name: &DocumentName, version: &VersionVector) -> bool {
+        self.session.mark_unsent(name, version)
+    }
+
+    /// Makes all changes of an open document count as unsent again.
+    pub fn forget_acks(&mut self, name: &DocumentName) {
+        if let Some(progress) = self.session.update(name) {
+            progress.acks = Acks::default();
+            progress.to_upload.clone_from(&progress.queued);
+        }
+    }
+
+    /// Reports that the shell cannot read or write its copy of a document, which may be open or closed.
+    pub fn fail(&mut self, name: &DocumentName) {
+        match self.session.update(name) {
+            Some(progress) => progress.fault = Some(Fault::Storage),
+            None => self.scheduler.load_failed(&mut self.session, name),
+        }
+    }
+
+    /// Returns the progress of an open document.
+    pub fn progress(&self, name: &DocumentName) -> Option<&Progress> {
+        self.session.progress(name)
+    }
+
+    /// Returns the status of a document that is open or syncs in the background.
+    pub fn status(&self, name: &DocumentName) -> Option<Status> {
+        self.session.status(name).or_else(|| self.scheduler.status(name))
+    }
+}
+
+/// Background sync.
+impl Core {
+    /// Keeps a document open until [`Self::release`], and after that until it has reached `goal`. The shell opens it.
+    pub fn acquire(&mut self, name: &DocumentName, goal: Goal) {
+        self.scheduler.acquire(&mut self.session, name, goal);
+    }
+
+    /// Undoes one [`Self::acquire`].
+    pub fn release(&mut self, name: &DocumentName) {
+        self.scheduler.release(&mut self.session, name);
+    }
+
+    /// Keeps a document in sync from now on, with all changes confirmed at `level`.
+    pub fn follow(&mut self, name: &DocumentName, level: Level, copy: &LocalCopy) {
+        self.scheduler.follow(&mut self.session, name, level, copy);
+    }
+
+    /// Reports that another process has changed or removed the copy of a closed document.
+    pub fn copy_changed(&mut self, name: &DocumentName, copy: &LocalCopy) {
+        self.scheduler.copy_changed(&mut self.session, name, copy);
+    }
+
+    /// Sets whether a relay is connected. Closed documents are opened only while one is.
+    pub fn set_reachable(&mut self, is_reachable: bool) {
+        self.scheduler.set_reachable(&mut self.session, is_reachable);
+    }
+
+    /// Gives every closed document another turn, also those that a relay has refused. Call it for each new connection and token.
+    pub fn retry_all(&mut self) {
+        self.scheduler.retry_all(&mut self.session);
+    }
+
+    /// Reads the outbox soon, instead of at the next period.
+    pub fn upload(&mut self) {
+        self.scheduler.outbox.request_round();
+    }
+
+    /// Answers [`Command::ReadOutbox`].
+    pub fn outbox_read(&mut self, entries: Vec<OutboxEntry>) {
+        self.scheduler.outbox_read(&mut self.session, entries);
+    }
+
+    /// Updates the outbox for [`Self::outcome`] and [`Self::unsent`], without starting uploads. Another tab may be doing those.
+    pub fn outbox_observed(&mut self, entries: Vec<OutboxEntry>) {
+        let is_open = |name: &DocumentName| self.session.progress(name).is_some();
+        self.scheduler.outbox.replace(entries, &is_open);
+    }
+
+    /// Forgets the status of the closed documents that are neither held nor followed, and have settled.
+    pub fn evict(&mut self) {
+        self.scheduler.evict(&self.session);
+    }
+
+    /// Returns whether a document is held or syncs in the background.
+    pub fn is_tracked(&self, name: &DocumentName) -> bool {
+        self.scheduler.status(name).is_some()
+    }
+
+    /// Returns whether a document has been acquired and not released.
+    pub fn is_held(&self, name: &DocumentName) -> bool {
+        self.scheduler.is_held(name)
+    }
+
+    /// Returns whether the last [`Command::Unload`] for a document still applies.
+    pub fn is_unloading(&self, name: &DocumentName) -> bool {
+        self.scheduler.is_unloading(name)
+    }
+
+    /// Returns whether uploads or downloads remain that will end by themselves.
+    pub fn has_background_work(&self) -> bool {
+        self.scheduler.has_background_work()
+    }
+
+    /// Returns the state of the documents under a prefix, and of the workspace with exactly this prefix. O(documents).
+    pub fn outcome(&self, prefix: &str) -> Outcome {
+        match Outcome::of_listing(&self.session, prefix) {
+            listing @ (Outcome::Pending | Outcome::Refused(_)) => listing,
+            listing => listing.and(Outcome::of_documents(&self.session, &self.scheduler, prefix)),
+        }
+    }
+
+    /// Returns the documents under a prefix that have unsent changes. O(documents).
+    pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
+        let statuses = self.scheduler.statuses(&self.session, prefix);
+        let tracked = statuses.filter(|(.., status)| status.unsent > 0).map(|(name, ..)| name);
+        let closed = self.scheduler.outbox.closed.keys().filter(|name| name.as_str().starts_with(prefix));
+        tracked.chain(closed).cloned().collect()
+    }
+}
+
+/// Workspaces.
+impl Core {
+    /// Subscribes to the documents under a prefix; see [`Node::open_workspace`]. A later call changes `keep` and `is_leading`.
+    /// Of several tabs that share a database, only the leading one updates the local copies.
+    pub fn open_workspace(&mut self, prefix: &str, keep: Keep, is_leading: bool, entries: Vec<WorkspaceEntry>) {
+        self.workspaces.open(&mut self.session, prefix, keep, is_leading, entries);
+    }
+
+    /// Ends a subscription and its downloads.
+    pub fn close_workspace(&mut self, prefix: &str) {
+        self.workspaces.close(&mut self.session, &mut self.scheduler, prefix);
+    }
+
+    /// Takes a downloaded document under a prefix that has no local copy. The shell stores it and calls [`Self::set_stored`]
+    /// and [`Self::fetch_done`], or else calls [`Self::refresh`].
+    pub fn take_fetched(&mut self, prefix: &str) -> Option<FetchedDocument> {
+        self.workspaces.take_fetched(&self.session, prefix)
+    }
+
+    /// Reports whether a document from [`Self::take_fetched`] was stored. If not, it is downloaded again later.
+    pub fn fetch_done(&mut self, name: &DocumentName, is_stored: bool) {
+        self.session.call(Call::JobDone(name.clone(), is_stored));
+    }
+
+    /// Downloads a document from [`Self::take_fetched`] again, by opening it.
+    pub fn refresh(&mut self, name: DocumentName) {
+        self.workspaces.to_refresh.push(name);
+    }
+
+    /// Tells the workspaces the stored version of a document, which is empty if there is no copy. An open document is ignored.
+    pub fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
+        if self.session.progress(name).is_none() {
+            self.session.call(Call::WorkspaceStored(name.clone(), version.clone()));
+        }
+    }
+
+    /// See [`Node::take_workspace_changes`].
+    pub fn take_workspace_changes(&mut self, prefix: &str) -> Vec<WorkspaceChange> {
+        self.session.node.take_workspace_changes(prefix)
+    }
+
+    /// Returns whether a deletion or restoration can be applied. `may_connect` is whether a relay is connected or being dialled.
+    pub fn readiness(&self, deletion: &Deletion, may_connect: bool) -> Readiness {
+        deletion.readiness(&self.session, may_connect)
+    }
+
+    /// Returns whether the user may not change a document, according to the connected relay or else the last listing.
+    pub fn is_read_only(&self, prefix: &str, name: &DocumentName) -> bool {
+        let node = self.node();
+        let was_read_only = node.workspace_entry(prefix, name).is_some_and(WorkspaceEntry::is_read_only);
+        node.access(name).map_or(was_read_only, |right| right < Right::Write)
+    }
+}

@@ -1,0 +1,147 @@
+//! The commands that a shell executes.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+use driftwood_sync::{
+    Channel, DocumentName, ErrorCode, Event, Frame, Level, LinkId, PeerId, ProtocolError,
+};
+
+use crate::problem::Impact;
+use crate::status::Goal;
+
+/// An action for the shell, from [`Core::poll`](crate::Core::poll).
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// Send a message; see [`driftwood_sync::Output::Send`].
+    Send {
+        /// The recipient.
+        link: LinkId,
+        /// The stream, on a transport that has several.
+        channel: Option<Channel>,
+        /// The encoded message.
+        frame: Frame,
+    },
+    /// Close a link after sending its queued messages.
+    Disconnect {
+        /// The link.
+        link: LinkId,
+        /// The WebSocket close code.
+        code: u16,
+        /// The error, whose name is the close reason.
+        reason: ErrorCode,
+    },
+    /// Merge a peer's delta into the document. If that fails, call [`Core::refuse`](crate::Core::refuse) before the next poll.
+    /// Otherwise a [`Command::Store`] follows.
+    Merge {
+        /// The document.
+        document: DocumentName,
+        /// The encoded delta.
+        delta: Arc<[u8]>,
+        /// The link that delivered it.
+        link: LinkId,
+    },
+    /// Append a delta to the document's log, and call [`Core::stored`](crate::Core::stored) once it is durable.
+    Store {
+        /// The document.
+        document: DocumentName,
+        /// The encoded delta.
+        delta: Arc<[u8]>,
+        /// The version that the delta depends on.
+        from: VersionVector,
+        /// The version entries that the delta raises.
+        to: VersionVector,
+        /// Whether the delta needs uploading. A shell with a stored outbox adds an entry in the same transaction.
+        is_unsent: bool,
+    },
+    /// Encode the changes that a peer lacks, and pass them to [`Core::exported`](crate::Core::exported).
+    Export {
+        /// The document.
+        document: DocumentName,
+        /// The link to the peer.
+        link: LinkId,
+        /// The peer's version.
+        since: VersionVector,
+        /// Garbage-collected elements that the peer needs; see `Doc::delta_with_anchors`.
+        anchors: Vec<Dot>,
+    },
+    /// Read which documents have unsent changes, and pass them to [`Core::outbox_read`](crate::Core::outbox_read).
+    ReadOutbox,
+    /// Read a closed document, and call [`Core::open`](crate::Core::open) or [`Core::fail`](crate::Core::fail).
+    Load {
+        /// The document.
+        document: DocumentName,
+        /// Why it is needed.
+        goal: Goal,
+    },
+    /// Finish storing a document, and then [`Core::close`](crate::Core::close) it if it still
+    /// [`is_unloading`](crate::Core::is_unloading).
+    Unload {
+        /// The document.
+        document: DocumentName,
+        /// Why it was open.
+        goal: Goal,
+    },
+    /// Ask the app for a new token, and then call [`Core::renew_token_before`](crate::Core::renew_token_before) again.
+    RenewToken,
+    /// Tell the app, if it is interested.
+    Notify(Notice),
+}
+
+/// A notification that needs no answer.
+#[derive(Clone, Debug)]
+pub enum Notice {
+    /// More changes became durable.
+    Saved {
+        /// The document.
+        document: DocumentName,
+        /// The durability level.
+        level: Level,
+        /// The version entries that were raised.
+        version: VersionVector,
+    },
+    /// A peer updated its presence.
+    Presence {
+        /// The document.
+        document: DocumentName,
+        /// The peer.
+        peer: PeerId,
+        /// The new state, or `None` if the peer left.
+        state: Option<Arc<[u8]>>,
+    },
+    /// The document has all changes that the peer held when it opened the document.
+    Synced {
+        /// The document.
+        document: DocumentName,
+        /// The link to the peer.
+        link: LinkId,
+    },
+    /// Another writer has used this replica ID, so it must be retired.
+    Forked {
+        /// The document.
+        document: DocumentName,
+        /// The ID.
+        replica: ReplicaId,
+    },
+    /// A protocol error occurred.
+    Problem {
+        /// The affected document, if any.
+        document: Option<DocumentName>,
+        /// The affected link, if any.
+        link: Option<LinkId>,
+        /// The error.
+        error: ProtocolError,
+        /// What follows from the error.
+        impact: Impact,
+    },
+    /// The [`Core::status`](crate::Core::status) of a document with the goal [`Goal::Confirm`] may have changed.
+    Status(DocumentName),
+    /// A relay refused the changes of a closed document.
+    UploadFailed(DocumentName, ProtocolError),
+    /// A document of a workspace could not be downloaded. It is tried again later.
+    DownloadFailed(DocumentName, ProtocolError),
+    /// A workspace's entries or status may have changed, or [`Core::take_fetched`](crate::Core::take_fetched) has documents.
+    Workspace,
+    /// Any other event of the protocol.
+    Event(Event),
+}

@@ -1,0 +1,234 @@
+//! Chooses the replica ID under which a document is written.
+//!
+//! A shell leases an ID from a stored pool, so that documents do not gain an ID in every session. A leased ID may have been
+//! used elsewhere, if the storage was copied or restored from a backup, and two changes would then share a dot. Unless the
+//! shell can rule that out, edits use a new *private* ID until a relay confirms the leased ID's sequence number.
+//!
+//! A document may salt the pool's IDs, so that an app can merge one document into another.
+
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
+
+/// See [`Trust::WithManyIds`]. Each ID adds up to 16 bytes to the version vector.
+const MANY_IDS: usize = 128;
+
+/// Returns a new random ID.
+pub type Fresh<'a> = &'a dyn Fn() -> ReplicaId;
+
+/// Converts between a pool ID and the ID in a document with this salt, in either direction.
+pub fn salted(replica: ReplicaId, salt: u64) -> ReplicaId {
+    ReplicaId::new(replica.get() ^ salt)
+}
+
+/// When a leased ID may write without a relay's confirmation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trust {
+    /// Always: the ID is new, the storage detects copies, or there is no relay to ask.
+    Always,
+    /// In a document that has more than 128 IDs, where further private IDs would cost too much.
+    WithManyIds,
+    /// Never.
+    Never,
+}
+
+/// What the shell knows about a document that it is opening.
+#[derive(Clone, Copy, Debug)]
+pub struct Opening<'a> {
+    /// The leased ID, as the pool has it.
+    pub lease: Option<ReplicaId>,
+    /// See [`Trust`].
+    pub trust: Trust,
+    /// See [`salted`].
+    pub salt: u64,
+    /// The version that was read.
+    pub version: &'a VersionVector,
+    /// Whether the document exists only in memory.
+    pub is_volatile: bool,
+    /// Whether some stored records could not be read. They may hold changes under the leased ID.
+    pub is_damaged: bool,
+}
+
+/// The replica IDs that this process used in a document that it has closed.
+#[derive(Clone, Debug, Default)]
+pub struct PreviousIds {
+    /// The last sequence number under each of those IDs.
+    wrote: VersionVector,
+    /// The leased ID, if a relay confirmed it.
+    verified: Option<ReplicaId>,
+    private: Option<ReplicaId>,
+}
+
+/// What a relay's version has shown about the leased ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The ID was not used elsewhere. It is the [current](Identity::current) one again.
+    Confirmed,
+    /// The ID was used elsewhere. Remove this ID from the pool.
+    Retire(ReplicaId),
+}
+
+/// The replica IDs of an open document. After each change, the shell gives [`Self::current`] to the document and the core.
+#[derive(Clone, Debug)]
+pub struct Identity {
+    salt: u64,
+    current: ReplicaId,
+    /// The IDs that were current since the document was opened, in order.
+    used: Vec<ReplicaId>,
+    /// Whether the current ID is private to this session, rather than leased from the pool.
+    is_private: bool,
+    /// Whether the leased ID is known not to have been used elsewhere.
+    is_lease_trusted: bool,
+    /// The leased ID and its last sequence number, while a private ID replaces it until a relay confirms it.
+    unverified_lease: Option<(ReplicaId, u64)>,
+    /// A private ID that this process created for the document and is not using.
+    spare: Option<ReplicaId>,
+    /// For a document in memory, the last change that this process made when the document was open before.
+    resumable: Option<Dot>,
+    /// Whether the app wrote before that change was downloaded again, which cost a new ID.
+    pub writes_before_sync: bool,
+}
+
+impl Identity {
+    /// Starts with a leased ID that needs neither a salt nor a relay's confirmation.
+    pub fn trusted(lease: ReplicaId) -> Self {
+        Self {
+            salt: 0,
+            current: lease,
+            used: vec![lease],
+            is_private: false,
+            is_lease_trusted: true,
+            unverified_lease: None,
+            spare: None,
+            resumable: None,
+            writes_before_sync: false,
+        }
+    }
+
+    /// Chooses the first ID of a document.
+    pub fn open(opening: &Opening<'_>, previous: &PreviousIds, fresh: Fresh<'_>) -> Self {
+        // An ID may continue only from a state that has all of its earlier changes.
+        let is_complete = !opening.is_volatile && opening.version.includes(&previous.wrote);
+        let lease = opening.lease.filter(|_| is_complete && !opening.is_damaged);
+        let current = lease.map_or_else(fresh, |lease| salted(lease, opening.salt));
+        let is_trusted = match opening.trust {
+            Trust::Always => true,
+            Trust::WithManyIds => opening.version.len() > MANY_IDS,
+            Trust::Never => false,
+        };
+        let written = previous.private.filter(|&id| opening.is_volatile && previous.wrote.get(id) > 0);
+        Self {
+            salt: opening.salt,
+            is_private: lease.is_none(),
+            is_lease_trusted: is_trusted || is_complete && previous.verified == Some(current),
+            spare: previous.private.filter(|_| is_complete),
+            resumable: written.map(|id| Dot::new(id, previous.wrote.get(id))),
+            ..Self::trusted(current)
+        }
+    }
+
+    /// Returns the ID of the next edit.
+    pub fn current(&self) -> ReplicaId {
+        self.current
+    }
+
+    /// Returns the IDs that were current since the document was opened, in order.
+    pub fn used(&self) -> &[ReplicaId] {
+        &self.used
+    }
+
+    /// Returns the salt, which the shell stores with the document.
+    pub fn salt(&self) -> u64 {
+        self.salt
+    }
+
+    /// Adopts the salt of a stored copy. It applies to IDs that are leased from now on.
+    pub fn set_salt(&mut self, salt: u64) {
+        self.salt = salt;
+    }
+
+    /// Returns whether no other session can write under the current ID.
+    pub fn is_private(&self) -> bool {
+        self.is_private
+    }
+
+    /// Makes sure that the current ID is safe for an edit. Returns whether it has changed.
+    #[inline]
+    pub fn before_edit(&mut self, lease: Option<ReplicaId>, version: &VersionVector, fresh: Fresh<'_>) -> bool {
+        if self.is_private {
+            return self.resumable.take().is_some_and(|last| self.resume(last, version));
+        }
+        if lease.is_some() && self.is_lease_trusted {
+            return false;
+        }
+        let leased = lease.map(|lease| salted(lease, self.salt));
+        self.unverified_lease = leased.map(|leased| (leased, version.get(leased)));
+        self.use_private(fresh);
+        true
+    }
+
+    /// Continues under the ID of an earlier open, if the document has all changes of that ID by now.
+    fn resume(&mut self, last: Dot, version: &VersionVector) -> bool {
+        let is_complete = version.get(last.replica) == last.seq;
+        if is_complete {
+            self.switch(last.replica, true);
+        }
+        self.writes_before_sync |= !is_complete;
+        is_complete
+    }
+
+    /// Checks the leased ID once the document has a relay's changes. Returns `None` if no edit waited for that.
+    pub fn verify(&mut self, lease: Option<ReplicaId>, version: &VersionVector) -> Option<Verdict> {
+        self.is_lease_trusted = true;
+        let (leased, seen) = self.unverified_lease.take()?;
+        // A page that was suspended may hold another lease by now.
+        let lease = lease.filter(|&lease| salted(lease, self.salt) == leased)?;
+        if version.get(leased) > seen {
+            return Some(Verdict::Retire(lease));
+        }
+        self.switch(leased, false);
+        Some(Verdict::Confirmed)
+    }
+
+    /// Switches to a private ID.
+    pub fn use_private(&mut self, fresh: Fresh<'_>) {
+        let private = self.spare.take().unwrap_or_else(fresh);
+        self.switch(private, true);
+    }
+
+    /// Switches to a newly leased ID. The document must have every stored change, because the last holder may have written some.
+    pub fn use_lease(&mut self, lease: ReplicaId) {
+        self.switch(salted(lease, self.salt), false);
+    }
+
+    /// Makes sure that no earlier ID writes again, because the document has lost changes or passed to another user.
+    pub fn restart(&mut self, fresh: Fresh<'_>) {
+        self.switch(fresh(), true);
+        self.salt = fresh().get();
+        (self.spare, self.unverified_lease, self.resumable) = (None, None, None);
+    }
+
+    fn switch(&mut self, replica: ReplicaId, is_private: bool) {
+        if std::mem::replace(&mut self.is_private, is_private) && !is_private {
+            self.spare = Some(self.current);
+        }
+        if std::mem::replace(&mut self.current, replica) != replica {
+            self.used.push(replica);
+        }
+    }
+
+    /// Returns what the next [`Self::open`] in this process needs to know.
+    pub fn close(&self, version: &VersionVector, has_relay: bool) -> PreviousIds {
+        // Without a relay, the leased ID is trusted but not confirmed.
+        let verified = Some(self.current).filter(|_| has_relay && !self.is_private && self.is_lease_trusted);
+        // If the earlier ID can still be resumed, nothing was written this time.
+        if let Some(last) = self.resumable {
+            let wrote = [(last.replica, last.seq)].into_iter().collect();
+            return PreviousIds { wrote, verified, private: Some(last.replica) };
+        }
+        let ids = self.used.iter().copied().chain(self.spare);
+        PreviousIds {
+            wrote: ids.map(|id| (id, version.get(id))).collect(),
+            verified,
+            private: Some(self.current).filter(|_| self.is_private).or(self.spare),
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! The policies of a Driftwood client, without IO, clock or threads.
+//!
+//! [`Core`] runs the protocol, tracks how far each document is saved, and decides which closed documents to sync. The
+//! code around it, the *shell*, owns the documents' content, the storage, the sockets and the clock. The npm package,
+//! `driftwood-client` and the simulation are the shells. Apps use those, and not this crate.
+//!
+//! A shell reports what has happened through the methods of [`Core`], and then executes its commands:
+//!
+//! ```
+//! use driftwood_client_core::{Command, Core, Settings};
+//! use driftwood_sync::{Config, Input, LinkId, LinkKind, NodeId, Role, Time};
+//!
+//! let mut core = Core::new(Config::new(Role::Client, NodeId(1)), Settings::NATIVE);
+//! core.handle(Input::Connected { link: LinkId(1), kind: LinkKind::Up });
+//! let (now, mut sent) = (Time::from_millis(1_000), Vec::new());
+//! loop {
+//!     while let Some(command) = core.poll(now) {
+//!         if let Command::Send { frame, .. } = command {
+//!             sent.push(frame);
+//!         }
+//!     }
+//!     if !core.advance(now) {
+//!         break;
+//!     }
+//! }
+//! assert_eq!(sent.len(), 1, "the Hello message");
+//! ```
+//!
+//! The policies that work on a document's content are separate modules, which a shell calls while it holds the document.
+
+pub mod account;
+mod client;
+mod command;
+pub mod gc;
+pub mod identity;
+pub mod journal;
+mod outbox;
+mod problem;
+mod progress;
+mod scheduler;
+mod session;
+mod settings;
+mod status;
+mod token;
+pub mod undo;
+mod workspace;
+
+pub use client::Core;
+pub use command::{Command, Notice};
+pub use outbox::OutboxEntry;
+pub use problem::{is_over_capacity, Impact, MergeRefusal};
+pub use progress::{Access, Acks, Fault, LocalCopy, Progress};
+pub use settings::Settings;
+pub use status::{Goal, Status};
+pub use token::renewal_delay;
+pub use workspace::{Action, Deletion, Outcome, Readiness};
+
+use driftwood_sync::DocumentName;
+
+type Names = driftwood_crdt::ordered::BTreeSet<DocumentName>;

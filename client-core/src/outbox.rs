@@ -1,0 +1,86 @@
+//! The closed documents that have unsent changes, and when to look for more.
+//!
+//! The shell stores the outbox, and other tabs write to it too. This is what the client knows of it.
+
+use std::time::Duration;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_sync::{DocumentName, Time};
+
+/// The time between two rounds. A round reads the outbox, and gives each closed document that is not current another turn.
+const ROUND_PERIOD: Duration = Duration::from_secs(30);
+
+/// A document that the stored outbox lists.
+#[derive(Clone, Debug)]
+pub struct OutboxEntry {
+    /// The document.
+    pub document: DocumentName,
+    /// Whether the changes were made under a token with other grants. A refusal is then expected, and is not reported.
+    pub has_other_grants: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Unsent {
+    /// Whether the upload failed. It is then not tried again until the next connection or token.
+    pub(crate) is_refused: bool,
+    pub(crate) has_other_grants: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Outbox {
+    pub(crate) closed: BTreeMap<DocumentName, Unsent>,
+    is_round_due: bool,
+    is_reading: bool,
+    pub(crate) next_round: Option<Time>,
+}
+
+impl Outbox {
+    pub(crate) fn request_round(&mut self) {
+        self.is_round_due = true;
+    }
+
+    /// Returns whether a round is due, or waits for the shell.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.is_round_due || self.is_reading
+    }
+
+    pub(crate) fn forget_refusals(&mut self) {
+        for unsent in self.closed.values_mut() {
+            unsent.is_refused = false;
+        }
+    }
+
+    /// Runs the timer. Returns whether the period between two rounds has just ended.
+    pub(crate) fn end_period(&mut self, now: Time) -> bool {
+        let has_ended = self.next_round.take_if(|due| now >= *due).is_some();
+        self.is_round_due |= has_ended;
+        has_ended
+    }
+
+    /// Returns whether the outbox must be read now. The next period starts with that read.
+    pub(crate) fn start_read(&mut self, now: Time) -> bool {
+        let starts = self.is_round_due && !self.is_reading;
+        if starts {
+            (self.is_round_due, self.is_reading) = (false, true);
+            self.next_round = Some(now + ROUND_PERIOD);
+        }
+        starts
+    }
+
+    /// Ends the read that a round started.
+    pub(crate) fn end_read(&mut self) {
+        self.is_reading = false;
+    }
+
+    /// Replaces the closed documents with those that storage lists. Their refusals are kept.
+    pub(crate) fn replace(&mut self, entries: Vec<OutboxEntry>, is_open: &dyn Fn(&DocumentName) -> bool) {
+        let before = std::mem::take(&mut self.closed);
+        for OutboxEntry { document, has_other_grants } in entries {
+            // An open document deletes its entry some time after the acknowledgement.
+            if !is_open(&document) {
+                let is_refused = before.get(&document).is_some_and(|it| it.is_refused);
+                self.closed.insert(document, Unsent { is_refused, has_other_grants });
+            }
+        }
+    }
+}

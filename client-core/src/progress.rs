@@ -1,0 +1,112 @@
+//! How far an open document is stored, uploaded and downloaded.
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{Level, ProtocolError};
+
+/// The versions of a document that relays have acknowledged.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Acks {
+    /// Durable on at least one relay.
+    pub relay: VersionVector,
+    /// Durable on at least two.
+    pub replicated: VersionVector,
+}
+
+impl Acks {
+    /// Records that `version` is durable at a level.
+    pub fn add(&mut self, level: Level, version: &VersionVector) {
+        match level {
+            Level::Local => {}
+            Level::Relay => self.relay.merge(version),
+            Level::Replicated => self.replicated.merge(version),
+        }
+    }
+}
+
+/// Describes the copy of a document on this device.
+#[derive(Clone, Debug, Default)]
+pub struct LocalCopy {
+    /// The copy's version.
+    pub version: VersionVector,
+    /// The acknowledgements that were stored with the copy.
+    pub acks: Acks,
+    /// Whether the copy exists only in memory.
+    pub is_volatile: bool,
+}
+
+/// What a relay lets this client do with a document.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Access {
+    /// No relay has stated it.
+    #[default]
+    Unknown,
+    /// Neither read nor write.
+    None,
+    /// Read only.
+    Read,
+    /// Read and write.
+    Write,
+}
+
+/// Why a document cannot sync.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A relay or the protocol reported an error.
+    Protocol(ProtocolError),
+    /// The shell could not read or write its copy, and knows the cause.
+    Storage,
+}
+
+/// The sync state of an open document.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    /// Every change that has been handed to storage.
+    pub queued: VersionVector,
+    /// The changes that are durable on this device.
+    pub local: VersionVector,
+    /// The changes that are durable on relays.
+    pub acks: Acks,
+    /// Whether the document exists only in memory.
+    pub is_volatile: bool,
+    /// Whether the document has a relay's content, from this session or an earlier one.
+    pub is_loaded: bool,
+    /// The access that a relay stated last.
+    pub access: Access,
+    /// The latest error, until the document recovers or a new connection starts.
+    pub fault: Option<Fault>,
+    /// The changes that this device must upload. Those from a relay are left out.
+    pub(crate) to_upload: VersionVector,
+}
+
+impl Progress {
+    /// Adds a copy whose content the document now has.
+    pub(crate) fn include(&mut self, copy: &LocalCopy, has_relay: bool) {
+        let LocalCopy { version, acks, .. } = copy;
+        if has_relay {
+            let new = version.difference(&self.queued).collect();
+            self.to_upload.merge(&new);
+        }
+        self.queued.merge(version);
+        self.is_volatile = copy.is_volatile;
+        if !copy.is_volatile {
+            self.local.merge(version);
+        }
+        self.acks.relay.merge(&acks.relay);
+        self.acks.replicated.merge(&acks.replicated);
+        self.is_loaded |= !acks.relay.is_empty() && version.includes(&acks.relay);
+    }
+
+    /// Returns the version that is durable at a level.
+    pub fn saved(&self, level: Level) -> &VersionVector {
+        match level {
+            Level::Local => &self.local,
+            Level::Relay => &self.acks.relay,
+            Level::Replicated => &self.acks.replicated,
+        }
+    }
+
+    /// Returns the number of changes that this device must upload and no relay has acknowledged.
+    pub fn unsent(&self) -> u64 {
+        self.to_upload.ahead_of(&self.acks.relay)
+    }
+}

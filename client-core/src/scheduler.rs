@@ -1,0 +1,289 @@
+//! Decides which documents are open.
+//!
+//! A document that the app holds is always open. Others are opened a window at a time, and closed once they have reached
+//! their [`Goal`]. A *followed* document instead stays open to receive live changes. It is closed after all if a workspace
+//! reports its changes, or if the relay limits the documents per connection; it then gets a turn in each round.
+
+mod review;
+
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_sync::{DocumentName, Level, Time};
+
+use crate::command::Command;
+use crate::outbox::{Outbox, OutboxEntry};
+use crate::progress::{Fault, LocalCopy, Progress};
+use crate::session::{earliest, Session};
+use crate::status::{Goal, Status};
+use crate::Names;
+
+/// The command that the shell has yet to complete for a document.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Awaited {
+    Load,
+    Unload,
+}
+
+/// A document that the app holds, or that syncs in the background.
+#[derive(Debug, Default)]
+struct Job {
+    handles: usize,
+    goal: Goal,
+    is_followed: bool,
+    /// Whether a workspace waits for this document's download.
+    is_refresh: bool,
+    /// Whether a refusal of the upload is expected; see [`OutboxEntry::has_other_grants`].
+    has_other_grants: bool,
+    awaited: Option<Awaited>,
+    /// When an upload is given up, unless the number of bytes sent has changed from the second value by then.
+    stall: Option<(Time, u64)>,
+    /// The status at the last review.
+    status: Status,
+}
+
+impl Job {
+    /// Returns whether the stored outbox accounts for the document while it is closed. Otherwise this job does.
+    fn uses_outbox(&self) -> bool {
+        self.goal <= Goal::Exchange
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Scheduler {
+    jobs: BTreeMap<DocumentName, Box<Job>>,
+    /// The closed documents that wait for a place in the window.
+    queued: Names,
+    /// The documents in the window: opened by the scheduler, and not settled yet.
+    in_flight: Names,
+    pub(crate) outbox: Outbox,
+    is_reachable: bool,
+    has_wide_window: bool,
+    /// The relay's limit on documents per connection, once it has been hit.
+    capacity: Option<usize>,
+    /// The prefixes of the workspaces that the relay serves.
+    subscribed: Vec<Arc<str>>,
+    next_stall: Option<Time>,
+}
+
+impl Scheduler {
+    /// Returns a document's job, with at least this goal.
+    fn job(&mut self, session: &mut Session, name: &DocumentName, goal: Goal) -> &mut Job {
+        session.changed.insert(name.clone());
+        let job = self.jobs.entry(name.clone()).or_default();
+        job.goal = job.goal.max(goal);
+        job
+    }
+
+    pub(crate) fn acquire(&mut self, session: &mut Session, name: &DocumentName, goal: Goal) {
+        let job = self.job(session, name, goal);
+        job.handles += 1;
+        job.stall = None;
+        job.awaited.take_if(|it| *it == Awaited::Unload);
+    }
+
+    pub(crate) fn release(&mut self, session: &mut Session, name: &DocumentName) {
+        self.job(session, name, Goal::Upload).handles -= 1;
+    }
+
+    pub(crate) fn follow(&mut self, session: &mut Session, name: &DocumentName, level: Level, copy: &LocalCopy) {
+        let goal = Goal::Confirm(level);
+        if self.jobs.get(name).is_none_or(|job| !job.is_followed || job.goal < goal) {
+            self.job(session, name, goal).is_followed = true;
+            self.copy_changed(session, name, copy);
+        }
+    }
+
+    pub(crate) fn copy_changed(&mut self, session: &mut Session, name: &DocumentName, copy: &LocalCopy) {
+        if let Some(job) = self.jobs.get_mut(name).filter(|_| session.progress(name).is_none()) {
+            let mut progress = Progress::default();
+            progress.include(copy, session.settings.has_relay);
+            job.status = Status::offline(&progress);
+            self.enqueue(session, name);
+        }
+    }
+
+    pub(crate) fn refresh(&mut self, session: &mut Session, name: &DocumentName) {
+        self.job(session, name, Goal::Exchange).is_refresh = true;
+        self.enqueue(session, name);
+    }
+
+    /// Drops the downloads that no workspace waits for any more.
+    pub(crate) fn cancel_refreshes(&mut self, session: &mut Session, is_wanted: &dyn Fn(&DocumentName) -> bool) {
+        for (name, job) in &mut self.jobs {
+            if job.is_refresh && !is_wanted(name) {
+                job.is_refresh = false;
+                session.changed.insert(name.clone());
+                if job.uses_outbox() {
+                    job.goal = Goal::Upload;
+                    self.queued.remove(name);
+                }
+            }
+        }
+    }
+
+    /// Schedules a turn for a closed document, unless a workspace keeps it current.
+    fn enqueue(&mut self, session: &mut Session, name: &DocumentName) {
+        let is_subscribed = self.is_subscribed(name);
+        let Some(job) = self.jobs.get_mut(name) else {
+            return;
+        };
+        session.changed.insert(name.clone());
+        if job.awaited.is_some() || session.progress(name).is_some() {
+            return;
+        }
+        let Status { changes, unsent, fault, .. } = job.status;
+        let is_intact = changes > 0 && unsent == 0 && fault != Some(Fault::Storage);
+        let synced = is_subscribed && is_intact && !job.is_refresh;
+        let saved = Some(if synced { Level::Relay } else { Level::Local });
+        job.status = Status { saved, synced, changes, unsent, ..Status::default() };
+        if !job.uses_outbox() && job.status.is_settled(job.goal) {
+            self.queued.remove(name);
+        } else {
+            self.queued.insert(name.clone());
+        }
+    }
+
+    fn is_subscribed(&self, name: &DocumentName) -> bool {
+        self.subscribed.iter().any(|prefix| name.as_str().starts_with(&**prefix))
+    }
+
+    /// Hands followed documents over to the workspaces with these prefixes, or takes them back.
+    pub(crate) fn set_subscribed(&mut self, session: &mut Session, prefixes: Vec<Arc<str>>) {
+        if self.subscribed == prefixes {
+            return;
+        }
+        self.subscribed = prefixes;
+        for name in self.followed() {
+            let is_stored = |status: Status| status.unsent == 0 && status.saved.is_some();
+            if self.is_subscribed(&name) && session.status(&name).is_some_and(is_stored) {
+                self.unload(session, &name);
+            }
+            self.enqueue(session, &name);
+        }
+    }
+
+    fn followed(&self) -> Vec<DocumentName> {
+        let followed = self.jobs.iter().filter(|(_, job)| job.is_followed);
+        followed.map(|(name, _)| name.clone()).collect()
+    }
+
+    pub(crate) fn set_reachable(&mut self, session: &mut Session, is_reachable: bool) {
+        if std::mem::replace(&mut self.is_reachable, is_reachable) == is_reachable {
+            return;
+        }
+        // The next connection may reach another relay.
+        (self.capacity, self.has_wide_window) = (None, false);
+        session.changed.extend(self.jobs.keys().cloned());
+        if !is_reachable {
+            // The outbox is read again on the next connection, which may belong to another user.
+            let jobs = &self.jobs;
+            self.queued.retain(|name| jobs.get(name).is_some_and(|job| job.goal > Goal::Upload));
+        }
+    }
+
+    /// Gives every closed document another turn, also those that a relay has refused.
+    pub(crate) fn retry_all(&mut self, session: &mut Session) {
+        self.outbox.forget_refusals();
+        self.outbox.request_round();
+        self.enqueue_followed(session);
+    }
+
+    fn enqueue_followed(&mut self, session: &mut Session) {
+        for name in self.followed() {
+            self.enqueue(session, &name);
+        }
+    }
+
+    pub(crate) fn outbox_read(&mut self, session: &mut Session, entries: Vec<OutboxEntry>) {
+        self.outbox.end_read();
+        self.outbox.replace(entries, &|name| session.progress(name).is_some());
+        let due = self.outbox.closed.iter().filter(|(_, it)| self.is_reachable && !it.is_refused);
+        for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
+            self.job(session, &name, Goal::Upload);
+            self.enqueue(session, &name);
+        }
+    }
+
+    /// Records the relay's limit on documents per connection. Returns whether closing other documents can make room for `name`.
+    pub(crate) fn on_document_limit(&mut self, session: &mut Session, name: &DocumentName, max: usize) -> bool {
+        if self.capacity.replace(max).is_none() {
+            session.changed.extend(self.jobs.keys().cloned());
+        }
+        let held = self.jobs.iter().filter(|(other, job)| job.handles > 0 || *other == name);
+        self.jobs.contains_key(name) && held.count() <= max
+    }
+
+    pub(crate) fn advance(&mut self, session: &mut Session, now: Time) {
+        self.give_up_stalled(session, now);
+        while let Some(name) = session.changed.pop_first() {
+            self.review(session, &name, now);
+        }
+        if self.outbox.end_period(now) && self.is_reachable && self.queued.is_empty() {
+            self.enqueue_followed(session);
+        }
+        self.fill_window(session);
+        if self.is_reachable && self.queued.is_empty() && self.outbox.start_read(now) {
+            session.commands.push_back(Command::ReadOutbox);
+        }
+    }
+
+    /// Refills the window once it is half empty, so that many documents share one transaction.
+    fn fill_window(&mut self, session: &mut Session) {
+        let settings = session.settings;
+        let window = if self.has_wide_window { settings.wide_window } else { settings.window };
+        if !self.is_reachable || self.in_flight.len() > window / 2 {
+            return;
+        }
+        while self.in_flight.len() < window {
+            let Some(document) = self.queued.pop_first() else {
+                return;
+            };
+            if let Some(job) = self.jobs.get_mut(&document) {
+                job.awaited = Some(Awaited::Load);
+                self.in_flight.insert(document.clone());
+                session.commands.push_back(Command::Load { document, goal: job.goal });
+            }
+        }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        earliest(self.outbox.next_round, self.next_stall)
+    }
+
+    /// Forgets the closed documents that are neither held, followed nor queued.
+    pub(crate) fn evict(&mut self, session: &Session) {
+        self.jobs.retain(|name, job| {
+            job.is_needed() || self.queued.contains(name) || session.progress(name).is_some()
+        });
+    }
+
+    pub(crate) fn has_background_work(&self) -> bool {
+        self.outbox.is_busy() || self.jobs.values().any(|job| job.handles == 0 && !job.is_followed)
+    }
+
+    pub(crate) fn is_held(&self, name: &DocumentName) -> bool {
+        self.jobs.get(name).is_some_and(|job| job.handles > 0)
+    }
+
+    pub(crate) fn is_unloading(&self, name: &DocumentName) -> bool {
+        self.jobs.get(name).is_some_and(|job| job.awaited == Some(Awaited::Unload))
+    }
+
+    pub(crate) fn status(&self, name: &DocumentName) -> Option<Status> {
+        Some(self.jobs.get(name)?.status)
+    }
+
+    /// Returns the goal and status of each document under a prefix, except the closed ones that the outbox accounts for.
+    pub(crate) fn statuses<'a>(
+        &'a self,
+        session: &'a Session,
+        prefix: &'a str,
+    ) -> impl Iterator<Item = (&'a DocumentName, Goal, Status)> {
+        let jobs = self.jobs.iter().filter(move |(name, _)| name.as_str().starts_with(prefix));
+        jobs.filter_map(|(name, job)| {
+            let status = if job.uses_outbox() { session.status(name)? } else { job.status };
+            Some((name, job.goal, status))
+        })
+    }
+}

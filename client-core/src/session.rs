@@ -1,0 +1,227 @@
+//! Runs the protocol node for the open documents.
+//!
+//! The node requires that all of its outputs are executed before its next call. Calls are therefore queued, and a shell
+//! may report events while it executes a command.
+
+mod deferral;
+mod outputs;
+mod sending;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_sync::{
+    Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Node, Output, Time, WorkspaceEntry,
+};
+
+use self::deferral::Deferred;
+use self::outputs::Arrival;
+use self::sending::Export;
+use crate::command::Command;
+use crate::progress::{Fault, LocalCopy, Progress};
+use crate::settings::Settings;
+use crate::status::Status;
+use crate::Names;
+
+/// A queued call of one of the node's methods.
+#[derive(Debug)]
+pub(crate) enum Call {
+    Input(Input),
+    ReceiveEarly(LinkId, DocumentName, Arc<[u8]>),
+    OpenWorkspace(Arc<str>, Keep, Vec<WorkspaceEntry>),
+    CloseWorkspace(Arc<str>),
+    WorkspaceStored(DocumentName, VersionVector),
+    JobDone(DocumentName, bool),
+}
+
+#[derive(Debug, Default)]
+struct Document {
+    progress: Progress,
+    deferred: Deferred,
+    exports: Vec<Export>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) node: Node,
+    pub(crate) settings: Settings,
+    /// The time of the last call of the node.
+    now: Time,
+    documents: BTreeMap<DocumentName, Box<Document>>,
+    /// The documents whose status may have changed since the scheduler last looked.
+    pub(crate) changed: Names,
+    links: Vec<(LinkId, LinkKind)>,
+    /// Whether changes may be sent although storage is failing.
+    bypasses_storage: bool,
+    deferral_due: Option<Time>,
+    calls: VecDeque<Call>,
+    events: VecDeque<Event>,
+    outputs: VecDeque<Output>,
+    /// The delta of the last [`Command::Merge`], until the shell refuses it or polls again.
+    merging: Option<Arrival>,
+    /// The commands of the scheduler and the other policies.
+    pub(crate) commands: VecDeque<Command>,
+}
+
+impl Session {
+    pub(crate) fn new(config: Config, settings: Settings) -> Self {
+        Self {
+            node: Node::new(config),
+            settings,
+            now: Time::default(),
+            documents: BTreeMap::default(),
+            changed: Names::default(),
+            links: Vec::new(),
+            bypasses_storage: false,
+            deferral_due: None,
+            calls: VecDeque::new(),
+            events: VecDeque::new(),
+            outputs: VecDeque::new(),
+            merging: None,
+            commands: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn call(&mut self, call: Call) {
+        self.calls.push_back(call);
+    }
+
+    pub(crate) fn input(&mut self, input: Input) {
+        self.call(Call::Input(input));
+    }
+
+    /// Returns whether the next poll has anything to do.
+    pub(crate) fn has_work(&self) -> bool {
+        !(self.calls.is_empty() && self.commands.is_empty())
+    }
+
+    pub(crate) fn poll(&mut self, now: Time) -> Option<Command> {
+        loop {
+            let command = if let Some(arrival) = self.merging.take() {
+                self.store(arrival)
+            } else if let Some(event) = self.events.pop_front() {
+                Some(self.on_event(event))
+            } else if let Some(output) = self.outputs.pop_front() {
+                self.on_output(output)
+            } else if let Some(call) = self.calls.pop_front() {
+                self.call_node(now, call);
+                None
+            } else {
+                return self.commands.pop_front();
+            };
+            if command.is_some() {
+                return command;
+            }
+        }
+    }
+
+    fn call_node(&mut self, now: Time, call: Call) {
+        self.now = now;
+        match call {
+            Call::Input(Input::Connected { link, kind }) => self.add_link(link, kind),
+            Call::Input(Input::Disconnected { link }) => self.remove_link(link),
+            _ => {}
+        }
+        let (node, outputs) = (&mut self.node, &mut self.outputs);
+        let mut keep = |new: &mut dyn Iterator<Item = Output>| outputs.extend(new);
+        match call {
+            Call::Input(input) => keep(&mut node.handle(now, input)),
+            Call::ReceiveEarly(link, name, delta) => keep(&mut node.receive_early(now, link, &name, delta)),
+            Call::OpenWorkspace(prefix, kept, entries) => keep(&mut node.open_workspace(now, &prefix, kept, entries)),
+            Call::CloseWorkspace(prefix) => keep(&mut node.close_workspace(now, &prefix)),
+            Call::WorkspaceStored(name, version) => keep(&mut node.workspace_stored(now, &name, &version)),
+            Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
+        }
+        self.events.extend(self.node.events());
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Time> {
+        earliest(self.node.next_deadline(), self.deferral_due)
+    }
+
+    pub(crate) fn advance(&mut self, now: Time) {
+        self.advance_deferral(now);
+    }
+
+    fn add_link(&mut self, link: LinkId, kind: LinkKind) {
+        // Errors from an earlier connection are forgotten. The relay repeats those that still apply.
+        if kind == LinkKind::Up && self.links.iter().all(|(_, kind)| *kind != LinkKind::Up) {
+            for name in self.names() {
+                if let Some(progress) = self.update(&name) {
+                    progress.fault.take_if(|fault| matches!(fault, Fault::Protocol(_)));
+                }
+            }
+        }
+        self.links.push((link, kind));
+    }
+
+    fn remove_link(&mut self, link: LinkId) {
+        if self.link_kind(link).is_none() {
+            return;
+        }
+        self.links.retain(|(other, _)| *other != link);
+        for (name, document) in &mut self.documents {
+            document.exports.retain(|export| export.link != link);
+            self.changed.insert(name.clone());
+        }
+    }
+
+    fn link_kind(&self, link: LinkId) -> Option<LinkKind> {
+        self.links.iter().find(|(other, _)| *other == link).map(|(_, kind)| *kind)
+    }
+
+    /// Returns the names of the open documents.
+    pub(crate) fn names(&self) -> Vec<DocumentName> {
+        self.documents.keys().cloned().collect()
+    }
+
+    pub(crate) fn progress(&self, name: &DocumentName) -> Option<&Progress> {
+        Some(&self.documents.get(name)?.progress)
+    }
+
+    /// Returns an open document's progress for mutation, and marks the document as changed.
+    pub(crate) fn update(&mut self, name: &DocumentName) -> Option<&mut Progress> {
+        let document = self.documents.get_mut(name)?;
+        self.changed.insert(name.clone());
+        Some(&mut document.progress)
+    }
+
+    pub(crate) fn status(&self, name: &DocumentName) -> Option<Status> {
+        Some(Status::of(&self.node, name, self.progress(name)?))
+    }
+
+    pub(crate) fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
+        let document = self.documents.entry(name.clone()).or_default();
+        document.progress.include(copy, self.settings.has_relay);
+        self.announce(name, own);
+    }
+
+    /// Gives the node a document's sendable version and replica ID.
+    pub(crate) fn announce(&mut self, name: &DocumentName, own: Option<ReplicaId>) {
+        if let Some(progress) = self.update(name) {
+            let version = if progress.is_volatile { &progress.queued } else { &progress.local };
+            let (document, version) = (name.clone(), version.clone());
+            self.input(Input::Open { document, version, own });
+        }
+    }
+
+    pub(crate) fn close(&mut self, name: &DocumentName) -> Option<Progress> {
+        self.changed.remove(name);
+        self.input(Input::Shut { document: name.clone() });
+        Some(self.documents.remove(name)?.progress)
+    }
+
+    /// Records that the changes up to `version` need uploading. Returns `false` if they do not.
+    pub(crate) fn mark_unsent(&mut self, name: &DocumentName, version: &VersionVector) -> bool {
+        let has_relay = self.settings.has_relay;
+        let progress = self.update(name).filter(|it| has_relay && !it.acks.relay.includes(version));
+        progress.map(|it| it.to_upload.merge(version)).is_some()
+    }
+}
+
+/// Returns the earlier of two optional deadlines.
+pub(crate) fn earliest(a: Option<Time>, b: Option<Time>) -> Option<Time> {
+    a.zip(b).map(|(a, b)| a.min(b)).or(a).or(b)
+}

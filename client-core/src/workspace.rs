@@ -1,0 +1,95 @@
+//! Runs the downloads of open workspaces. The protocol node decides what to download.
+
+mod deletion;
+mod outcome;
+
+use std::collections::VecDeque;
+use std::mem::take;
+use std::sync::Arc;
+
+use driftwood_sync::{DocumentName, FetchedDocument, Keep, WorkspaceEntry};
+
+pub use self::deletion::{Action, Deletion, Readiness};
+pub use self::outcome::Outcome;
+use crate::scheduler::Scheduler;
+use crate::session::{Call, Session};
+
+#[derive(Debug)]
+struct Workspace {
+    prefix: Arc<str>,
+    /// Whether this client downloads. Of several tabs on one database, only one does.
+    is_leading: bool,
+}
+
+impl Workspace {
+    fn covers(&self, name: &DocumentName) -> bool {
+        name.as_str().starts_with(&*self.prefix)
+    }
+
+    fn entry<'a>(&self, session: &'a Session, name: &DocumentName) -> Option<&'a WorkspaceEntry> {
+        session.node.workspace_entry(&self.prefix, name)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Workspaces {
+    open: Vec<Workspace>,
+    /// The documents that the node wants synced, and that have not been passed to the scheduler.
+    pub(crate) to_refresh: Vec<DocumentName>,
+    /// The documents that arrived whole, until the shell takes them.
+    pub(crate) fetched: VecDeque<FetchedDocument>,
+    /// Whether the relay may have started or stopped serving a workspace.
+    pub(crate) has_changed: bool,
+}
+
+impl Workspaces {
+    pub(crate) fn open(&mut self, session: &mut Session, prefix: &str, keep: Keep, is_leading: bool, entries: Vec<WorkspaceEntry>) {
+        let prefix = Arc::<str>::from(prefix);
+        self.open.retain(|it| it.prefix != prefix);
+        session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, entries));
+        self.open.push(Workspace { prefix, is_leading });
+        self.has_changed = true;
+    }
+
+    pub(crate) fn close(&mut self, session: &mut Session, scheduler: &mut Scheduler, prefix: &str) {
+        self.open.retain(|it| &*it.prefix != prefix);
+        session.call(Call::CloseWorkspace(prefix.into()));
+        let is_wanted = |name: &DocumentName| self.open.iter().any(|it| it.covers(name));
+        self.fetched.retain(|document| is_wanted(&document.name));
+        scheduler.cancel_refreshes(session, &is_wanted);
+        self.has_changed = true;
+    }
+
+    /// Takes a fetched document under a prefix that can be stored as a new copy. Other ones get an ordinary exchange.
+    pub(crate) fn take_fetched(&mut self, session: &Session, prefix: &str) -> Option<FetchedDocument> {
+        loop {
+            let index = self.fetched.iter().position(|it| it.name.as_str().starts_with(prefix))?;
+            let document = self.fetched.remove(index)?;
+            let entry = self.open.iter().find_map(|it| it.entry(session, &document.name));
+            if !entry.is_some_and(WorkspaceEntry::is_stored) && session.progress(&document.name).is_none() {
+                return Some(document);
+            }
+            self.to_refresh.push(document.name);
+        }
+    }
+
+    pub(crate) fn advance(&mut self, session: &mut Session, scheduler: &mut Scheduler) {
+        if take(&mut self.has_changed) {
+            let status = |prefix| session.node.workspace_status(prefix);
+            let served = self.open.iter().filter(|it| status(&it.prefix).is_some_and(|it| it.error.is_none()));
+            let served = served.map(|it| Arc::clone(&it.prefix)).collect();
+            scheduler.set_subscribed(session, served);
+        }
+        for name in take(&mut self.to_refresh) {
+            let is_stale = |it: &Workspace| it.entry(session, &name).is_some_and(|entry| entry.is_stale(Keep::All));
+            if !self.open.iter().any(is_stale) {
+                session.call(Call::JobDone(name, true));
+            } else if self.open.iter().any(|it| it.is_leading && it.covers(&name)) {
+                scheduler.refresh(session, &name);
+            } else {
+                // The job waits until the leading tab has updated the copy, or until this tab leads.
+                self.to_refresh.push(name);
+            }
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! When a document of a workspace can be deleted or restored.
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::{deletion, DocumentName, ProtocolError};
+
+use crate::problem::is_over_capacity;
+use crate::progress::Fault;
+use crate::session::Session;
+
+/// A change to whether a document is listed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// Removes the document from the list.
+    Delete,
+    /// Lists a deleted document again.
+    Restore,
+}
+
+impl Action {
+    /// Returns the delta that applies the action to a document at this version, unless there is nothing to do.
+    pub fn marker(self, version: &VersionVector) -> Option<Delta> {
+        match self {
+            Self::Delete => deletion::delete(version),
+            Self::Restore => deletion::restore(version),
+        }
+    }
+}
+
+/// Whether an [`Action`] can be applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Readiness {
+    /// It can be applied now.
+    Ready,
+    /// The document is still downloading.
+    Waiting,
+    /// The document must be downloaded first, and no relay is reachable.
+    Offline,
+    /// The document must be downloaded first, and that has failed.
+    Failed(ProtocolError),
+}
+
+/// An [`Action`] that may have to wait for the relay's version, because any edit that it has not seen undoes a deletion.
+#[derive(Clone, Debug)]
+pub struct Deletion {
+    document: DocumentName,
+    /// Whether the local copy gave the action nothing to work on when it was requested.
+    lacks_state: bool,
+}
+
+impl Deletion {
+    /// Starts an action on an open document at this version.
+    pub fn new(document: DocumentName, action: Action, version: &VersionVector) -> Self {
+        let lacks_state = match action {
+            Action::Delete => version.is_empty(),
+            Action::Restore => !deletion::is_deleted(version),
+        };
+        Self { document, lacks_state }
+    }
+
+    pub(crate) fn readiness(&self, session: &Session, may_connect: bool) -> Readiness {
+        let must_sync = self.lacks_state || session.settings.deletes_after_sync && may_connect;
+        if !must_sync || !session.settings.has_relay || session.node.is_synced(&self.document) {
+            return Readiness::Ready;
+        }
+        match session.progress(&self.document).and_then(|it| it.fault) {
+            _ if !may_connect => Readiness::Offline,
+            Some(Fault::Protocol(error)) if !is_over_capacity(error.code) => Readiness::Failed(error),
+            _ => Readiness::Waiting,
+        }
+    }
+}

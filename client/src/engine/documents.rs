@@ -1,0 +1,132 @@
+//! What the app sees of each document that is open or syncs in the background.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
+
+use driftwood_client_core::{Fault, Status};
+use driftwood_sync::{DocumentName, ErrorCode, PeerId};
+
+use super::cache::{Cache, Entry};
+use crate::driver::Client;
+use crate::error::Error;
+use crate::event::{Change, Event, Subscribers};
+use crate::status::DocumentStatus;
+
+/// A document that has a handle or syncs in the background.
+#[derive(Default)]
+pub(crate) struct Tracked {
+    pub(super) status: DocumentStatus,
+    /// The limits that the app was warned about.
+    pub(super) warned: BTreeSet<ErrorCode>,
+    pub(crate) peers: BTreeMap<PeerId, Arc<[u8]>>,
+    /// Changes that wait for the next flush.
+    pub(super) unreported: Vec<Change>,
+}
+
+impl Tracked {
+    /// Copies the core's status. Returns whether the download state or the durability level has changed.
+    fn update(&mut self, new: &Status, entry: Option<&Entry>) -> bool {
+        let status = &mut self.status;
+        let is_news = (status.synced, status.saved) != (new.synced, new.saved);
+        (status.synced, status.saved) = (new.synced, new.saved);
+        (status.changes, status.unsent) = (new.changes, new.unsent);
+        match new.fault {
+            None => status.error = None,
+            Some(Fault::Protocol(error)) => status.error = Some(Error::Protocol(error)),
+            // `Engine::fail` has recorded the cause.
+            Some(Fault::Storage) => {}
+        }
+        if let Some(entry) = entry {
+            (status.received, status.sent) = (entry.received, entry.sent);
+        }
+        is_news
+    }
+
+    /// Passes the status and the durable changes to the document's handles. Returns whether their durability level has changed.
+    fn share(&mut self, entry: &Entry) -> bool {
+        let Some(replica) = &entry.replica else {
+            return false;
+        };
+        let mut replica = replica.lock();
+        let mut status = self.status.clone();
+        if replica.outbox.is_empty() {
+            self.unreported.append(&mut replica.changes);
+        } else {
+            status.saved = None;
+        }
+        let is_news = replica.status.saved != status.saved;
+        replica.status = status;
+        if entry.is_flushed() {
+            for change in take(&mut self.unreported) {
+                replica.subscribers.send(&change);
+            }
+        }
+        if replica.closed {
+            replica.subscribers = Subscribers::default();
+        }
+        is_news
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Documents {
+    pub(super) all: BTreeMap<DocumentName, Tracked>,
+    /// The documents whose status must be published.
+    touched: BTreeSet<DocumentName>,
+    /// The documents to close once their changes are flushed.
+    pub(super) unloading: Vec<DocumentName>,
+}
+
+impl Documents {
+    /// Marks a document for publishing, and returns it.
+    pub(super) fn touch(&mut self, name: &DocumentName) -> &mut Tracked {
+        self.touched.insert(name.clone());
+        self.all.entry(name.clone()).or_default()
+    }
+
+    /// Publishes the status and the durable changes of the touched documents, and frees the content of those without a handle.
+    pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
+        for name in take(&mut self.touched) {
+            let (Some(tracked), Some(status)) = (self.all.get_mut(&name), client.core().status(&name)) else {
+                continue;
+            };
+            let is_held = client.core().is_held(&name);
+            let entry = client.host_mut().entries.get_mut(&name);
+            let mut is_news = tracked.update(&status, entry.as_deref());
+            if let Some(entry) = entry {
+                is_news |= tracked.share(entry);
+                if entry.is_flushed() && !is_held {
+                    entry.replica = None;
+                }
+            }
+            if is_news {
+                events.send(&Event::Status(name));
+            }
+        }
+    }
+
+    /// Closes the documents that the core wants closed, unless they have unflushed changes.
+    pub(super) fn unload(&mut self, client: &mut Client<Cache>) {
+        self.unloading.retain(|name| {
+            let is_due = client.core().is_unloading(name);
+            let is_flushed = client.host().entries.get(name).is_none_or(Entry::is_flushed);
+            if is_due && is_flushed {
+                client.update(|core| core.close(name));
+            }
+            is_due && !is_flushed
+        });
+    }
+
+    /// Forgets the documents that the core no longer tracks.
+    pub(super) fn evict(&mut self, client: &mut Client<Cache>) {
+        client.update(driftwood_client_core::Core::evict);
+        self.all.retain(|name, _| {
+            let is_needed = client.core().is_tracked(name) || client.host().is_dirty(name);
+            if !is_needed {
+                client.host_mut().entries.remove(name);
+            }
+            is_needed
+        });
+    }
+}

@@ -1,0 +1,102 @@
+//! The conditions that handles wait for, and the snapshots that they return.
+
+use driftwood_client_core::{Deletion, Outcome, Readiness};
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError, Reporter};
+
+use super::Engine;
+use crate::error::{Error, Result};
+use crate::status::{Connection, DocumentStatus, Status, WorkspaceStatus};
+
+impl Engine {
+    pub(crate) fn node(&self) -> &Node {
+        self.client.node()
+    }
+
+    pub(super) fn is_online(&self) -> bool {
+        matches!(self.uplink.state, Connection::Online(_))
+    }
+
+    fn document_status(&self, name: &DocumentName) -> Result<&DocumentStatus> {
+        Ok(&self.documents.all.get(name).ok_or(Error::Closed)?.status)
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let node = self.node();
+        let documents = self.documents.all.iter().map(|(name, tracked)| {
+            let mut status = tracked.status.clone();
+            let transfers = [node.receiving(name), node.sending(name)];
+            status.partial_bytes = transfers.iter().flatten().map(|(bytes, _)| bytes).sum();
+            (name.clone(), status)
+        });
+        Status { connection: self.uplink.state.clone(), documents: documents.collect() }
+    }
+
+    pub(crate) fn is_saved(&self, name: &DocumentName, level: Level, version: &VersionVector) -> Result<bool> {
+        let is_saved = |level| self.node().unsaved(name, level, version).is_empty();
+        if !is_saved(Level::Local) {
+            return self.check_storage().map(|()| false);
+        }
+        if is_saved(level) {
+            return Ok(true);
+        }
+        self.uplink.check()?;
+        if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
+            return Err(Error::Protocol(error));
+        }
+        self.document_status(name)?.error.clone().map_or(Ok(false), Err)
+    }
+
+    pub(crate) fn is_downloaded(&self, name: &DocumentName) -> Result<bool> {
+        self.uplink.check()?;
+        let status = self.document_status(name)?;
+        match &status.error {
+            Some(error) if !status.synced && !error.is_over_capacity() => Err(error.clone()),
+            _ => Ok(status.synced && self.is_online()),
+        }
+    }
+
+    /// Returns whether all documents under a prefix have settled, and then the first error among them.
+    pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
+        self.check_storage()?;
+        self.uplink.check()?;
+        let core = self.client.core();
+        let nested = self.workspaces.open.keys().filter(|it| it.len() > prefix.len() && it.starts_with(prefix));
+        match nested.map(|it| core.outcome(it)).fold(core.outcome(prefix), Outcome::and) {
+            Outcome::Refused(error) => Err(Error::Protocol(error)),
+            Outcome::Failed(name) if self.is_online() => self.document_status(&name)?.error.clone().map_or(Ok(false), Err),
+            outcome => Ok(outcome == Outcome::Synced && self.is_online()),
+        }
+    }
+
+    pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
+        let (listing, synced) = (self.node().workspace_status(prefix)?, self.is_synced(prefix));
+        Some(WorkspaceStatus {
+            documents: listing.documents,
+            stored: listing.stored,
+            bytes: listing.bytes,
+            stored_bytes: listing.stored_bytes,
+            pending: listing.pending + listing.failed,
+            unsent: self.client.core().unsent(prefix).len(),
+            synced: matches!(synced, Ok(true)),
+            error: synced.err(),
+        })
+    }
+
+    /// Returns whether an open document can be deleted or restored now.
+    pub(crate) fn is_ready(&self, prefix: &str, name: &DocumentName, deletion: &Deletion) -> Result<bool> {
+        let core = self.client.core();
+        match core.readiness(deletion, self.is_online() || self.uplink.state == Connection::Connecting) {
+            Readiness::Waiting => return self.is_downloaded(name).map(|_| false),
+            Readiness::Failed(error) => return Err(Error::Protocol(error)),
+            Readiness::Ready | Readiness::Offline => {}
+        }
+        if self.document_status(name)?.changes == 0 {
+            return Err(Error::NotFound(name.clone()));
+        }
+        if core.is_read_only(prefix, name) {
+            return Err(Error::Protocol(ProtocolError { code: ErrorCode::Forbidden, value: 0, reporter: Reporter::Here }));
+        }
+        Ok(true)
+    }
+}
