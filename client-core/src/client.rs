@@ -295,6 +295,14 @@ impl Core {
         }
     }
 
+    /// Returns whether the relay refuses a document's changes, or did so at their last upload.
+    pub fn is_refused(&self, name: &DocumentName) -> bool {
+        match self.scheduler.outbox.closed.get(name) {
+            Some(unsent) => unsent.is_refused,
+            None => self.status(name).is_some_and(|status| status.is_refused),
+        }
+    }
+
     /// Returns the documents under a prefix that have unsent changes. O(documents).
     pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
         let statuses = self.scheduler.statuses(&self.session, prefix);

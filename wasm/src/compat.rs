@@ -1,12 +1,15 @@
-//! Rust functions of version 0.1.0 that the TypeScript side does not call. They are not exported to JavaScript.
+//! Rust functions of versions 0.1.0 and 0.1.1 that the TypeScript side does not call. They are not exported to JavaScript.
 
+use driftwood_sync::Keep;
 use js_sys::{Array, Object, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::device::{destroy_stored, list_stored};
-use crate::bindings::document::{open, RawDocument};
+use crate::bindings::document::{document_name, open, RawDocument};
+use crate::bindings::workspace::RawWorkspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
+use crate::runtime::client::background;
 use crate::runtime::document::events::Sink;
 use crate::runtime::document::handles::Handle;
 use crate::setup::Login;
@@ -93,6 +96,37 @@ impl RawDocument {
     /// As [`Self::named_versions`].
     pub fn journal_names(&self) -> Result<Array, Failure> {
         Ok(flatten(&self.named_versions()?))
+    }
+}
+
+#[doc(hidden)]
+impl RawWorkspace {
+    /// The former name of [`Self::fetch_done`].
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`.
+    pub fn job_done(&self, name: &str, is_ok: bool) -> Result<(), Failure> {
+        self.fetch_done(name, is_ok)
+    }
+
+    /// Whether the local copy is missing or differs from the relay's.
+    pub fn is_stale(&self, name: &str) -> bool {
+        let node = self.0.client.node();
+        let entry = document_name(name).ok().and_then(|name| node.workspace_entry(&self.0.prefix, &name));
+        entry.is_some_and(|entry| entry.is_stale(Keep::All))
+    }
+
+    /// Resolves to `[name, is refused]` for each document with unsent changes.
+    pub fn unsent(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            let entries = background::outbox_entries(&workspace.client).await;
+            let mut core = workspace.client.core.borrow_mut();
+            core.outbox_observed(entries);
+            let unsent = core.unsent(&workspace.prefix);
+            let pairs = unsent.iter().map(|name| Array::of2(&name.as_str().into(), &core.is_refused(name).into()));
+            Ok(pairs.collect::<Array>().into())
+        })
     }
 }
 

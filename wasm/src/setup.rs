@@ -2,7 +2,11 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::account::Destination;
+use driftwood_client_core::Settings;
 use serde::Deserialize;
+
+use crate::platform::host;
 
 /// The database of the default namespace.
 pub(crate) const DATABASE: &str = "driftwood";
@@ -66,6 +70,19 @@ impl Setup {
 
     pub(crate) fn identity(&self) -> &str {
         self.login.as_ref().map_or("", |login| &login.identity)
+    }
+
+    pub(crate) fn settings(&self) -> Settings {
+        Settings { has_relay: !self.relays.is_empty(), ..Settings::BROWSER }
+    }
+
+    /// Where this client's changes go, and as whom.
+    pub(crate) fn destination(&self) -> Destination {
+        Destination {
+            relays: self.relays.join(" "),
+            user: self.user().unwrap_or_default().to_owned(),
+            grants: host::fingerprint(&[self.identity()]),
+        }
     }
 
     pub(crate) fn shares_client_with(&self, other: &Self) -> bool {

@@ -121,8 +121,6 @@ export interface WorkspaceSink {
   entry(name: string, state: string, change: string | undefined): void;
   /** A local copy has changed, in this tab or another. */
   written(name: string): void;
-  /** A job: sync this document, then call `jobDone`. */
-  refresh(name: string): void;
   /** Any local copy may have appeared or disappeared. */
   rescan(): void;
   /** Decodes the document snapshot of this length from the shared buffer. */
@@ -130,7 +128,7 @@ export interface WorkspaceSink {
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "refresh" | "delete" | "discard" | "restore";
+export type WorkspaceAction = "store" | "delete" | "discard" | "restore";
 export type StorageWrite = [key: unknown, value: Uint8Array | string];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
 export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];
@@ -138,11 +136,20 @@ export type CopyInfo = [name: string, indexKey: unknown, marker: string, version
 export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
   /** Whether a relay is connected and its listing is current. */
   readonly listed: boolean;
-  /** The number of documents to download, and of those that failed. */
+  /** The number of documents to download. */
   readonly pending: number;
-  readonly failed: number;
   /** Whether an edit is on its way to storage. */
   readonly storing: boolean;
+}
+
+export interface RawOutcome {
+  /** The documents with changes that no relay has acknowledged. */
+  readonly unsent: readonly string[];
+  /** Whether the listing is current, and every upload and download has ended. */
+  readonly settled: boolean;
+  /** If they have ended: a document whose upload failed, or else the number of failed downloads. */
+  readonly refused: string | undefined;
+  readonly failed: number;
 }
 
 export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink): Promise<RawWorkspace>;
@@ -154,20 +161,21 @@ export class RawWorkspace {
   storedNames(): Promise<string[]>;
   readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
   isOpen(name: string): boolean;
-  isStale(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
   takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
   listingRecord(): StorageWrite;
   fence(): unknown;
   write(writes: StorageWrite[], fence: unknown): Promise<void>;
   setStored(name: string, version: Uint8Array, isNew: boolean): void;
-  jobDone(name: string, isOk: boolean): void;
+  fetchDone(name: string, isStored: boolean): void;
+  refresh(name: string): void;
   run(name: string, action: WorkspaceAction): Promise<void>;
   start(): void;
   emitEntries(all: boolean): void;
   setLeading(isLeading: boolean, keepsAll: boolean): void;
   status(): RawWorkspaceStatus;
-  unsent(): Promise<[name: string, isRefused: boolean][]>;
+  observeOutbox(): Promise<void>;
+  outcome(): RawOutcome;
   upload(): void;
   token(): string | undefined;
   setLogin(login: Login): void;

@@ -68,7 +68,6 @@ impl Scheduler {
             session.commands.push_back(Command::Notify(Notice::Status(name.clone())));
         } else if job.handles > 0 && !job.is_refresh {
             // Nothing depends on the status, so a keystroke does not pay for computing it.
-            self.in_flight.remove(name);
             return;
         }
         let Some(progress) = session.progress(name) else {

@@ -12,7 +12,7 @@ use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{uploader, Client};
+use crate::runtime::client::{background, Client};
 use crate::runtime::status::State;
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
@@ -33,7 +33,7 @@ pub fn set_shared_socket_opener(open: Function) {
 /// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox.
 #[wasm_bindgen(js_name = onUpload)]
 pub fn on_upload(listener: Function) {
-    uploader::LISTENER.set(Some(Box::new(move |client| {
+    background::LISTENER.set(Some(Box::new(move |client| {
         let _ = listener.call1(&JsValue::UNDEFINED, &RawClient::of(client));
     })));
 }
@@ -57,7 +57,7 @@ pub struct RawClient(Weak<Client>);
 impl RawClient {
     fn of(client: &Client) -> JsValue {
         let create = || Self(client.weak()).into();
-        client.uploader.js_client.get_or_init(create).clone()
+        client.js_client.get_or_init(create).clone()
     }
 
     fn running(&self) -> Option<Rc<Client>> {

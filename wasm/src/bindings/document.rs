@@ -229,7 +229,7 @@ impl RawDocument {
             &bytes.into(),
             &convert::serialize(&*self.0.client.traffic.borrow()),
         );
-        let saved = self.0.saved.borrow();
+        let saved = self.0.progress();
         for version in [&saved.local, &saved.acks.relay, &saved.acks.replicated] {
             stats.push(&Uint8Array::from(&*version.encode()));
         }
@@ -341,10 +341,8 @@ impl RawDocument {
     /// `NOT_REPLICATED`.
     #[wasm_bindgen(js_name = checkReplication)]
     pub fn check_replication(&self) -> Result<(), Failure> {
-        let error = self.0.client.node.borrow().replication_error(&self.0.name);
-        error.map_or(Ok(()), |it| {
-            Err(Failure::new(it.code.as_str(), it.explanation()))
-        })
+        let error = self.0.client.node().replication_error(&self.0.name);
+        error.map_or(Ok(()), |error| Err(error.into()))
     }
 
     /// The status, or `undefined` if it is the same as at the last call.

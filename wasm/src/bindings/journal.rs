@@ -92,7 +92,7 @@ impl RawDocument {
     pub fn revert(&self, version: &[u8]) -> Result<Array, Failure> {
         let document = self.document();
         let past = document.past(version)?;
-        document.client.before_edit(document);
+        document.before_edit();
         // Working on a copy makes the revert atomic, and merging the result yields the change events.
         let saved = document.doc.borrow().save();
         let mut reverted = Doc::load(document.replica(), &saved).map_err(|_| damaged())?;

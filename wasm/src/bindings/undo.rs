@@ -1,6 +1,6 @@
 //! Undo and redo methods.
 
-use driftwood_crdt::{Path, UndoManager};
+use driftwood_crdt::{Path, UndoManager, UndoOptions};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -12,13 +12,13 @@ use crate::runtime::document::handles::Handle;
 impl RawDocument {
     /// Begins (`true`) or ends a transaction. Its edits form one undo step.
     pub fn transaction(&self, open: bool) {
-        self.document().undo.set_transaction(open);
+        self.document().undo.borrow_mut().set_transaction(open);
     }
 
     /// Pauses or resumes recording in all undo managers. Returns whether the setting changed.
     #[wasm_bindgen(js_name = undoPause)]
     pub fn undo_pause(&self, paused: bool) -> bool {
-        self.document().undo.set_paused(paused)
+        self.document().undo.borrow_mut().set_paused(paused)
     }
 
     /// Creates an undo manager for `scopes`, or for the whole document if that is empty. Returns its number.
@@ -38,13 +38,15 @@ impl RawDocument {
             .map(|scope| handles.path(scope).cloned())
             .collect();
         let scopes = scopes?;
-        self.document().undo.open(scopes, whole_ms(group_ms), depth)
+        let options = UndoOptions { scopes, group_ms: whole_ms(group_ms), depth };
+        let number = self.document().undo.borrow_mut().open(options);
+        number.ok_or_else(|| Failure::argument("the scope overlaps that of another undo manager; close that manager first"))
     }
 
     /// Closes an undo manager.
     #[wasm_bindgen(js_name = undoClose)]
     pub fn undo_close(&self, number: usize) {
-        self.document().undo.close(number);
+        self.document().undo.borrow_mut().close(number);
     }
 
     /// Undoes the last step. Returns `[data, changes]`, or `undefined` if the undo stack is empty.
@@ -71,7 +73,7 @@ impl RawDocument {
     /// `CLOSED`.
     #[wasm_bindgen(js_name = undoState)]
     pub fn undo_state(&self, number: usize) -> Result<Array, Failure> {
-        self.document().undo.with(number, |manager| {
+        self.document().with_undo(number, |manager| {
             Array::of2(&manager.can_undo().into(), &manager.can_redo().into())
         })
     }
@@ -82,7 +84,7 @@ impl RawDocument {
     /// `CLOSED`.
     #[wasm_bindgen(js_name = undoClear)]
     pub fn undo_clear(&self, number: usize) -> Result<(), Failure> {
-        self.document().undo.with(number, UndoManager::clear)
+        self.document().with_undo(number, UndoManager::clear)
     }
 
     /// Ends the current step, so that the next change starts a new one.
@@ -92,14 +94,13 @@ impl RawDocument {
     #[wasm_bindgen(js_name = undoStop)]
     pub fn undo_stop(&self, number: usize) -> Result<(), Failure> {
         self.document()
-            .undo
-            .with(number, UndoManager::stop_grouping)
+            .with_undo(number, UndoManager::stop_grouping)
     }
 
     /// Makes the next change join the open step, however late it comes.
     #[wasm_bindgen(js_name = undoExtend)]
     pub fn undo_extend(&self, number: usize) {
-        self.document().undo.extend_step(number);
+        self.document().undo.borrow_mut().extend_step(number);
     }
 
     /// Attaches data to the next step. Undoing that step returns the data.
@@ -109,8 +110,7 @@ impl RawDocument {
     #[wasm_bindgen(js_name = undoAttach)]
     pub fn undo_attach(&self, number: usize, data: String) -> Result<(), Failure> {
         self.document()
-            .undo
-            .with(number, |manager| manager.attach(data.into_bytes()))
+            .with_undo(number, |manager| manager.attach(data.into_bytes()))
     }
 }
 

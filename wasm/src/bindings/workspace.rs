@@ -2,17 +2,17 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::{Action, Core, Outcome};
 use driftwood_crdt::VersionVector;
-use driftwood_sync::Keep;
+use driftwood_sync::{DocumentName, Keep};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
 use crate::platform::{convert, host};
-use crate::runtime::client::Client;
+use crate::runtime::client::{background, Client};
 use crate::runtime::status::State;
-use crate::runtime::workspace::background::Action;
 use crate::runtime::workspace::{Workspace, WorkspaceSink};
 
 #[derive(serde::Serialize)]
@@ -21,9 +21,17 @@ struct Status {
     refusal: Option<Failure>,
     listed: bool,
     pending: u32,
-    failed: u32,
     storing: bool,
     persistent: bool,
+}
+
+/// See `RawOutcome` in `ts/core.d.ts`.
+#[derive(Default, serde::Serialize)]
+struct RawOutcome<'a> {
+    unsent: Vec<&'a str>,
+    settled: bool,
+    refused: Option<&'a str>,
+    failed: u32,
 }
 
 /// Creates a [`RawWorkspace`]. The promise rejects with `FORMAT_TOO_NEW`.
@@ -37,7 +45,7 @@ pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Pr
 
 /// A workspace, as the TypeScript wrapper sees it.
 #[wasm_bindgen]
-pub struct RawWorkspace(Rc<Workspace>);
+pub struct RawWorkspace(pub(crate) Rc<Workspace>);
 
 #[wasm_bindgen]
 impl RawWorkspace {
@@ -78,16 +86,6 @@ impl RawWorkspace {
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
         document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
-    }
-
-    /// Whether the local copy is missing or differs from the relay's.
-    #[wasm_bindgen(js_name = isStale)]
-    pub fn is_stale(&self, name: &str) -> bool {
-        let node = self.0.client.node.borrow();
-        document_name(name).is_ok_and(|name| {
-            node.workspace_entry(&self.0.prefix, &name)
-                .is_some_and(|entry| entry.is_stale(Keep::All))
-        })
     }
 
     /// Resolves to a description of a local copy, or to `undefined`.
@@ -150,27 +148,38 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Ends a download job. The node retries a failed one later.
+    /// Reports whether a document from [`Self::take_fetched`] was stored. If not, it is downloaded again later.
     ///
     /// # Errors
     /// `LIMIT_NAME`.
-    #[wasm_bindgen(js_name = jobDone)]
-    pub fn job_done(&self, name: &str, is_ok: bool) -> Result<(), Failure> {
-        self.0.job_done(&document_name(name)?, is_ok);
+    #[wasm_bindgen(js_name = fetchDone)]
+    pub fn fetch_done(&self, name: &str, is_stored: bool) -> Result<(), Failure> {
+        let name = document_name(name)?;
+        self.0.client.update(|core| core.fetch_done(&name, is_stored));
         Ok(())
     }
 
-    /// Refreshes, deletes, discards or restores a document.
+    /// Downloads a document from [`Self::take_fetched`] again, by opening it.
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`.
+    pub fn refresh(&self, name: &str) -> Result<(), Failure> {
+        let name = document_name(name)?;
+        self.0.client.update(|core| core.refresh(name));
+        Ok(())
+    }
+
+    /// Deletes, discards, restores or stores a document.
     pub fn run(&self, name: String, action: &str) -> Promise {
+        let discards = action == "discard";
         let action = match action {
-            "delete" => Action::Delete,
-            "discard" => Action::Discard,
-            "restore" => Action::Restore,
-            _ => Action::Refresh,
+            "delete" | "discard" => Some(Action::Delete),
+            "restore" => Some(Action::Restore),
+            _ => None,
         };
         let workspace = self.0.clone();
         host::promise(async move {
-            workspace.run(&document_name(&name)?, action).await?;
+            workspace.run(&document_name(&name)?, action, discards).await?;
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -200,8 +209,7 @@ impl RawWorkspace {
     pub fn status(&self) -> JsValue {
         let client = &self.0.client;
         let listing = client
-            .node
-            .borrow()
+            .node()
             .workspace_status(&self.0.prefix)
             .unwrap_or_default();
         let (state, _) = client.connectivity();
@@ -209,28 +217,46 @@ impl RawWorkspace {
             State::Refused => client.refusal(),
             _ => listing
                 .error
-                .map(|error| Failure::new(error.code.as_str(), error.explanation())),
+                .map(Failure::from),
         };
         convert::serialize(&Status {
             state: refusal.as_ref().map_or(state, |_| State::Refused),
             refusal,
             listed: listing.listed,
             pending: listing.pending as u32,
-            failed: listing.failed as u32,
             storing: self.0.is_storing(),
             persistent: self.0.store().is_some(),
         })
     }
 
-    /// Resolves to `[name, is refused]` for each document with unsent changes.
-    pub fn unsent(&self) -> Promise {
-        let workspace = self.0.clone();
-        host::promise(async move { Ok(workspace.unsent().await.into()) })
+    /// Reads the stored outbox, which other tabs change too, for [`Self::outcome`].
+    #[wasm_bindgen(js_name = observeOutbox)]
+    pub fn observe_outbox(&self) -> Promise {
+        let client = self.0.client.clone();
+        host::promise(async move {
+            let entries = background::outbox_entries(&client).await;
+            client.core.borrow_mut().outbox_observed(entries);
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Whether the uploads and downloads have ended, and how.
+    pub fn outcome(&self) -> JsValue {
+        let core = self.0.client.core.borrow();
+        let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
+        let mut raw = RawOutcome { unsent: unsent.iter().map(DocumentName::as_str).collect(), ..RawOutcome::default() };
+        match &outcome {
+            Outcome::Failed(name) => raw.refused = Some(name.as_str()),
+            Outcome::DownloadsFailed(count) => raw.failed = *count as u32,
+            _ => {}
+        }
+        raw.settled = !matches!(outcome, Outcome::Pending | Outcome::Refused(_));
+        convert::serialize(&raw)
     }
 
     /// Starts uploading the outbox, if a relay is reachable.
     pub fn upload(&self) {
-        self.0.client.upload_outbox();
+        self.0.client.update(Core::upload);
     }
 
     /// The client's current token.

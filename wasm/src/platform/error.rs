@@ -1,9 +1,10 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
+use driftwood_client_core::MergeRefusal;
 use driftwood_crdt::{
-    limits::Limit, DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError,
+    limits::Limit, DecodeError, DeltaError, EditError, ImportError, SeedError,
 };
-use driftwood_sync::ErrorCode;
+use driftwood_sync::ProtocolError;
 use js_sys::{Error, Reflect};
 use wasm_bindgen::JsValue;
 
@@ -138,7 +139,8 @@ impl From<ImportError> for Failure {
     fn from(error: ImportError) -> Self {
         match error {
             ImportError::Merge(error) => {
-                Self::new(refusal_code(&error).as_str(), error.to_string())
+                let message = error.to_string();
+                Self::new(MergeRefusal::from(error).code.as_str(), message)
             }
             ImportError::Decode(error) => error.into(),
             _ => Self::new("BAD_BYTES", error.to_string()),
@@ -152,16 +154,8 @@ impl From<DecodeError> for Failure {
     }
 }
 
-/// The protocol error code for a refused delta.
-pub(crate) fn refusal_code(error: &MergeError) -> ErrorCode {
-    match error {
-        MergeError::Gap { .. } => ErrorCode::Gap,
-        MergeError::MissingAnchors { .. } => ErrorCode::NeedSkeleton,
-        MergeError::DotConflict { .. } => ErrorCode::DotConflict,
-        _ => match error.exceeded() {
-            Some(Limit::Replicas) => ErrorCode::LimitReplicas,
-            Some(Limit::Siblings) => ErrorCode::LimitSiblings,
-            _ => ErrorCode::LimitDelta,
-        },
+impl From<ProtocolError> for Failure {
+    fn from(error: ProtocolError) -> Self {
+        Self::new(error.code.as_str(), error.explanation())
     }
 }

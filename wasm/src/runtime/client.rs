@@ -1,7 +1,7 @@
-//! The client: the protocol node, store, replica ID lease and links that documents with the same [`Setup`] share.
+//! The client: the core, store, replica ID lease and links that documents with the same [`Setup`] share.
 
 pub(crate) mod account;
-pub(crate) mod deferral;
+pub(crate) mod background;
 pub(crate) mod driver;
 pub(crate) mod early_changes;
 pub(crate) mod eviction;
@@ -10,12 +10,12 @@ pub(crate) mod links;
 pub(crate) mod opening;
 pub(crate) mod page_lifecycle;
 pub(crate) mod recovery;
-pub(crate) mod uploader;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
-use driftwood_sync::{Config, DocumentName, Input, LinkId, Node, NodeId, Role, Time};
+use driftwood_client_core::Core;
+use driftwood_sync::{Config, DocumentName, Input, LinkId, NodeId, Role, Time};
 use js_sys::{Function, Promise};
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
@@ -24,11 +24,10 @@ use crate::net::socket::Socket;
 use crate::net::tabs::Tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener, Timer};
-use crate::runtime::client::driver::{Clock, Load};
+use crate::runtime::client::driver::Clock;
 use crate::runtime::client::early_changes::Guard;
 use crate::runtime::client::inbox::Inbox;
 use crate::runtime::client::recovery::Recovery;
-use crate::runtime::client::uploader::Uploader;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::retained;
@@ -55,9 +54,8 @@ pub(crate) enum Endpoint {
 /// See the [module](self).
 pub(crate) struct Client {
     pub(crate) setup: RefCell<Setup>,
-    pub(crate) node: RefCell<Node>,
+    pub(crate) core: RefCell<Core>,
     pub(crate) documents: RefCell<SortedMap<DocumentName, Rc<Document>>>,
-    pub(crate) inputs: RefCell<Vec<Input>>,
     pub(crate) pumping: Cell<bool>,
     pub(crate) clock: Clock,
     pub(crate) deadline: Cell<Option<Time>>,
@@ -83,18 +81,15 @@ pub(crate) struct Client {
     holders: Cell<usize>,
     /// Whether the last document was closed.
     pub(crate) ended: Cell<bool>,
-    /// Catch-up requests whose answer is not durable yet.
-    pub(crate) loads: RefCell<Vec<Load>>,
     /// Stores relay acknowledgements in batches.
     pub(crate) acks: Timer,
-    /// Ends a period of [`deferral`], if `is_deferring`.
-    pub(crate) deferral: Timer,
-    pub(crate) is_deferring: Cell<bool>,
-    pub(crate) uploader: Uploader,
+    /// Whether the core's background work holds the client.
+    works_in_background: Cell<bool>,
+    /// The JavaScript object through which attachments are stored and uploaded.
+    pub(crate) js_client: OnceCell<JsValue>,
     pub(crate) workspaces: Workspaces,
     /// Returns a promise of a `Login`.
     pub(crate) token_provider: RefCell<Option<Function>>,
-    pub(crate) renewal: Timer,
     pub(crate) recovery: Recovery,
     /// To be called after the next event of the store or the node.
     pub(crate) waiting: RefCell<Vec<Function>>,
@@ -162,10 +157,9 @@ impl Client {
                 }
             };
             Self {
+                core: RefCell::new(Core::new(config, setup.settings())),
                 setup: RefCell::new(setup),
-                node: RefCell::new(Node::new(config)),
                 documents: RefCell::default(),
-                inputs: RefCell::default(),
                 pumping: Cell::new(false),
                 clock: Clock::default(),
                 deadline: Cell::new(None),
@@ -188,18 +182,13 @@ impl Client {
                 reported: Cell::new(None),
                 holders: Cell::new(0),
                 ended: Cell::new(false),
-                loads: RefCell::default(),
                 acks: Timer::new(callback(|client| client.put_acks())),
-                deferral: Timer::new(callback(|client| client.end_deferral_period())),
-                is_deferring: Cell::new(false),
-                uploader: Uploader::new(Timer::new(callback(|client| client.upload_outbox()))),
+                works_in_background: Cell::new(false),
+                js_client: OnceCell::new(),
                 workspaces: Workspaces::new(Timer::new(callback(|client| {
                     client.announce_written();
                 }))),
                 token_provider: RefCell::default(),
-                renewal: Timer::new(callback(|client| {
-                    host::spawn(async move { client.renew_token().await });
-                })),
                 recovery: Recovery::new(Timer::new(callback(Self::recover))),
                 waiting: RefCell::default(),
                 listeners: RefCell::default(),
@@ -374,14 +363,12 @@ impl Client {
                 .borrow_mut()
                 .retain(|client| !Rc::ptr_eq(client, self));
         });
+        self.ended.set(true);
         self.listeners.borrow_mut().clear();
         self.disconnect_relays();
         self.leave_tabs();
         self.timer.cancel();
         self.acks.cancel();
-        self.deferral.cancel();
-        self.uploader.rescan.cancel();
-        self.renewal.cancel();
         self.recovery.timer.cancel();
         if let Some((name, _)) = retained::unsent_for(&self.setup.borrow()).first() {
             // No document is left to emit an event.
@@ -391,7 +378,6 @@ impl Client {
             ));
         }
         self.suspended.set(true);
-        self.ended.set(true);
         self.settle_suspension();
     }
 }

@@ -10,10 +10,13 @@ pub(crate) mod outbox;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use driftwood_client_core::identity::Identity;
+use driftwood_client_core::undo::UndoManagers;
+use driftwood_client_core::{LocalCopy, Progress};
 use driftwood_crdt::{
     Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId, VersionVector,
 };
@@ -24,17 +27,13 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
-use crate::runtime::client::deferral::Deferred;
 use crate::runtime::client::Client;
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::gc::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
-use crate::runtime::document::outbox::Outbox;
-use crate::runtime::document::undo::Undo;
-use crate::runtime::identity::{salted, ReplicaIds};
-use crate::runtime::status::SyncState;
+use crate::runtime::status::Status;
 use crate::setup::Owner;
-use crate::storage::loading::{Acks, Loaded, Metadata};
+use crate::storage::loading::Loaded;
 use crate::util::sorted_map::SortedMap;
 
 /// A receipt holds a sequence number in its low 42 bits, and an index into the document's replica IDs above them.
@@ -74,17 +73,6 @@ pub(crate) struct Stored {
     pub(crate) refused_at: usize,
 }
 
-/// How far a document is saved.
-#[derive(Default)]
-pub(crate) struct Saved {
-    /// Everything that was handed to the store, without a gap.
-    pub(crate) queued: VersionVector,
-    /// The version that is durable on this device.
-    pub(crate) local: VersionVector,
-    pub(crate) acks: Acks,
-    pub(crate) deferred: Deferred,
-}
-
 /// An open document.
 pub(crate) struct Document {
     pub(crate) name: DocumentName,
@@ -92,13 +80,16 @@ pub(crate) struct Document {
     pub(crate) doc: RefCell<Doc>,
     pub(crate) handles: RefCell<Handles>,
     pub(crate) stored: RefCell<Stored>,
-    pub(crate) saved: RefCell<Saved>,
+    /// The progress that the core had when the document was closed.
+    pub(crate) last_progress: RefCell<Option<Progress>>,
     /// Whether it is stored on this device, or lives in memory only.
     pub(crate) persistent: Cell<bool>,
-    pub(crate) ids: ReplicaIds,
+    pub(crate) ids: RefCell<Identity>,
     pub(crate) owner: RefCell<Owner>,
-    pub(crate) outbox: RefCell<Outbox>,
-    pub(crate) sync: RefCell<SyncState>,
+    /// The keys of the stored outbox entries whose changes this document holds.
+    pub(crate) outbox: RefCell<Vec<Rc<str>>>,
+    /// The status that JavaScript has.
+    pub(crate) reported: RefCell<Option<Status>>,
     /// The relay's state, while `discardUnsent` is removing the stored copy.
     pub(crate) replacement: Cell<Option<Vec<u8>>>,
     commit_due: Cell<bool>,
@@ -110,7 +101,7 @@ pub(crate) struct Document {
     imported: RefCell<Option<Arc<[u8]>>>,
     /// Whether the wrapper listens for local deltas.
     emits_deltas: Cell<bool>,
-    pub(crate) undo: Undo,
+    pub(crate) undo: RefCell<UndoManagers>,
     /// Its past, if it is kept; see [`crate::runtime::document::journal`].
     pub(crate) journal: RefCell<Option<Journal>>,
     /// Whether what is edited is a seed's empty document and not this one.
@@ -136,7 +127,7 @@ impl Document {
         name: DocumentName,
         client: Rc<Client>,
         loaded: Loaded,
-        Metadata { acks, salt }: Metadata,
+        ids: Identity,
         persistent: bool,
         sink: Option<Sink>,
     ) -> Rc<Self> {
@@ -147,46 +138,31 @@ impl Document {
             backups,
             ..
         } = loaded;
-        let version = doc.version().clone();
-        let is_new = version.is_empty();
+        let is_new = doc.version().is_empty();
         let stored = Stored {
             records: merged,
             damaged,
-            listed: acks.is_some(),
             ..Stored::default()
         };
-        let private_id = client.leased(salt) != Some(doc.replica());
-        let local = if persistent {
-            version.clone()
-        } else {
-            VersionVector::new()
-        };
-        // No ID can have been used before the salt is stored.
-        let is_lease_trusted = acks.is_none() || client.is_lease_trusted(version.len());
         Rc::new_cyclic(|weak: &Weak<Self>| Self {
             name,
             client,
-            ids: ReplicaIds::new(doc.replica(), salt, private_id, is_lease_trusted),
+            ids: RefCell::new(ids),
             doc: RefCell::new(doc),
             handles: RefCell::default(),
             stored: RefCell::new(stored),
-            saved: RefCell::new(Saved {
-                deferred: Deferred::default(),
-                queued: version,
-                local,
-                acks: acks.unwrap_or_default(),
-            }),
+            last_progress: RefCell::default(),
             persistent: Cell::new(persistent),
             owner: RefCell::default(),
             outbox: RefCell::default(),
-            sync: RefCell::default(),
+            reported: RefCell::default(),
             replacement: Cell::new(None),
             commit_due: Cell::new(false),
             edited_at: Cell::new(0),
             behind: Cell::new(false),
             imported: RefCell::default(),
             emits_deltas: Cell::new(false),
-            undo: Undo::default(),
+            undo: RefCell::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
             collector: Collector::new(weak.clone(), backups, is_new),
@@ -205,9 +181,16 @@ impl Document {
         })
     }
 
-    /// Converts between a pool ID and this document's ID, in either direction.
-    pub(crate) fn salted(&self, replica: ReplicaId) -> ReplicaId {
-        salted(replica, self.ids.salt.get())
+    /// Opens the document in the core, or adds a copy that was merged into it.
+    pub(crate) fn open_in_core(&self, copy: &LocalCopy) {
+        self.client.core.borrow_mut().open(&self.name, copy, Some(self.replica()));
+    }
+
+    /// How far the document is stored and synced.
+    pub(crate) fn progress(&self) -> Ref<'_, Progress> {
+        Ref::filter_map(self.last_progress.borrow(), Option::as_ref).unwrap_or_else(|_| {
+            Ref::map(self.client.core.borrow(), |core| core.progress(&self.name).expect("the core has every open document"))
+        })
     }
 
     /// The id that it writes under now.
@@ -261,7 +244,7 @@ impl Document {
     ) -> Result<f64, Failure> {
         let seeding = self.seeding.get();
         if !seeding {
-            self.client.before_edit(self);
+            self.before_edit();
         }
         let mut doc = self.doc.borrow_mut();
         let handles = self.handles.borrow();
@@ -273,12 +256,9 @@ impl Document {
         let result = {
             // A seed has timestamp 0, so every other write outranks it.
             let now_ms = if seeding { 0 } else { self.task_ms() };
-            let mut manager = if seeding {
-                None
-            } else {
-                self.undo.manager_for(path, now_ms)
-            };
-            let mut edits = match &mut manager {
+            let mut undo = self.undo.borrow_mut();
+            let manager = if seeding { None } else { undo.manager_for(path, now_ms) };
+            let mut edits = match manager {
                 Some(manager) => doc.edit_recorded(now_ms, manager),
                 None => doc.edit(now_ms),
             };
@@ -290,7 +270,7 @@ impl Document {
         }
         memory::grow_ahead();
         let seq = doc.version().get(doc.replica());
-        let index = self.ids.used.borrow().len() - 1;
+        let index = self.ids.borrow().used().len() - 1;
         let unchanged = if seq == before {
             RECEIPT_UNCHANGED
         } else {
@@ -338,15 +318,15 @@ impl Document {
         if is_alone {
             self.client.advance_version(self);
         } else if is_behind {
-            let since = self.saved.borrow().queued.clone();
+            let since = self.progress().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
-            self.client.submit_encoded(&self.name, all.into());
+            self.client.submit(&self.name, all.into());
         } else {
             if let Some(bytes) = imported {
-                self.client.submit_encoded(&self.name, bytes);
+                self.client.submit(&self.name, bytes);
             }
             if is_edited {
-                self.client.submit_encoded(&self.name, delta.into());
+                self.client.submit(&self.name, delta.into());
             }
         }
         self.collect_garbage_if_due();
@@ -381,7 +361,9 @@ impl Document {
     pub(crate) fn submit(&self, delta: &Delta) {
         self.record_in_journal(delta);
         self.emit_delta(delta);
-        self.client.submit(&self.name, delta);
+        if !delta.is_empty() {
+            self.client.submit(&self.name, delta.encode().into());
+        }
     }
 
     /// Enables or disables an event for each local delta.
@@ -430,7 +412,7 @@ impl Document {
         Ok(Some(self.changes_to_js(&changes)))
     }
 
-    /// Merges a copy that was reread from the store. Returns whether it succeeded.
+    /// Merges a copy that was reread from the store. Returns whether it succeeded. The caller reports its version to the core.
     pub(crate) fn merge_loaded(&self, mut loaded: Loaded) -> bool {
         self.commit();
         let since = self.doc.borrow().version().clone();
@@ -444,10 +426,6 @@ impl Document {
         if loaded.has_erased {
             self.note_erasure();
         }
-        let mut saved = self.saved.borrow_mut();
-        saved.queued.merge(loaded.doc.version());
-        saved.local.merge(loaded.doc.version());
-        drop(saved);
         self.reconcile_tombstones(&mut loaded);
         let mut stored = self.stored.borrow_mut();
         stored.listed |= !loaded.merged.is_empty();
@@ -462,30 +440,20 @@ impl Document {
         let Some((index, seq)) = parse_receipt(receipt) else {
             return false;
         };
-        let Some(&replica) = self.ids.used.borrow().get(index) else {
+        let Some(&replica) = self.ids.borrow().used().get(index) else {
             return false;
         };
-        self.with_saved(level, |saved| saved.get(replica) >= seq)
+        self.progress().saved(level).get(replica) >= seq
     }
 
     /// Whether a version is saved at a level.
     pub(crate) fn is_version_saved(&self, level: Level, version: &VersionVector) -> bool {
-        self.with_saved(level, |saved| saved.includes(version))
-    }
-
-    fn with_saved<R>(&self, level: Level, look: impl FnOnce(&VersionVector) -> R) -> R {
-        let saved = self.saved.borrow();
-        look(match level {
-            Level::Local => &saved.local,
-            Level::Relay => &saved.acks.relay,
-            Level::Replicated => &saved.acks.replicated,
-        })
+        self.progress().saved(level).includes(version)
     }
 
     /// How many changes of the document are not saved at a level.
     pub(crate) fn unsaved(&self, level: Level) -> u64 {
-        let doc = self.doc.borrow();
-        self.with_saved(level, |saved| doc.version().ahead_of(saved))
+        self.doc.borrow().version().ahead_of(self.progress().saved(level))
     }
 }
 

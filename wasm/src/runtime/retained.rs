@@ -7,12 +7,12 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use driftwood_client_core::account::Destination;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::runtime::document::Document;
 use crate::setup::Owner;
 use crate::setup::Setup;
-use crate::storage::outbox_entry::Entry;
 use crate::storage::removal::Removal;
 
 /// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
@@ -37,11 +37,11 @@ impl Retained {
         let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
         self.setup.database() == setup.database()
             && self.setup.memory == setup.memory
-            && (self.entry().is_for(setup) || is_local && self.owner == setup.owner())
+            && (self.entry().is_for(&setup.destination()) || is_local && self.owner == setup.owner())
     }
 
-    fn entry(&self) -> Entry {
-        let mut entry = Entry::new(&self.setup);
+    fn entry(&self) -> Destination {
+        let mut entry = self.setup.destination();
         if let Some(owner) = &self.owner {
             entry.user = owner.to_string();
         }
@@ -59,7 +59,7 @@ pub(crate) fn keep(document: &Document) {
             false,
         )
     } else {
-        (document.has_unsent(), document.ids.writes_before_sync.get())
+        (document.has_unsent(), document.ids.borrow().writes_before_sync)
     };
     if !(is_unsent || is_cached) {
         return;
@@ -85,7 +85,7 @@ pub(crate) fn keep(document: &Document) {
     });
 }
 
-/// Merges the kept state into a document that was just opened. After a background open it stays kept until it is sent.
+/// Merges the kept state into a document that was just opened. After a background open it stays kept until [`forget`].
 pub(crate) fn restore(document: &Document) {
     let setup = document.client.setup.borrow().clone();
     let mut all = RETAINED.take();
@@ -98,24 +98,19 @@ pub(crate) fn restore(document: &Document) {
             return true;
         }
         document.commit();
-        document.ids.writes_before_sync.set(it.is_cached);
+        document.ids.borrow_mut().writes_before_sync = it.is_cached;
         document.is_background()
     });
     RETAINED.set(all);
 }
 
-/// Notes that a background upload has finished.
-pub(crate) fn mark_sent(document: &Document) {
+/// Drops the kept state that a background document has taken over.
+pub(crate) fn forget(document: &Document) {
     let setup = document.client.setup.borrow();
-    RETAINED.with_borrow_mut(|all| {
-        all.retain_mut(|it| {
-            it.is_unsent &= it.name != document.name || !it.is_for(&setup);
-            it.is_unsent || it.is_cached
-        });
-    });
+    RETAINED.with_borrow_mut(|all| all.retain(|it| it.name != document.name || !it.is_for(&setup)));
 }
 
-fn unsent_where(wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Entry)> {
+fn unsent_where(wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Destination)> {
     RETAINED.with_borrow(|all| {
         let unsent = all.iter().filter(|it| it.is_unsent && wanted(it));
         unsent.map(|it| (it.name.clone(), it.entry())).collect()
@@ -123,7 +118,7 @@ fn unsent_where(wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Entry)
 }
 
 /// The kept documents that a connection should upload.
-pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Entry)> {
+pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.is_for(setup))
 }
 
@@ -131,7 +126,7 @@ pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Entry)> {
 pub(crate) fn unsent_in(
     database: &str,
     is_visible: &dyn Fn(Option<&str>) -> bool,
-) -> Vec<(DocumentName, Entry)> {
+) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.setup.database() == database && is_visible(it.owner.as_deref()))
 }
 

@@ -1,8 +1,7 @@
 //! The connection and sync state that `doc.status` reports.
 
-use driftwood_sync::{
-    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError, Right,
-};
+use driftwood_client_core::{Access, Core, Fault, Impact};
+use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError};
 use serde::Serialize;
 
 use crate::platform::error::Failure;
@@ -19,16 +18,6 @@ pub(crate) enum State {
     Online,
     Offline,
     Refused,
-}
-
-#[derive(Clone, Copy, Default, PartialEq, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum Access {
-    #[default]
-    Unknown,
-    None,
-    Read,
-    Write,
 }
 
 #[derive(PartialEq, Serialize)]
@@ -54,27 +43,16 @@ pub(crate) struct Status {
     pub(crate) persistent: bool,
     synced: bool,
     loaded: bool,
-    access: Access,
+    access: &'static str,
     progress: Option<Progress>,
     refusal: Option<Failure>,
-}
-
-/// A document's state as reported by the relays.
-#[derive(Default)]
-pub(crate) struct SyncState {
-    /// Whether the document has a relay's content, from now or from an earlier visit.
-    pub(crate) is_loaded: bool,
-    access: Access,
-    last_error: Option<Failure>,
-    /// The status that JavaScript has.
-    reported: Option<Status>,
 }
 
 impl Document {
     /// The status as a JavaScript object, unless it is the same as at the last call.
     pub(crate) fn changed_status(&self) -> Option<wasm_bindgen::JsValue> {
         let status = Some(self.status());
-        let reported = &mut self.sync.borrow_mut().reported;
+        let reported = &mut *self.reported.borrow_mut();
         (*reported != status).then(|| {
             *reported = status;
             crate::platform::convert::serialize(reported)
@@ -92,10 +70,10 @@ impl Document {
         let synced = if is_local {
             !self.client.awaits_storage(self)
         } else {
-            self.client.node.borrow().is_synced(&self.name)
+            self.client.node().is_synced(&self.name)
         };
-        let progress = self.client.node.borrow().download_progress(&self.name);
-        let sync = self.sync.borrow();
+        let progress = self.client.node().download_progress(&self.name);
+        let sync = self.progress();
         let loaded = synced || sync.is_loaded;
         // A document that is still to be downloaded has nothing unsent, but must not look saved.
         let is_settled = loaded || is_local || state == State::Offline;
@@ -113,7 +91,12 @@ impl Document {
             persistent: self.persistent.get(),
             synced,
             loaded,
-            access: if is_local { Access::Write } else { sync.access },
+            access: match if is_local { Access::Write } else { sync.access } {
+                Access::Unknown => "unknown",
+                Access::None => "none",
+                Access::Read => "read",
+                Access::Write => "write",
+            },
             progress: progress.map(|(received, total)| Progress {
                 received: received as f64,
                 total: total as f64,
@@ -124,15 +107,17 @@ impl Document {
 
     /// Why the connected relays refuse this document or its changes, if they do.
     pub(crate) fn refusal(&self) -> Option<Failure> {
-        let is_refused = self.client.node.borrow().is_refused(&self.name);
-        is_refused.then(|| self.sync.borrow().last_error.clone())?
+        let Some(Fault::Protocol(error)) = self.progress().fault else {
+            return None;
+        };
+        self.client.node().is_refused(&self.name).then(|| error.into())
     }
 }
 
 impl Client {
     /// The state of the relay connections, and the number of open links to relays and tabs.
     pub(crate) fn connectivity(&self) -> (State, usize) {
-        let node = self.node.borrow();
+        let node = self.node();
         let links = || node.links().filter(|link| link.node.is_some());
         let state = if self.setup.borrow().relays.is_empty() {
             State::Local
@@ -167,33 +152,17 @@ impl Client {
             for socket in &*self.sockets.borrow() {
                 socket.refusal.take();
             }
-            self.uploader.refused.take();
-            self.upload_outbox();
+            self.update(Core::retry_all);
         }
+        self.hold_for_background_work();
     }
 
     pub(crate) fn node_event(&self, event: NodeEvent) {
-        let update = |name: &DocumentName, change: &dyn Fn(&mut SyncState)| {
-            if let Some(document) = self.document(name) {
-                change(&mut document.sync.borrow_mut());
-                document.emit(Event::Status);
-            }
-        };
         match event {
-            NodeEvent::Access {
-                document, right, ..
-            } => update(&document, &|sync| {
-                sync.access = match right {
-                    None => Access::None,
-                    Some(Right::Read) => Access::Read,
-                    Some(_) => Access::Write,
-                };
-            }),
-            NodeEvent::Workspace { .. } => self.workspaces.wake(),
-            NodeEvent::Fetched { documents } => self.workspaces.on_fetched(documents),
-            NodeEvent::Refresh { document } => self.workspaces.on_refresh(&document),
-            NodeEvent::Progress { document, .. } | NodeEvent::Replication { document } => {
-                update(&document, &|_| {});
+            NodeEvent::Access { document, .. } | NodeEvent::Progress { document, .. } | NodeEvent::Replication { document } => {
+                if let Some(document) = self.document(&document) {
+                    document.emit(Event::Status);
+                }
             }
             NodeEvent::NearLimit {
                 document,
@@ -220,36 +189,20 @@ impl Client {
         }
     }
 
-    pub(crate) fn problem(
-        &self,
-        name: Option<DocumentName>,
-        link: Option<LinkId>,
-        error: ProtocolError,
-    ) {
-        // The protocol recovers from these by itself.
-        if matches!(
-            error.code,
-            ErrorCode::Gap | ErrorCode::NeedSkeleton | ErrorCode::Timeout
-        ) {
+    pub(crate) fn problem(&self, name: Option<DocumentName>, link: Option<LinkId>, error: ProtocolError, impact: Impact) {
+        if impact == Impact::None {
             return;
         }
-        let failure = Failure::new(error.code.as_str(), error.explanation());
-        let socket = link.and_then(|link| self.socket_of(link));
+        let failure = Failure::from(error);
         if let Some(name) = name {
             if let Some(document) = self.document(&name) {
-                if socket.is_some() {
-                    document.sync.borrow_mut().last_error = Some(failure.clone());
-                }
                 document.emit(Event::Error(failure));
                 document.emit(Event::Status);
+                self.workspaces.wake();
             }
             return;
         }
-        let ends_connection = matches!(
-            error.code,
-            ErrorCode::Unauthenticated | ErrorCode::UnsupportedVersion
-        );
-        if let Some(socket) = socket.filter(|_| ends_connection) {
+        if let Some(socket) = link.and_then(|link| self.socket_of(link)).filter(|_| impact == Impact::Login) {
             socket.refusal.replace(Some(failure.clone()));
             self.emit_all(&|| Event::Status);
         }

@@ -1,17 +1,16 @@
-//! Connects the node's workspace listings and download jobs to `ts/workspace/`, which schedules the work.
+//! Connects the core's workspaces to `ts/workspace/`, which keeps the index and elects the leading tab.
 //!
 //! Every tab subscribes to the listing itself. Only the leading tab downloads, and the other tabs learn of the stored
 //! documents through [`Notice::Written`].
 
-pub(crate) mod background;
+pub(crate) mod actions;
 pub(crate) mod copies;
 
 use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
 use std::rc::Rc;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, FetchedDocument, Keep, WorkspaceEntry};
+use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
 use wasm_bindgen::prelude::*;
 
 use crate::net::tabs::Notice;
@@ -41,8 +40,6 @@ extern "C" {
     #[wasm_bindgen(method)]
     fn written(this: &WorkspaceSink, name: &str);
     #[wasm_bindgen(method)]
-    fn refresh(this: &WorkspaceSink, name: &str);
-    #[wasm_bindgen(method)]
     fn content(this: &WorkspaceSink, len: usize) -> JsValue;
     #[wasm_bindgen(method)]
     fn rescan(this: &WorkspaceSink);
@@ -63,7 +60,6 @@ pub(crate) struct Workspace {
     staged: RefCell<Option<Listing>>,
     /// The documents that this tab downloads. `None` unless it leads.
     leads: Cell<Option<Keep>>,
-    fetched: RefCell<VecDeque<FetchedDocument>>,
 }
 
 impl Workspace {
@@ -79,7 +75,6 @@ impl Workspace {
             is_evicted: Cell::new(false),
             staged: RefCell::new(Some(Listing::new())),
             leads: Cell::new(None),
-            fetched: RefCell::default(),
         });
         workspace
             .client
@@ -140,7 +135,7 @@ impl Workspace {
     pub(crate) fn listing_record(&self) -> (JsValue, Vec<u8>) {
         (
             self.listing_key(),
-            listing::encode(self.client.node.borrow().workspace_entries(&self.prefix)),
+            listing::encode(self.client.node().workspace_entries(&self.prefix)),
         )
     }
 
@@ -152,12 +147,7 @@ impl Workspace {
                 .set_stored(version);
             return;
         }
-        // The node tracks the durable version of an open document itself.
-        if self.client.document(name).is_some() {
-            return;
-        }
-        self.client
-            .call_node(&mut |node, now| node.workspace_stored(now, name, version).collect());
+        self.client.update(|core| core.set_stored(name, version));
     }
 
     /// Subscribes to the relay's listing.
@@ -168,7 +158,7 @@ impl Workspace {
 
     /// Emits every entry of the listing.
     pub(crate) fn emit_entries(&self) {
-        for entry in self.client.node.borrow().workspace_entries(&self.prefix) {
+        for entry in self.client.node().workspace_entries(&self.prefix) {
             self.sink
                 .entry(entry.name().as_str(), entry.state().as_str(), None);
         }
@@ -178,7 +168,7 @@ impl Workspace {
     pub(crate) fn emit_changes(&self) {
         let changes = self
             .client
-            .node
+            .core
             .borrow_mut()
             .take_workspace_changes(&self.prefix);
         for workspace in self.sharing_listing() {
@@ -205,23 +195,18 @@ impl Workspace {
     }
 
     /// Opens, updates or closes the node's listing to suit the workspaces that share it.
-    fn configure(&self, mut entries: Vec<WorkspaceEntry>) {
+    fn configure(&self, entries: Vec<WorkspaceEntry>) {
         let sharing = self.sharing_listing();
         let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
         let keep = if keeps_all { Keep::All } else { Keep::Opened };
-        self.client.call_node(&mut |node, now| {
+        let is_leading = sharing.iter().any(|it| it.leads.get().is_some());
+        self.client.update(|core| {
             if sharing.is_empty() {
-                node.close_workspace(now, &self.prefix).collect()
+                core.close_workspace(&self.prefix);
             } else {
-                node.open_workspace(now, &self.prefix, keep, std::mem::take(&mut entries))
-                    .collect()
+                core.open_workspace(&self.prefix, keep, is_leading, entries);
             }
         });
-    }
-
-    pub(crate) fn job_done(&self, name: &DocumentName, is_ok: bool) {
-        self.client
-            .call_node(&mut |node, now| node.workspace_job_done(now, name, is_ok).collect());
     }
 
     fn evict(&self, reason: Failure) {
@@ -238,9 +223,6 @@ impl Workspace {
             .retain(|it| !Rc::ptr_eq(it, self));
         self.is_evicted.set(true);
         self.configure(Vec::new());
-        for document in self.fetched.take() {
-            self.job_done(&document.name, true);
-        }
         workspaces
             .memory_copies
             .borrow_mut()
@@ -278,7 +260,7 @@ impl Workspaces {
         self.open.borrow().is_empty()
     }
 
-    /// The workspace that runs a document's jobs, preferably a leading one.
+    /// A workspace that lists a document, preferably a leading one.
     fn worker_for(&self, name: &DocumentName) -> Option<Rc<Workspace>> {
         self.all()
             .into_iter()
@@ -308,18 +290,11 @@ impl Workspaces {
         self.wake();
     }
 
-    pub(crate) fn on_fetched(&self, documents: Vec<FetchedDocument>) {
-        for document in documents {
-            if let Some(workspace) = self.worker_for(&document.name) {
-                workspace.fetched.borrow_mut().push_back(document);
-            }
-        }
-        self.wake();
-    }
-
-    pub(crate) fn on_refresh(&self, name: &DocumentName) {
+    /// Reports that a document could not be downloaded.
+    pub(crate) fn download_failed(&self, name: &DocumentName, cause: &Failure) {
         if let Some(workspace) = self.worker_for(name) {
-            workspace.sink.refresh(name.as_str());
+            let message = format!("\"{name}\" could not be synced: {}", cause.message);
+            workspace.sink.error(Failure::new(cause.code, message).into(), false);
         }
     }
 

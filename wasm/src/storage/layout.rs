@@ -20,6 +20,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::account::Destination;
 use driftwood_sync::DocumentName;
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -30,7 +31,7 @@ use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::database::{between, prefix, Database, Operation};
 use crate::storage::loading::{Metadata, Records};
-use crate::storage::outbox_entry::Entry;
+use crate::storage::outbox_entry;
 
 const DOCUMENTS: &str = "doc";
 const REVISIONS: &str = "rev";
@@ -137,7 +138,7 @@ pub(crate) struct StoredCopy {
     pub(crate) owner: Owner,
     pub(crate) metadata: Option<Vec<u8>>,
     pub(crate) records: Records,
-    pub(crate) outbox: Vec<(Rc<str>, Entry)>,
+    pub(crate) outbox: Vec<(Rc<str>, Destination)>,
 }
 
 impl StoredCopy {
@@ -170,7 +171,7 @@ impl StoredCopy {
                     .and_then(|it| String::from_utf8(it).ok())
                     .unwrap_or_default();
             } else if section == outbox {
-                let entry = Entry::decode(value).map(|entry| (part(key, 2).into(), entry));
+                let entry = outbox_entry::decode(value).map(|entry| (part(key, 2).into(), entry));
                 copy.outbox.extend(entry);
             }
         }
@@ -317,14 +318,14 @@ async fn names_in(
 pub(crate) async fn outbox(
     database: &Database,
     user: Option<&str>,
-) -> Result<Vec<(DocumentName, Entry)>, Failure> {
+) -> Result<Vec<(DocumentName, Destination)>, Failure> {
     let ranges = visible_to(user).map(|owner| prefix(&[&section(OUTBOX, owner)]));
     let ranges = ranges.collect::<Result<Vec<_>, _>>()?;
     let rows = database.read(&ranges).await?;
     let entry = |(key, value): &(JsValue, JsValue)| {
         Some((
             DocumentName::new(&part(key, 1)).ok()?,
-            Entry::decode(value)?,
+            outbox_entry::decode(value)?,
         ))
     };
     Ok(rows.iter().filter_map(entry).collect())

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
 
@@ -11,27 +12,11 @@ use crate::platform::memory;
 use crate::storage::record::{self, Kind, Unreadable};
 use crate::util::sorted_map::SortedMap;
 
-/// The versions that relays have acknowledged.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Acks {
-    /// By one relay at least.
-    pub(crate) relay: VersionVector,
-    /// By two at least.
-    pub(crate) replicated: VersionVector,
-}
-
-impl Acks {
-    /// Whether a stored copy at `version` holds everything that a relay is known to have had.
-    pub(crate) fn shows_content_of(&self, version: &VersionVector) -> bool {
-        !self.relay.is_empty() && version.includes(&self.relay)
-    }
-}
-
 /// A stored document's metadata.
 pub(crate) struct Metadata {
     /// `None` if the record is missing or damaged. The document then gets a new salt.
     pub(crate) acks: Option<Acks>,
-    /// See [`salted`](crate::runtime::identity::salted).
+    /// See [`salted`](driftwood_client_core::identity::salted).
     pub(crate) salt: u64,
 }
 

@@ -88,7 +88,7 @@ pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<()
 /// Retires an ID without IndexedDB, which may be hanging. Returns whether changes may now be sent unstored.
 ///
 /// Workers have no `localStorage`. They have their own pool instead, and always check its IDs against a relay before
-/// they write under them; see [`crate::runtime::identity`].
+/// they write under them; see [`driftwood_client_core::identity`].
 ///
 /// An adapter's pool is trusted without that check, so its IDs can only be retired through the adapter.
 pub(crate) fn retire_without_database(setup: &Setup, replica: ReplicaId) -> bool {
@@ -178,7 +178,7 @@ async fn mint(database: &Database) -> Result<Option<Lease>, Failure> {
     }))
 }
 
-fn random_id() -> ReplicaId {
+pub(crate) fn random_id() -> ReplicaId {
     ReplicaId::new(host::random_u64())
 }
 

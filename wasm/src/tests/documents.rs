@@ -81,7 +81,9 @@ async fn what_no_relay_has_can_be_sent_by_itself_after_a_reload() {
     let document = open_plain(&name).await;
     write(&document, &"What the relay has. ".repeat(40));
     let acked = document.doc.borrow().version().clone();
-    document.saved.borrow_mut().acks.relay = acked.clone();
+    let mut copy = driftwood_client_core::LocalCopy::default();
+    copy.acks.relay = acked.clone();
+    document.open_in_core(&copy);
     write(&document, "Offline.");
     stored(&document).await;
     document.replace_records().await;

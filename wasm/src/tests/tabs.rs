@@ -110,7 +110,7 @@ async fn presence_comes_and_goes() {
     let state = Some(br#"{"name":"Ada"}"#.as_slice().into());
     let document = there.name.clone();
     there.client.input(Input::Presence { document, state });
-    let peer = there.client.node.borrow().config().node.to_string();
+    let peer = there.client.node().config().node.to_string();
     until("it is heard", || heard.has(2, &peer)).await;
     heard.0.borrow_mut().clear();
     close(&there).await;

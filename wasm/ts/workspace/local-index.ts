@@ -31,7 +31,7 @@ export class LocalIndex {
     private readonly options: IndexOptions,
     private readonly catalog: Catalog,
     private readonly signal: AbortSignal,
-    private readonly sink: Pick<WorkspaceSink, "error" | "refresh">,
+    private readonly sink: Pick<WorkspaceSink, "error">,
   ) {
     this.#summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
   }
@@ -96,7 +96,7 @@ export class LocalIndex {
     const error = await this.raw.write(writes, this.raw.fence()).then(() => undefined, asDriftwoodError);
     if (error?.code === "FENCED") {
       // A concurrent destroy() aborted the write.
-      for (const name of rows.keys()) this.sink.refresh(name);
+      for (const name of rows.keys()) this.raw.refresh(name);
       return;
     }
     if (error !== undefined) this.sink.error(error);
@@ -105,7 +105,7 @@ export class LocalIndex {
       if (error === undefined) this.#accept(name, row, true);
       // The announcement of the new copy comes back to this workspace too.
       if (!wasDirty) this.dirty.delete(name);
-      this.raw.jobDone(name, error === undefined);
+      this.raw.fetchDone(name, error === undefined);
     }
   }
 

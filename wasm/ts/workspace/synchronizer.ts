@@ -1,5 +1,5 @@
 /** Runs a workspace's background work, and publishes its changes and status. */
-import { openWorkspace, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
+import { openWorkspace, type RawOutcome, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { fromModule, onPoison } from "../load.js";
@@ -42,13 +42,11 @@ export class Synchronizer implements WorkspaceSink {
   readonly #takeoverAlarm = new Alarm(() => this.#leadership.takeOver());
   readonly #unwatchPanic = onPoison((error) => this.error(error, true));
   readonly #waiters = new Set<Waiter>();
-  /** Refresh jobs that have not started. */
-  readonly #refreshes = new Set<string>();
   /** Errors from before the app could add a listener. */
   #earlyErrors: DriftwoodError[] | undefined = [];
   #lastError: DriftwoodError | undefined;
-  /** Maps each unsent document to whether the relay refused it. */
-  #unsent = new Map<string, boolean>();
+  /** The number of documents with unsent changes, at the last read of the outbox. */
+  #unsent = 0;
   #isRunning = false;
   #isWakeQueued = false;
   #isWorking = false;
@@ -79,7 +77,7 @@ export class Synchronizer implements WorkspaceSink {
     this.raw.emitEntries(true);
     this.#listingDueMs = this.#isLoaded ? Infinity : 0;
     this.#isRunning = true;
-    if (this.#unsent.size > 0) this.raw.upload();
+    if (this.#unsent > 0) this.raw.upload();
     this.publish();
     this.wake();
     setTimeout(() => {
@@ -100,7 +98,6 @@ export class Synchronizer implements WorkspaceSink {
       this.#isWakeQueued = false;
       if (!this.#isRunning) return;
       this.#elect();
-      this.#startRefreshes();
       this.#publishAlarm.within(EVENT_DELAY_MS);
       this.#hasWork = true;
       if (!this.#isWorking) void this.#work(this.#index as LocalIndex);
@@ -115,11 +112,6 @@ export class Synchronizer implements WorkspaceSink {
 
   written(name: string): void {
     this.#index?.dirty.add(name);
-    this.wake();
-  }
-
-  refresh(name: string): void {
-    this.#refreshes.add(name);
     this.wake();
   }
 
@@ -158,25 +150,6 @@ export class Synchronizer implements WorkspaceSink {
     this.#leadership.compete(persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined);
   }
 
-  /** A follower holds each job until the leader has updated the copy, or until it leads itself. */
-  #startRefreshes(): void {
-    for (const name of this.#refreshes) {
-      const isStale = this.raw.isStale(name);
-      if (isStale && !this.#leadership.isLeader) continue;
-      this.#refreshes.delete(name);
-      if (isStale) this.#refresh(name).catch((error: unknown) => this.error(error));
-      else this.raw.jobDone(name, true);
-    }
-  }
-
-  async #refresh(name: string): Promise<void> {
-    await nextTask();
-    const error = await this.raw.run(name, "refresh").then(() => undefined, fromModule);
-    if (error?.code === "OFFLINE" && this.#isRunning) return this.refresh(name);
-    if (error !== undefined) this.error(new DriftwoodError(error.code, `"${name}" could not be synced: ${error.message}`));
-    this.raw.jobDone(name, error === undefined || !this.#isRunning);
-  }
-
   /** Does all storage work in sequence, so that an older read never overwrites a newer one in the catalog. */
   async #work(index: LocalIndex): Promise<void> {
     this.#isWorking = true;
@@ -185,7 +158,7 @@ export class Synchronizer implements WorkspaceSink {
         this.#hasWork = false;
         if (this.#needsScan && this.#isDue(this.#retryDueMs)) await this.#scan(index);
         if (await index.storeDownloads()) this.#hasWork = true;
-        if (index.dirty.size + this.#unsent.size > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
+        if (index.dirty.size + this.#unsent > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
         if (this.raw.status().listed && this.#isDue(this.#listingDueMs)) await this.#storeListing();
       }
     } catch (error) {
@@ -215,24 +188,27 @@ export class Synchronizer implements WorkspaceSink {
   async #scan(index: LocalIndex): Promise<void> {
     this.#needsScan = false;
     if (await this.raw.attach().catch((error: unknown) => this.error(error))) this.#isLoaded = true;
-    this.#unsent = new Map(await this.raw.unsent());
+    const { unsent } = await this.#readOutbox();
     const { state, persistent } = this.raw.status();
     // Without a relay, these are documents that were closed before storage became available.
-    if (state === "local" && persistent) for (const name of this.#unsent.keys()) await this.raw.run(name, "refresh");
+    if (state === "local" && persistent) for (const name of unsent) await this.raw.run(name, "store");
     await index.scan();
   }
 
   async #update(index: LocalIndex): Promise<void> {
     await index.update();
-    this.#unsent = new Map(await this.raw.unsent());
-    this.#updateDueMs = this.#waiters.size > 0 && this.#unsent.size === 0 ? 0 : performance.now() + UPDATE_INTERVAL_MS;
-    if (this.#unsent.size === 0 || !this.#isRunning) return;
+    const { settled } = await this.#readOutbox();
+    this.#updateDueMs = this.#waiters.size > 0 && this.#unsent === 0 ? 0 : performance.now() + UPDATE_INTERVAL_MS;
+    if (this.#unsent === 0 || !this.#isRunning) return;
     // No event tells of the acknowledgements that other tabs receive.
-    this.#workAlarm.within(this.raw.status().state === "online" && this.#isUploading() ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
+    this.#workAlarm.within(this.raw.status().state === "online" && !settled ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
   }
 
-  #isUploading(): boolean {
-    return [...this.#unsent.values()].includes(false);
+  async #readOutbox(): Promise<RawOutcome> {
+    await this.raw.observeOutbox();
+    const outcome = this.raw.outcome();
+    this.#unsent = outcome.unsent.length;
+    return outcome;
   }
 
   async #storeListing(): Promise<void> {
@@ -248,13 +224,13 @@ export class Synchronizer implements WorkspaceSink {
   publish(): void {
     if (!this.#isRunning) return;
     this.raw.emitEntries(false);
-    const raw = this.raw.status();
+    const [raw, outcome] = [this.raw.status(), this.raw.outcome()];
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
     const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || raw.storing || this.#index?.dirty.size !== 0;
-    const isIdle = !isBusy && (isLocal || (raw.listed && pending === 0 && !this.#isUploading()));
-    const failure = this.#failure(raw, isIdle);
+    const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0));
+    const failure = this.#failure(raw, outcome, isIdle);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - pending);
     if (pending === 0 || done > previous.done) this.#takeoverAlarm.cancel();
@@ -267,15 +243,14 @@ export class Synchronizer implements WorkspaceSink {
     } else if ((isIdle && !this.#isWorking) || failure !== undefined) this.#settle(failure);
     this.#emit({
       state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#isLoaded,
-      documents: live.size, stored, unsent: this.#unsent.size, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
+      documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
     });
   }
 
   /** The reason why the workspace cannot finish syncing. */
-  #failure({ state, refusal, failed }: RawWorkspaceStatus, isIdle: boolean): DriftwoodError | undefined {
+  #failure({ state, refusal }: RawWorkspaceStatus, { refused, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
     if (refusal !== undefined) return new DriftwoodError(refusal.code, refusal.message);
     if (!isIdle || state === "local") return undefined;
-    const [refused] = this.#unsent.keys();
     if (refused !== undefined) return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"; open the document for details`);
     return failed > 0 ? (this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${failed} documents could not be downloaded`)) : undefined;
   }
@@ -292,7 +267,7 @@ export class Synchronizer implements WorkspaceSink {
       this.checkOpen();
       this.#waiters.add({ resolve, reject });
       this.#updateDueMs = 0;
-      if (this.#unsent.size > 0) this.raw.upload();
+      if (this.#unsent > 0) this.raw.upload();
       this.wake();
     });
   }
@@ -323,6 +298,5 @@ export class Synchronizer implements WorkspaceSink {
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     if (hasNewListing) await this.#storeListing();
     this.raw.close();
-    for (const name of this.#refreshes) this.raw.jobDone(name, true);
   }
 }

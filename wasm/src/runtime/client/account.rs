@@ -6,7 +6,9 @@
 
 use std::rc::Rc;
 
-use driftwood_sync::{DocumentName, Input, Token};
+use driftwood_client_core::account::Handover;
+use driftwood_client_core::Core;
+use driftwood_sync::{DocumentName, Input, Time, Token};
 use js_sys::{Function, Promise};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
@@ -21,14 +23,7 @@ use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::setup::{Login, Owner};
 use crate::storage::layout::{self, StoredCopy};
-use crate::storage::replica_pool::Lease;
 use crate::storage::store::Store;
-
-/// A token is renewed this long before it expires, or halfway there if it has less than twice as long left.
-const RENEW_AHEAD_MS: f64 = 60_000.0;
-const RENEW_DELAY_MIN_MS: f64 = 1_000.0;
-/// The delay for a token that has already expired by this device's clock, which may be wrong.
-const RENEW_EXPIRED_MS: f64 = 30_000.0;
 
 pub(crate) fn account_changed() -> Failure {
     let message = "the document was closed because this copy belongs to another user; open it again to get the current user's copy";
@@ -86,8 +81,7 @@ impl Client {
         self.dial();
         self.sockets.borrow().iter().for_each(Socket::retry);
         self.schedule_renewal();
-        self.uploader.refused.take();
-        self.upload_outbox();
+        self.update(Core::retry_all);
     }
 
     /// Has `provider` called for a token before each connection attempt and before the token expires.
@@ -103,14 +97,9 @@ impl Client {
             .login
             .as_ref()
             .and_then(|it| it.expires_ms);
-        if let Some(expires) = expires.filter(|_| self.token_provider.borrow().is_some()) {
-            let left = expires - host::now_ms() as f64;
-            let delay = (left - RENEW_AHEAD_MS)
-                .max(left / 2.0)
-                .max(RENEW_DELAY_MIN_MS);
-            self.renewal
-                .set(if left > 0.0 { delay } else { RENEW_EXPIRED_MS });
-        }
+        let expires = expires.filter(|_| self.token_provider.borrow().is_some());
+        #[allow(clippy::cast_sign_loss, reason = "a negative time has passed, as has 0")]
+        self.update(|core| core.renew_token_before(expires.map(|ms| Time::from_millis(ms as u64))));
     }
 
     /// Asks the app for a token. If that fails, the error is reported and the present token stays.
@@ -205,8 +194,8 @@ impl Client {
     /// Makes sure that an open document may exchange changes with a copy of `owner`: a guest copy is adopted, and
     /// another user's copy is closed.
     pub(crate) fn reconcile(&self, document: &Rc<Document>, owner: Owner) {
-        let present = document.owner.borrow().clone();
-        if present == owner {
+        let handover = Handover::of(document.owner.borrow().as_deref(), owner.as_deref());
+        if handover == Handover::Keep {
             return;
         }
         document.commit();
@@ -215,7 +204,7 @@ impl Client {
         if let Some(store) = &store {
             store.commit_now();
         }
-        let (None, Some(user)) = (present, owner) else {
+        let (Handover::Adopt, Some(user)) = (handover, owner) else {
             if store.is_none_or(|store| store.failure().is_some()) {
                 crate::runtime::retained::keep(document);
             }
@@ -228,11 +217,10 @@ impl Client {
             let _ = layout::adopt(&database, &document.name, user.clone());
         }
         store.set_owner(&document.name, Some(user));
-        document.switch_replica(Lease::for_session().replica, true);
-        document.forget_replica_ids();
+        document.restart_ids();
         document.put_snapshot();
         document.mark_all_unsent();
-        self.announce(document);
+        document.announce();
         Self::spawn_merge_stored(document.clone());
     }
 

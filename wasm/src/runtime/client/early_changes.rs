@@ -87,11 +87,7 @@ impl Client {
         }
         // The write can fail within the call, and must then count as unstored already.
         guard.records.set(u64::MAX);
-        self.call_node(&mut |node, now| {
-            let delta = Arc::from(change.delta.as_slice());
-            node.receive_early(now, link, &document.name, delta)
-                .collect()
-        });
+        self.update(|core| core.receive_early(link, &document.name, Arc::from(change.delta.as_slice())));
         guard.records.set(store.queued());
     }
 

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::LocalCopy;
 use driftwood_crdt::{Doc, Journal};
 use driftwood_sync::DocumentName;
 
@@ -15,7 +16,6 @@ use crate::runtime::retained;
 use crate::runtime::status::State;
 use crate::setup::Setup;
 use crate::storage::removal::Removal;
-use crate::storage::replica_pool::Lease;
 
 impl Client {
     /// Closes a document although the app still holds it, and reports why.
@@ -104,7 +104,7 @@ impl Client {
         let client = Self::get(setup).await?;
         let copy = client.load_document(name.clone(), None).await?;
         let state = loop {
-            if copy.sync.borrow().is_loaded {
+            if copy.progress().is_loaded {
                 break Ok(copy.doc.borrow().encode_whole());
             }
             match (copy.refusal(), client.connectivity().0) {
@@ -146,38 +146,33 @@ impl Client {
 
     /// Empties a document in place and syncs it again. The app's container handles stay valid.
     fn reset(&self, document: &Rc<Document>) {
-        let name = document.name.clone();
         self.detach(document);
         document.commit();
         document.emit(Event::Resetting);
-        document.undo.clear_all();
+        document.undo.borrow_mut().clear();
         document.doc.replace(Doc::new(document.replica()));
         // Another copy may have seen the discarded dots, so their replica IDs must not write again.
-        document.switch_replica(Lease::for_session().replica, true);
-        document.forget_replica_ids();
+        document.restart_ids();
         document.stored.take();
-        document.saved.take();
         document.outbox.take();
-        document.sync.take();
+        document.reported.take();
         let had_journal = document.journal.take().is_some();
-        if let Some(state) = document.replacement.take() {
-            if document.merge_bytes(&state).is_ok() {
-                let version = document.doc.borrow().version().clone();
-                let mut saved = document.saved.borrow_mut();
-                saved.queued = version.clone();
-                saved.acks.relay = version;
-                document.sync.borrow_mut().is_loaded = true;
-            }
+        let mut copy = LocalCopy { is_volatile: true, ..LocalCopy::default() };
+        if document.replacement.take().is_some_and(|state| document.merge_bytes(&state).is_ok()) {
+            copy.version = document.doc.borrow().version().clone();
+            copy.acks.relay = copy.version.clone();
         }
         if had_journal {
             *document.journal.borrow_mut() = Some(Journal::new(&document.doc.borrow()));
         }
-        self.documents.borrow_mut().insert(name, document.clone());
+        self.attach(document, &copy);
         if let Some(store) = self.store().filter(|_| document.persistent.get()) {
+            // The relay's state is in memory, and the store has nothing yet.
+            document.open_in_core(&LocalCopy::default());
             store.set_owner(&document.name, document.owner.borrow().clone());
             document.put_snapshot();
         }
-        self.announce(document);
+        self.update(|_| ());
         document.emit(Event::Status);
     }
 }

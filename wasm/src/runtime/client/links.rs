@@ -145,7 +145,7 @@ impl Client {
                 self.drop_links(&|other| *other == endpoint);
                 // The tab may have left before it could upload its changes.
                 for document in self.all_documents() {
-                    self.release_deferred(&document);
+                    self.update(|core| core.release_deferred(&document.name));
                 }
             }
             tabs::Event::Message(tab, bytes) => {

@@ -2,21 +2,22 @@
 
 use std::rc::Rc;
 
-use driftwood_sync::{DocumentName, Input, Level};
+use driftwood_client_core::{Goal, LocalCopy};
+use driftwood_sync::{DocumentName, Level};
 use js_sys::Promise;
 use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::account::account_changed;
-use crate::runtime::client::Client;
+use crate::runtime::client::{background, Client};
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::Document;
-use crate::runtime::identity::PreviousIds;
+use crate::runtime::identity;
 use crate::runtime::retained;
 use crate::storage::layout::StoredCopy;
 use crate::storage::loading::{self, Metadata};
-use crate::storage::replica_pool::{self, Lease};
+use crate::storage::replica_pool;
 use crate::storage::store::{Store, StoreEvent};
 
 /// How long `close` waits for a stalled upload of a document that is not stored.
@@ -38,54 +39,36 @@ impl Client {
         name: DocumentName,
         sink: Option<Sink>,
     ) -> Result<Rc<Document>, Failure> {
+        self.commit_before_reading();
         let (copy, last_failure) = self.find_copy(&name).await?;
         match self.document(&name) {
-            Some(open) if open.is_background() && sink.is_some() => self.detach(&open),
+            Some(open) if open.is_background() && sink.is_some() => background::close(&open),
             Some(_) => return Err(Failure::argument("the document is already open")),
             None => {}
         }
         let store = self.store().filter(|_| last_failure.is_none());
         let persistent = store.is_some();
         let metadata = Metadata::decode(copy.metadata.as_deref());
-        // An id of the pool may have been used before, by records that could not be read here.
-        let leased = self.leased(metadata.salt);
-        let own = Lease::for_session().replica;
-        let mut loaded =
-            loading::load(leased.filter(|_| persistent).unwrap_or(own), &copy.records)?;
-        let (damaged, version) = (loaded.damaged.len(), loaded.doc.version().clone());
-        let previous = match sink {
-            Some(_) => PreviousIds::take(&self.setup.borrow(), copy.owner.as_deref(), &name),
-            None => PreviousIds::default(),
+        let mut loaded = loading::load(identity::leased(self, metadata.salt), &copy.records)?;
+        let (damaged, has_erased) = (loaded.damaged.len(), loaded.has_erased);
+        let previous = sink.as_ref().and_then(|_| identity::take_previous(&self.setup.borrow(), copy.owner.as_deref(), &name));
+        let ids = identity::open(self, &mut loaded, &metadata, persistent, &previous.unwrap_or_default());
+        let local = LocalCopy {
+            version: loaded.doc.version().clone(),
+            acks: metadata.acks.clone().unwrap_or_default(),
+            is_volatile: !persistent,
         };
-        if damaged > 0 || !previous.is_within(&version) {
-            loaded = loading::load(own, &copy.records)?;
-        }
-        let has_erased = loaded.has_erased;
-        let is_loaded = metadata
-            .acks
-            .as_ref()
-            .is_some_and(|acks| acks.shows_content_of(&version));
-        let document = Document::new(
-            name.clone(),
-            self.clone(),
-            loaded,
-            metadata,
-            persistent,
-            sink,
-        );
-        document.sync.borrow_mut().is_loaded = is_loaded;
-        document.restore_ids(&previous);
+        let document = Document::new(name, self.clone(), loaded, ids, persistent, sink);
+        document.stored.borrow_mut().listed = metadata.acks.is_some();
         document.owner.replace(copy.owner.clone());
+        self.attach(&document, &local);
         if let Some(store) = store {
-            store.set_owner(&name, copy.owner);
-            document.inherit_outbox(copy.outbox, &version);
+            store.set_owner(&document.name, copy.owner);
+            document.inherit_outbox(copy.outbox, &local.version);
             document.stored.borrow_mut().revision = copy.revision;
-        } else {
-            document.mark_all_unsent();
         }
-        self.documents.borrow_mut().insert(name, document.clone());
         self.declare_owner(&document);
-        self.announce(&document);
+        self.update(|_| ());
         retained::restore(&document);
         if let Some(failure) = last_failure {
             document.emit(Event::Storage(failure));
@@ -102,6 +85,13 @@ impl Client {
         }
         document.schedule_compaction();
         Ok(document)
+    }
+
+    /// Starts the queued writes, because a read sees only the transactions that began before it.
+    pub(crate) fn commit_before_reading(&self) {
+        if let Some(store) = self.store().filter(|store| store.failure().is_none()) {
+            store.commit_now();
+        }
     }
 
     /// The current user's stored copy, and the failure that keeps the document in memory, if there is one.
@@ -185,25 +175,20 @@ impl Client {
             .is_some_and(|open| std::ptr::eq(&raw const *open, document))
     }
 
-    /// Gives the node a document's version and replica ID.
-    pub(crate) fn announce(&self, document: &Document) {
-        let version = if document.persistent.get() {
-            document.saved.borrow().local.clone()
-        } else {
-            document.saved.borrow().queued.clone()
-        };
-        let own = Some(document.replica());
-        self.input(Input::Open {
-            document: document.name.clone(),
-            version,
-            own,
-        });
+    /// Starts syncing a document with the next [`Self::update`].
+    pub(crate) fn attach(&self, document: &Rc<Document>, copy: &LocalCopy) {
+        self.documents.borrow_mut().insert(document.name.clone(), document.clone());
+        document.last_progress.take();
+        document.open_in_core(copy);
+        if !document.is_background() {
+            self.core.borrow_mut().acquire(&document.name, Goal::Upload);
+        }
     }
 
     /// Stores a document's pending changes and closes it.
     pub(crate) async fn close(self: &Rc<Self>, document: &Rc<Document>) -> Result<(), Failure> {
         document.commit();
-        self.release_deferred(document);
+        self.update(|core| core.release_deferred(&document.name));
         if document.unsaved(Level::Local) > 0 {
             // This is the last chance to store it. A `storage` event has already reported the failure.
             let _ = self.attach_storage(document).await;
@@ -215,40 +200,50 @@ impl Client {
         }
         let is_unstored = store.is_none() || result.is_err();
         if is_unstored {
-            self.wait_for_upload(std::slice::from_ref(document), CLOSE_UPLOAD_MS)
-                .await;
+            self.wait_for_upload(document).await;
         }
         self.put_acks();
-        if let Some(store) = store.filter(|store| store.failure().is_none()) {
-            // Remote changes may have arrived meanwhile. The next open reads after this transaction.
-            store.commit_now();
-        }
+        // Remote changes may have arrived meanwhile, and another client may open the document next.
+        self.commit_before_reading();
         if self.has_open(document) {
             document.remember_ids();
             self.workspaces.keep_in_memory(document);
             if is_unstored {
                 retained::keep(document);
             }
-            let is_due = document.has_unsent() && document.refusal().is_none();
             self.detach(document);
-            if is_due {
-                self.uploader.refused.borrow_mut().remove(&document.name);
-                self.upload_outbox();
-            }
         }
         self.release();
         result
     }
 
-    /// Stops syncing an open document.
+    /// Waits until a document is uploaded or refused, the connection is lost, or the upload stalls.
+    async fn wait_for_upload(&self, document: &Document) {
+        let (mut last, mut deadline) = (None, host::monotonic_ms() + CLOSE_UPLOAD_MS);
+        while self.may_reach_relay() && self.has_open(document) && document.has_unsent() && document.refusal().is_none() {
+            let progress = self.node().sending(&document.name);
+            if progress != last {
+                (last, deadline) = (progress, host::monotonic_ms() + CLOSE_UPLOAD_MS);
+            }
+            if host::monotonic_ms() >= deadline {
+                return;
+            }
+            self.activity(deadline - host::monotonic_ms()).await;
+        }
+    }
+
+    /// Stops syncing a document, if it is still open.
     pub(crate) fn detach(&self, document: &Document) {
         document.compaction.cancel();
+        if !self.has_open(document) {
+            return;
+        }
         self.documents.borrow_mut().remove(&document.name);
-        self.loads
-            .borrow_mut()
-            .retain(|load| !load.is_of(&document.name));
-        self.input(Input::Shut {
-            document: document.name.clone(),
+        self.update(|core| {
+            document.last_progress.replace(core.close(&document.name));
+            if !document.is_background() {
+                core.release(&document.name);
+            }
         });
     }
 

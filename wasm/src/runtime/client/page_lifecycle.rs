@@ -6,13 +6,13 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::identity::salted;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::net::socket::Socket;
 use crate::net::tabs;
 use crate::platform::host::{self, Listener};
 use crate::runtime::client::{Client, Endpoint};
-use crate::runtime::identity::salted;
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool;
 
@@ -144,20 +144,20 @@ impl Client {
             return;
         }
         let mut stale = self.all_documents();
-        stale.retain(|document| !document.has_private_id());
+        stale.retain(|document| !document.ids.borrow().is_private());
         let replica = lease.replica;
         *self.lease.borrow_mut() = Some(lease);
         for (document, salt, loaded) in loads {
+            let version = loaded.doc.version().clone();
             if self.has_open(document) && document.merge_loaded(loaded) {
-                document.ids.salt.set(salt);
-                document.switch_replica(document.salted(replica), false);
-                self.announce(document);
+                self.flushed(&document.name, &version);
+                document.use_lease(replica, salt);
                 stale.retain(|other| !Rc::ptr_eq(other, document));
             }
         }
         // Another tab may have written under the previous ID of a document that could not be reread.
         for document in stale {
-            self.switch_to_private_id(&document);
+            document.use_private_id();
         }
     }
 }

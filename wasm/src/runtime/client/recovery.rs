@@ -6,6 +6,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use driftwood_client_core::{Core, LocalCopy};
+
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::Client;
@@ -96,7 +98,7 @@ impl Client {
                 {
                     self.remember_user();
                     self.workspaces.on_storage_recovered();
-                    self.upload_outbox();
+                    self.update(Core::upload);
                 }
                 _ => self.schedule_recovery(),
             }
@@ -132,13 +134,8 @@ impl Client {
             document.start_journal(Some(&bytes))?;
         }
         let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
-        if let Some(acks) = acks {
-            document.sync.borrow_mut().is_loaded |= acks.shows_content_of(&version);
-            let known = &mut document.saved.borrow_mut().acks;
-            known.relay.merge(&acks.relay);
-            known.replicated.merge(&acks.replicated);
-        }
-        document.ids.salt.set(salt);
+        document.open_in_core(&LocalCopy { version: version.clone(), acks: acks.unwrap_or_default(), is_volatile: false });
+        document.ids.borrow_mut().set_salt(salt);
         document.persistent.set(true);
         store.set_owner(&document.name, copy.owner);
         document.put_snapshot();

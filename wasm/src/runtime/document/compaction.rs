@@ -77,7 +77,7 @@ impl Document {
     /// Queues a snapshot, because another tab may have collected tombstones that this tab still references.
     pub(crate) fn put_tombstones(&self, store: &Store) {
         let doc = self.doc.borrow();
-        let snapshot = doc.save_for(&self.saved.borrow().acks.relay);
+        let snapshot = doc.save_for(&self.progress().acks.relay);
         self.put_record(
             store,
             Kind::Snapshot,
@@ -97,14 +97,14 @@ impl Document {
     }
 
     fn metadata(&self) -> Vec<u8> {
-        Metadata::encode(&self.saved.borrow().acks, self.ids.salt.get())
+        Metadata::encode(&self.progress().acks, self.ids.borrow().salt())
     }
 
     /// A snapshot and its version, unless the document is empty. Unsent changes can still be exported from it as a delta.
     fn snapshot(&self) -> Option<(Vec<u8>, VersionVector)> {
         self.commit();
         let doc = self.doc.borrow();
-        let save = || doc.save_for(&self.saved.borrow().acks.relay);
+        let save = || doc.save_for(&self.progress().acks.relay);
         (!doc.version().is_empty()).then(|| (save(), doc.version().clone()))
     }
 

@@ -14,6 +14,7 @@
 use std::cell::{Cell, RefCell};
 use std::rc::{Rc, Weak};
 
+use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Doc, VersionVector};
 use js_sys::Promise;
@@ -29,15 +30,11 @@ use crate::storage::store::Store;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
-/// How long a tombstone must have been unreferenced.
-const GRACE_MS: u64 = 7 * DAY_MS;
 const VERIFIED_MS: u64 = 7 * DAY_MS;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
 const UPGRADE_MS: u64 = 90 * DAY_MS;
 /// A scan walks the whole document, so it stays out of the page's startup.
 const START_DELAY_MS: f64 = 3_000.0;
-/// Smaller documents are not worth a scan.
-const STORED_BYTES_MIN: usize = 4 << 10;
 
 /// The collection state of an open document.
 pub(crate) struct Collector {
@@ -99,26 +96,21 @@ impl Collector {
 /// The state that outlives a page. Losing it only delays collection.
 #[derive(Default)]
 struct Progress {
-    scanned_ms: u64,
-    attempted_ms: u64,
+    scan: Scan,
     /// No backup expires before this time.
     keep_until_ms: u64,
     has_custom_transport: bool,
-    /// The document's version at the last scan.
-    version: VersionVector,
-    /// See [`Doc::tombstone_ages`].
-    ages: Vec<u8>,
 }
 
 impl Progress {
     fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        for time in [self.scanned_ms, self.attempted_ms, self.keep_until_ms] {
+        for time in [self.scan.scanned_ms, self.scan.attempted_ms, self.keep_until_ms] {
             out.varint(time);
         }
         out.byte(self.has_custom_transport.into());
-        self.version.write(&mut out);
-        out.bytes(&self.ages);
+        self.scan.version.write(&mut out);
+        out.bytes(&self.scan.ages);
         record::encode(Kind::Tombstones, &out.into_vec())
     }
 
@@ -127,13 +119,16 @@ impl Progress {
             return None;
         };
         let mut input = Reader::new(payload);
+        let (scanned_ms, attempted_ms) = (input.varint().ok()?, input.varint().ok()?);
         Some(Self {
-            scanned_ms: input.varint().ok()?,
-            attempted_ms: input.varint().ok()?,
             keep_until_ms: input.varint().ok()?,
             has_custom_transport: input.byte().ok()? != 0,
-            version: VersionVector::read(&mut input).ok()?,
-            ages: input.bytes().ok()?.to_vec(),
+            scan: Scan {
+                scanned_ms,
+                attempted_ms,
+                version: VersionVector::read(&mut input).ok()?,
+                ages: input.bytes().ok()?.to_vec(),
+            },
         })
     }
 }
@@ -149,7 +144,7 @@ impl Document {
         collector.due_ms.set(now_ms.saturating_add(HOUR_MS));
         if !self.persistent.get() {
             if due_ms > 0 {
-                self.collect_garbage(GRACE_MS);
+                self.drop_tombstones(&mut self.doc.borrow_mut());
             }
         } else if let Some(document) = collector.document.upgrade() {
             collector
@@ -178,10 +173,9 @@ impl Document {
         }
     }
 
-    /// Drops from memory the tombstones that have been unreferenced for `grace_ms`, except those that undo needs.
-    pub(crate) fn collect_garbage(&self, grace_ms: u64) -> u64 {
-        let mut doc = self.doc.borrow_mut();
-        doc.collect_garbage(host::now_ms(), grace_ms, &self.undo.gc_roots())
+    /// Drops the expired tombstones from a copy of this document, except those that undo needs. Returns whether there were any.
+    fn drop_tombstones(&self, doc: &mut Doc) -> bool {
+        gc::collect(doc, host::now_ms(), &self.undo.borrow().gc_roots())
     }
 
     /// Marks a new document as not created by version 0.1.0.
@@ -226,7 +220,7 @@ impl Document {
             .filter(|store| store.failure().is_none())?;
         let has_backup = !self.collector.backups.borrow().is_empty();
         let size: usize = self.stored.borrow().records.values().sum();
-        if size < STORED_BYTES_MIN && !has_backup || !self.client.has_open(self) {
+        if size < gc::STORED_BYTES_MIN && !has_backup || !self.client.has_open(self) {
             return None;
         }
         let key = Key::Tombstones(self.name.clone());
@@ -245,21 +239,13 @@ impl Document {
         });
         progress.has_custom_transport |= self.collector.has_custom_transport.get();
 
-        let has_work = has_backup || !progress.ages.is_empty();
-        let has_changed = progress.version != *self.doc.borrow().version();
-        if now_ms.abs_diff(progress.scanned_ms) >= DAY_MS && (has_work || has_changed) {
-            let _ = self.doc.borrow_mut().set_tombstone_ages(&progress.ages);
-            if !has_work {
-                progress.attempted_ms = now_ms;
-            } else if now_ms.abs_diff(progress.attempted_ms) >= GRACE_MS {
+        if progress.scan.is_due(now_ms, self.doc.borrow().version(), has_backup) {
+            let settings = self.client.setup.borrow().settings();
+            let collects = progress.scan.begin(&mut self.doc.borrow_mut(), now_ms, has_backup, &settings);
+            if collects {
                 self.collect(&progress).await?;
-                progress.attempted_ms = now_ms;
             }
-            self.collect_garbage(u64::MAX);
-            let doc = self.doc.borrow();
-            progress.scanned_ms = now_ms;
-            progress.version.clone_from(doc.version());
-            progress.ages = doc.tombstone_ages();
+            progress.scan.finish(&mut self.doc.borrow_mut(), now_ms, &self.undo.borrow().gc_roots());
         }
         let after = progress.encode();
         if after != before && self.client.has_open(self) {
@@ -297,7 +283,7 @@ impl Document {
             );
             changes.push((key.clone(), Some(record::encode(Kind::Snapshot, &backup))));
             self.collector.backups.borrow_mut().push(key);
-            self.collect_garbage(GRACE_MS);
+            self.drop_tombstones(&mut self.doc.borrow_mut());
         }
         if !changes.is_empty() && !self.write_snapshot(changes).await {
             // The old records remain, so rule 1 requires their tombstones.
@@ -313,16 +299,17 @@ impl Document {
 
     /// Whether collection is safe for peers, and shrinks `snapshot` by a quarter. A smaller gain does not justify a backup.
     fn should_collect(&self, snapshot: &[u8], progress: &Progress) -> bool {
-        let is_safe = if self.client.setup.borrow().relays.is_empty() {
-            !progress.has_custom_transport
-        } else {
+        let acknowledged = self.progress().acks.relay.clone();
+        let peers = match (self.client.setup.borrow().relays.is_empty(), progress.has_custom_transport) {
             // The relay must have every tombstone that another tab may reference.
-            self.saved.borrow().acks.relay.includes(&progress.version)
+            (false, _) => Peers::Relay(&acknowledged),
+            (true, true) => Peers::Custom,
+            (true, false) => Peers::None,
         };
-        is_safe
+        gc::is_safe(peers, &progress.scan.version)
             && Doc::load(self.replica(), snapshot).is_ok_and(|mut trial| {
-                trial.set_tombstone_ages(&progress.ages).is_ok()
-                    && trial.collect_garbage(host::now_ms(), GRACE_MS, &self.undo.gc_roots()) > 0
+                trial.set_tombstone_ages(&progress.scan.ages).is_ok()
+                    && self.drop_tombstones(&mut trial)
                     && trial.save().len() <= snapshot.len() / 4 * 3
             })
     }

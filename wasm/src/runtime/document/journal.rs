@@ -3,6 +3,7 @@
 //! The journal is one record. It is written when a version is named, after an erasure, with each compaction and on
 //! close. Changes that it missed in a crash are added as one step.
 
+use driftwood_client_core::journal;
 use driftwood_crdt::{Delta, Doc, Journal, JournalError, VersionVector};
 
 use crate::platform::error::Failure;
@@ -30,23 +31,15 @@ impl Document {
     /// Continues a stored journal, or starts a new one.
     pub(crate) fn start_journal(&self, stored: Option<&[u8]>) -> Result<(), Failure> {
         self.commit();
-        let mut damaged = None;
-        let caught_up = |bytes: &[u8]| -> Result<Journal, Failure> {
-            let mut journal = read(bytes)?;
-            journal.catch_up(&self.doc.borrow())?;
-            Ok(journal)
+        let (payload, failure) = match stored.map(record::decode) {
+            None => (None, None),
+            Some(Ok((Kind::Journal, payload))) => (Some(payload), None),
+            Some(Err(Unreadable::TooNew)) => return Err(too_new()),
+            Some(_) => (None, Some(damaged())),
         };
-        let journal = match stored.map(caught_up).transpose() {
-            Ok(journal) => journal,
-            Err(failure) if failure.code == "FORMAT_TOO_NEW" => return Err(failure),
-            Err(failure) => {
-                damaged = Some(failure);
-                None
-            }
-        };
-        let journal = journal.unwrap_or_else(|| Journal::new(&self.doc.borrow()));
+        let (journal, error) = journal::resume(payload, &self.doc.borrow())?;
         *self.journal.borrow_mut() = Some(journal);
-        if let Some(failure) = damaged {
+        if let Some(failure) = failure.or(error.map(Failure::from)) {
             self.emit(Event::Storage(failure));
         }
         Ok(())
@@ -54,26 +47,11 @@ impl Document {
 
     /// Records a delta that is already applied.
     pub(crate) fn record_in_journal(&self, delta: &Delta) {
-        let mut journal = self.journal.borrow_mut();
-        let Some(journal) = journal.as_mut() else {
-            return;
-        };
-        let mut erases = delta.erases();
-        match journal.record(delta) {
-            Ok(true) => {}
-            Ok(false) => return,
-            Err(_) => {
-                erases = true;
-                let doc = self.doc.borrow();
-                if journal.catch_up(&doc).is_err() {
-                    // The journal cannot catch up, so it restarts from the current state.
-                    *journal = Journal::new(&doc);
-                }
+        if let Some(journal) = self.journal.borrow_mut().as_mut() {
+            let must_store = journal::record(journal, delta, &self.doc.borrow());
+            if must_store {
+                self.put_journal_of(journal);
             }
-        }
-        // Erased content must not remain in the stored journal.
-        if erases {
-            self.put_journal_of(journal);
         }
     }
 
@@ -107,14 +85,6 @@ impl Document {
     pub(crate) fn past(&self, version: &[u8]) -> Result<Doc, Failure> {
         let version = VersionVector::decode(version)?;
         Ok(self.with_journal(|journal| journal.at(&version))??)
-    }
-}
-
-fn read(bytes: &[u8]) -> Result<Journal, Failure> {
-    match record::decode(bytes) {
-        Ok((Kind::Journal, payload)) => Ok(Journal::from_bytes(payload)?),
-        Err(Unreadable::TooNew) => Err(too_new()),
-        _ => Err(damaged()),
     }
 }
 

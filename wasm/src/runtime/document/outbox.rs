@@ -5,90 +5,70 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::account::Destination;
 use driftwood_crdt::VersionVector;
-use driftwood_sync::Level;
 
 use crate::platform::host;
 use crate::runtime::document::Document;
 use crate::storage::layout::Key;
-use crate::storage::outbox_entry::Entry;
-
-/// The outbox state of an open document.
-#[derive(Default)]
-pub(crate) struct Outbox {
-    /// The stored entries whose changes this document holds.
-    keys: Vec<Rc<str>>,
-    /// The version that a relay must acknowledge before they are deleted.
-    version: VersionVector,
-}
+use crate::storage::outbox_entry;
 
 impl Document {
-    /// Records that changes up to `version` need uploading. Call it before the store commits their records.
-    pub(crate) fn mark_unsent(&self, version: &VersionVector) {
-        let setup = self.client.setup.borrow();
-        if setup.relays.is_empty() || self.is_version_saved(Level::Relay, version) {
-            return;
-        }
-        let mut outbox = self.outbox.borrow_mut();
-        outbox.version.merge(version);
+    /// Queues an entry for changes that need uploading. Call it before the store commits their records.
+    pub(crate) fn put_outbox_entry(&self) {
         let Some(store) = self.client.store().filter(|_| self.persistent.get()) else {
             return;
         };
+        let mut keys = self.outbox.borrow_mut();
         let key = |key: &Rc<str>| Key::Outbox(self.name.clone(), key.clone());
-        if outbox
-            .keys
-            .last()
-            .is_some_and(|it| store.is_queued(key(it)))
-        {
+        if keys.last().is_some_and(|it| store.is_queued(key(it))) {
             return;
         }
         // Another tab may have read the older entries, and deletes them when it has uploaded their changes.
-        for old in outbox.keys.drain(..) {
+        for old in keys.drain(..) {
             store.delete(key(&old));
         }
         let new = host::random_u64().to_string().into();
-        store.put(key(&new), Entry::new(&setup).encode());
-        outbox.keys.push(new);
+        store.put(key(&new), outbox_entry::encode(&self.client.setup.borrow().destination()));
+        keys.push(new);
     }
 
-    /// As [`Self::mark_unsent`], for everything that the document holds.
+    /// Records that everything in the document needs uploading, unless a relay has acknowledged it.
     pub(crate) fn mark_all_unsent(&self) {
-        let version = self.doc.borrow().version().clone();
-        self.mark_unsent(&version);
+        let is_unsent = self.client.core.borrow_mut().mark_unsent(&self.name, self.doc.borrow().version());
+        if is_unsent {
+            self.put_outbox_entry();
+        }
     }
 
     /// Takes over the entries that were read together with the records of `version`.
-    pub(crate) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Entry)>, version: &VersionVector) {
-        let mut outbox = self.outbox.borrow_mut();
+    pub(crate) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>, version: &VersionVector) {
+        let connection = self.client.setup.borrow().destination();
         for (key, entry) in entries {
-            if entry.shares_relay_with(&self.client.setup.borrow()) && !outbox.keys.contains(&key) {
-                outbox.keys.insert(0, key);
-                outbox.version.merge(version);
+            let mut keys = self.outbox.borrow_mut();
+            if entry.shares_relay_with(&connection) && !keys.contains(&key) {
+                keys.insert(0, key);
             }
         }
-        if outbox.keys.is_empty() {
+        let is_unsent = self.client.core.borrow_mut().mark_unsent(&self.name, version);
+        if is_unsent && !self.has_outbox_entry() {
             // The changes were stored without a relay, or in layout 1.
-            drop(outbox);
-            self.mark_unsent(version);
+            self.put_outbox_entry();
         }
     }
 
     pub(crate) fn has_outbox_entry(&self) -> bool {
-        !self.outbox.borrow().keys.is_empty()
+        !self.outbox.borrow().is_empty()
     }
 
     pub(crate) fn has_unsent(&self) -> bool {
-        !self.is_version_saved(Level::Relay, &self.outbox.borrow().version)
+        self.progress().unsent() > 0
     }
 
     /// Queues the deletion of the entries if a relay has acknowledged their changes.
     pub(crate) fn clear_sent(&self) {
-        if self.has_unsent() {
-            return;
-        }
-        let keys = self.outbox.take().keys;
-        if let Some(store) = self.client.store() {
-            for key in keys {
+        if let Some(store) = self.client.store().filter(|_| !self.has_unsent()) {
+            for key in self.outbox.take() {
                 store.delete(Key::Outbox(self.name.clone(), key));
             }
         }

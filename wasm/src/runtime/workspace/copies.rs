@@ -1,7 +1,8 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
+use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, FetchedDocument, Level, WorkspaceEntry};
+use driftwood_sync::{DocumentName, FetchedDocument, Level};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::JsValue;
 
@@ -14,7 +15,7 @@ use crate::runtime::document::Document;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
 use crate::storage::layout::{self, Key, StoredCopy};
-use crate::storage::loading::{self, Acks, Metadata};
+use crate::storage::loading::{self, Metadata};
 use crate::storage::record::{self, Kind};
 
 /// The replica ID of documents that are only read.
@@ -122,9 +123,9 @@ impl Workspace {
     /// A download that cannot become a new copy turns into a refresh job.
     pub(crate) fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
         loop {
-            let fetched = self.fetched.borrow_mut().pop_front()?;
+            let fetched = self.client.update(|core| core.take_fetched(&self.prefix))?;
             match self.create_copy(&fetched, with_content, writes) {
-                None => self.sink.refresh(fetched.name.as_str()),
+                None => self.client.update(|core| core.refresh(fetched.name)),
                 info => return info,
             }
         }
@@ -137,15 +138,6 @@ impl Workspace {
         writes: &Array,
     ) -> Option<Array> {
         let name = &fetched.name;
-        let is_stored = self
-            .client
-            .node
-            .borrow()
-            .workspace_entry(&self.prefix, name)
-            .is_some_and(WorkspaceEntry::is_stored);
-        if is_stored || self.client.document(name).is_some() {
-            return None;
-        }
         let mut doc = Doc::new(READER);
         doc.keep_tombstones(true);
         for delta in &fetched.deltas {
@@ -178,28 +170,6 @@ impl Workspace {
         Some(info)
     }
 
-    /// The documents with changes that no relay has acknowledged, and whether their upload was refused.
-    pub(crate) async fn unsent(&self) -> Array {
-        let unsent = Array::new();
-        let add = |name: &DocumentName, is_refused: bool| {
-            if self.covers(name) {
-                unsent.push(&Array::of2(&name.as_str().into(), &is_refused.into()));
-            }
-        };
-        for (name, _) in self.client.outbox_entries().await {
-            // An open document deletes its entry some time after the acknowledgement.
-            if self.client.document(&name).is_none() {
-                add(&name, self.client.uploader.refused.borrow().contains(&name));
-            }
-        }
-        for document in self.client.all_documents() {
-            if document.has_unsent() {
-                add(&document.name, document.refusal().is_some());
-            }
-        }
-        unsent
-    }
-
     /// Whether an edit is on its way to a working store.
     pub(crate) fn is_storing(&self) -> bool {
         self.store().is_some_and(|store| store.failure().is_none())
@@ -228,7 +198,7 @@ impl Workspaces {
         {
             let copy = snapshot_copy(
                 &doc,
-                &document.saved.borrow().acks,
+                &document.progress().acks,
                 document.owner.borrow().clone(),
             );
             self.memory_copies

@@ -1,0 +1,144 @@
+//! Opens and closes documents for the core, which syncs them in the background.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use driftwood_client_core::{Goal, OutboxEntry};
+use driftwood_sync::{DocumentName, Level};
+
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::Client;
+use crate::runtime::document::events::Event;
+use crate::runtime::document::Document;
+use crate::runtime::retained;
+use crate::storage::layout;
+
+type UploadListener = Box<dyn Fn(&Client)>;
+
+thread_local! {
+    /// Starts the upload of attachments, which TypeScript does.
+    pub(crate) static LISTENER: RefCell<Option<UploadListener>> = const { RefCell::new(None) };
+}
+
+pub(super) fn read_outbox(client: &Client) {
+    LISTENER.with_borrow(|listener| listener.as_ref().map(|listener| listener(client)));
+    let client = client.retain();
+    host::spawn(async move {
+        let entries = outbox_entries(&client).await;
+        let open: Vec<_> = entries.iter().filter_map(|it| client.document(&it.document)).collect();
+        client.update(|core| core.outbox_read(entries));
+        for document in open {
+            // An open document uploads by itself, but the entry may be that of a tab which has closed since.
+            if !document.has_outbox_entry() {
+                client.merge_stored(&document).await;
+            }
+        }
+        client.release();
+    });
+}
+
+/// Reads the outbox entries that this client may upload.
+pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
+    let owner = client.setup.borrow().owner();
+    let mut entries = Vec::new();
+    client.commit_before_reading();
+    if let Some(database) = client.store().and_then(|store| store.database()) {
+        match layout::outbox(&database, owner.as_deref()).await {
+            Ok(stored) => entries = stored,
+            Err(failure) => report(client, "the outbox could not be read", &failure),
+        }
+    }
+    // The user may have changed during the read.
+    let setup = client.setup.borrow();
+    entries.extend(retained::unsent_for(&setup));
+    let connection = setup.destination();
+    let mut own = Vec::new();
+    for (document, entry) in entries {
+        if entry.is_for(&connection) || connection.is_local() && entry.is_local() {
+            let has_other_grants = entry.has_other_grants(&connection);
+            own.push(OutboxEntry { document, has_other_grants });
+        }
+    }
+    own
+}
+
+pub(super) fn load(client: &Client, name: DocumentName, goal: Goal) {
+    let client = client.retain();
+    // If the app opens and closes the document meanwhile, the core must not forget that it has to be closed again.
+    client.core.borrow_mut().acquire(&name, goal);
+    host::spawn(async move {
+        match client.load_document(name.clone(), None).await {
+            Err(failure) if client.document(&name).is_none() => fail(&client, &name, goal, &failure),
+            _ => {}
+        }
+        client.update(|core| core.release(&name));
+        client.release();
+    });
+}
+
+pub(super) fn unload(client: &Client, name: &DocumentName, goal: Goal) {
+    let Some(document) = client.document(name) else { return };
+    if goal == Goal::Upload {
+        return close(&document);
+    }
+    let client = client.retain();
+    host::spawn(async move {
+        let result = finish_storing(&document).await;
+        let name = &document.name;
+        if client.has_open(&document) && client.core.borrow().is_unloading(name) {
+            if let Err(failure) = result {
+                fail(&client, name, goal, &failure);
+            }
+            // The copy may have been current already, if a tab stored it and crashed before its notice.
+            client.note_written(name);
+            close(&document);
+        }
+        client.release();
+    });
+}
+
+/// Waits until a document is stored, if there is a store.
+pub(crate) async fn finish_storing(document: &Rc<Document>) -> Result<(), Failure> {
+    let client = &document.client;
+    let Some(store) = client.store() else { return Ok(()) };
+    client.attach_storage(document).await?;
+    client.finish_storing(&store, document).await?;
+    // A background document closes before its compaction timer fires.
+    if document.is_background() && client.has_open(document) && document.needs_compaction() {
+        document.replace_records().await;
+    }
+    Ok(())
+}
+
+/// Closes a background document at once. What storage lacks is kept in memory.
+pub(crate) fn close(document: &Document) {
+    let client = &document.client;
+    document.put_acks();
+    document.clear_sent();
+    retained::forget(document);
+    if document.unsaved(Level::Local) > 0 {
+        retained::keep(document);
+    }
+    client.workspaces.keep_in_memory(document);
+    client.detach(document);
+    client.workspaces.wake();
+}
+
+fn fail(client: &Client, name: &DocumentName, goal: Goal, failure: &Failure) {
+    client.core.borrow_mut().fail(name);
+    match goal {
+        Goal::Upload => upload_failed(client, name, failure),
+        _ => client.workspaces.download_failed(name, failure),
+    }
+}
+
+pub(super) fn upload_failed(client: &Client, name: &DocumentName, cause: &Failure) {
+    let what = format!("changes to the closed document \"{name}\" remain unsent");
+    report(client, &what, cause);
+}
+
+fn report(client: &Client, what: &str, cause: &Failure) {
+    let message = format!("{what}: {} ({})", cause.message, cause.code);
+    client.emit_all(&|| Event::Error(Failure::new("UPLOAD_FAILED", message.clone())));
+}
