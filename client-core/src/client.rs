@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{
-    Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, Node, ProtocolError, Right, Time,
-    WorkspaceChange, WorkspaceEntry,
+    Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, Node,
+    ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::command::{Command, Notice};
@@ -43,8 +43,15 @@ impl Core {
     /// Queues an input for the protocol node.
     pub fn handle(&mut self, input: Input) {
         match input {
-            Input::Open { document, version, own } => {
-                let copy = LocalCopy { version, ..LocalCopy::default() };
+            Input::Open {
+                document,
+                version,
+                own,
+            } => {
+                let copy = LocalCopy {
+                    version,
+                    ..LocalCopy::default()
+                };
                 self.open(&document, &copy, own);
             }
             Input::Shut { document } => drop(self.close(&document)),
@@ -58,7 +65,9 @@ impl Core {
         loop {
             let mut command = self.session.poll(now)?;
             match command {
-                Command::Notify(Notice::Event(Event::Refresh { document })) => self.workspaces.to_refresh.push(document),
+                Command::Notify(Notice::Event(Event::Refresh { document })) => {
+                    self.workspaces.to_refresh.push(document);
+                }
                 Command::Notify(Notice::Event(Event::Fetched { documents })) => {
                     self.workspaces.fetched.extend(documents);
                     return Some(Command::Notify(Notice::Workspace));
@@ -67,9 +76,12 @@ impl Core {
                     self.workspaces.has_changed = true;
                     return Some(Command::Notify(Notice::Workspace));
                 }
-                Command::Notify(Notice::Problem { document: Some(ref name), error, ref mut impact, .. })
-                    if *impact == Impact::Document =>
-                {
+                Command::Notify(Notice::Problem {
+                    document: Some(ref name),
+                    error,
+                    ref mut impact,
+                    ..
+                }) if *impact == Impact::Document => {
                     *impact = self.on_fault(name, error);
                     return Some(command);
                 }
@@ -80,7 +92,11 @@ impl Core {
 
     fn on_fault(&mut self, name: &DocumentName, error: ProtocolError) -> Impact {
         let is_limit = error.code == ErrorCode::LimitDocuments;
-        if is_limit && self.scheduler.on_document_limit(&mut self.session, name, error.value as usize) {
+        if is_limit
+            && self
+                .scheduler
+                .on_document_limit(&mut self.session, name, error.value as usize)
+        {
             return Impact::None;
         }
         if let Some(progress) = self.session.update(name) {
@@ -157,13 +173,20 @@ impl Core {
     }
 
     /// Answers [`Command::Export`]. The deltas are sent once `version` is durable.
-    pub fn exported(&mut self, name: &DocumentName, link: LinkId, version: VersionVector, deltas: Vec<Arc<[u8]>>) {
+    pub fn exported(
+        &mut self,
+        name: &DocumentName,
+        link: LinkId,
+        version: VersionVector,
+        deltas: Vec<Arc<[u8]>>,
+    ) {
         self.session.exported(name, link, version, deltas);
     }
 
     /// Passes on a change that a sibling tab has not stored yet; see [`Node::receive_early`].
     pub fn receive_early(&mut self, link: LinkId, name: &DocumentName, delta: Arc<[u8]>) {
-        self.session.call(Call::ReceiveEarly(link, name.clone(), delta));
+        self.session
+            .call(Call::ReceiveEarly(link, name.clone(), delta));
     }
 
     /// Forwards the changes of sibling tabs at once, instead of waiting for those tabs to upload them.
@@ -210,7 +233,9 @@ impl Core {
 
     /// Returns the status of a document that is open or syncs in the background.
     pub fn status(&self, name: &DocumentName) -> Option<Status> {
-        self.session.status(name).or_else(|| self.scheduler.status(name))
+        self.session
+            .status(name)
+            .or_else(|| self.scheduler.status(name))
     }
 }
 
@@ -238,7 +263,8 @@ impl Core {
 
     /// Sets whether a relay is connected. Closed documents are opened only while one is.
     pub fn set_reachable(&mut self, is_reachable: bool) {
-        self.scheduler.set_reachable(&mut self.session, is_reachable);
+        self.scheduler
+            .set_reachable(&mut self.session, is_reachable);
     }
 
     /// Gives every closed document another turn, also those that a relay has refused. Call it for each new connection and token.
@@ -291,7 +317,11 @@ impl Core {
     pub fn outcome(&self, prefix: &str) -> Outcome {
         match Outcome::of_listing(&self.session, prefix) {
             listing @ (Outcome::Pending | Outcome::Refused(_)) => listing,
-            listing => listing.and(Outcome::of_documents(&self.session, &self.scheduler, prefix)),
+            listing => listing.and(Outcome::of_documents(
+                &self.session,
+                &self.scheduler,
+                prefix,
+            )),
         }
     }
 
@@ -306,8 +336,15 @@ impl Core {
     /// Returns the documents under a prefix that have unsent changes. O(documents).
     pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
         let statuses = self.scheduler.statuses(&self.session, prefix);
-        let tracked = statuses.filter(|(.., status)| status.unsent > 0).map(|(name, ..)| name);
-        let closed = self.scheduler.outbox.closed.keys().filter(|name| name.as_str().starts_with(prefix));
+        let tracked = statuses
+            .filter(|(.., status)| status.unsent > 0)
+            .map(|(name, ..)| name);
+        let closed = self
+            .scheduler
+            .outbox
+            .closed
+            .keys()
+            .filter(|name| name.as_str().starts_with(prefix));
         tracked.chain(closed).cloned().collect()
     }
 }
@@ -316,13 +353,21 @@ impl Core {
 impl Core {
     /// Subscribes to the documents under a prefix; see [`Node::open_workspace`]. A later call changes `keep` and `is_leading`.
     /// Of several tabs that share a database, only the leading one updates the local copies.
-    pub fn open_workspace(&mut self, prefix: &str, keep: Keep, is_leading: bool, entries: Vec<WorkspaceEntry>) {
-        self.workspaces.open(&mut self.session, prefix, keep, is_leading, entries);
+    pub fn open_workspace(
+        &mut self,
+        prefix: &str,
+        keep: Keep,
+        is_leading: bool,
+        entries: Vec<WorkspaceEntry>,
+    ) {
+        self.workspaces
+            .open(&mut self.session, prefix, keep, is_leading, entries);
     }
 
     /// Ends a subscription and its downloads.
     pub fn close_workspace(&mut self, prefix: &str) {
-        self.workspaces.close(&mut self.session, &mut self.scheduler, prefix);
+        self.workspaces
+            .close(&mut self.session, &mut self.scheduler, prefix);
     }
 
     /// Takes a downloaded document under a prefix that has no local copy. The shell stores it and calls [`Self::set_stored`]
@@ -344,7 +389,8 @@ impl Core {
     /// Tells the workspaces the stored version of a document, which is empty if there is no copy. An open document is ignored.
     pub fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
         if self.session.progress(name).is_none() {
-            self.session.call(Call::WorkspaceStored(name.clone(), version.clone()));
+            self.session
+                .call(Call::WorkspaceStored(name.clone(), version.clone()));
         }
     }
 
@@ -361,7 +407,10 @@ impl Core {
     /// Returns whether the user may not change a document, according to the connected relay or else the last listing.
     pub fn is_read_only(&self, prefix: &str, name: &DocumentName) -> bool {
         let node = self.node();
-        let was_read_only = node.workspace_entry(prefix, name).is_some_and(WorkspaceEntry::is_read_only);
-        node.access(name).map_or(was_read_only, |right| right < Right::Write)
+        let was_read_only = node
+            .workspace_entry(prefix, name)
+            .is_some_and(WorkspaceEntry::is_read_only);
+        node.access(name)
+            .map_or(was_read_only, |right| right < Right::Write)
     }
 }

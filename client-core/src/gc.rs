@@ -32,15 +32,23 @@ pub struct Scan {
 impl Scan {
     /// Returns whether the next scan is due. `has_backup` is whether an earlier collection left a snapshot to delete.
     pub fn is_due(&self, now_ms: u64, version: &VersionVector, has_backup: bool) -> bool {
-        now_ms.abs_diff(self.scanned_ms) >= DAY_MS && (has_backup || !self.ages.is_empty() || self.version != *version)
+        now_ms.abs_diff(self.scanned_ms) >= DAY_MS
+            && (has_backup || !self.ages.is_empty() || self.version != *version)
     }
 
     /// Starts the next scan. Returns whether the shell should attempt a collection before it calls [`Self::finish`].
-    pub fn begin(&mut self, doc: &mut Doc, now_ms: u64, has_backup: bool, settings: &Settings) -> bool {
+    pub fn begin(
+        &mut self,
+        doc: &mut Doc,
+        now_ms: u64,
+        has_backup: bool,
+        settings: &Settings,
+    ) -> bool {
         // Damaged ages only restart the grace period.
         let _ = doc.set_tombstone_ages(&self.ages);
         let has_work = has_backup || !self.ages.is_empty();
-        let is_due = u128::from(now_ms.abs_diff(self.attempted_ms)) >= settings.collection_pause.as_millis();
+        let is_due =
+            u128::from(now_ms.abs_diff(self.attempted_ms)) >= settings.collection_pause.as_millis();
         if is_due || !has_work {
             self.attempted_ms = now_ms;
         }

@@ -114,7 +114,9 @@ impl Identity {
             Trust::WithManyIds => opening.version.len() > MANY_IDS,
             Trust::Never => false,
         };
-        let written = previous.private.filter(|&id| opening.is_volatile && previous.wrote.get(id) > 0);
+        let written = previous
+            .private
+            .filter(|&id| opening.is_volatile && previous.wrote.get(id) > 0);
         Self {
             salt: opening.salt,
             is_private: lease.is_none(),
@@ -152,9 +154,17 @@ impl Identity {
 
     /// Makes sure that the current ID is safe for an edit. Returns whether it has changed.
     #[inline]
-    pub fn before_edit(&mut self, lease: Option<ReplicaId>, version: &VersionVector, fresh: Fresh<'_>) -> bool {
+    pub fn before_edit(
+        &mut self,
+        lease: Option<ReplicaId>,
+        version: &VersionVector,
+        fresh: Fresh<'_>,
+    ) -> bool {
         if self.is_private {
-            return self.resumable.take().is_some_and(|last| self.resume(last, version));
+            return self
+                .resumable
+                .take()
+                .is_some_and(|last| self.resume(last, version));
         }
         if lease.is_some() && self.is_lease_trusted {
             return false;
@@ -218,17 +228,24 @@ impl Identity {
     /// Returns what the next [`Self::open`] in this process needs to know.
     pub fn close(&self, version: &VersionVector, has_relay: bool) -> PreviousIds {
         // Without a relay, the leased ID is trusted but not confirmed.
-        let verified = Some(self.current).filter(|_| has_relay && !self.is_private && self.is_lease_trusted);
+        let verified =
+            Some(self.current).filter(|_| has_relay && !self.is_private && self.is_lease_trusted);
         // If the earlier ID can still be resumed, nothing was written this time.
         if let Some(last) = self.resumable {
             let wrote = [(last.replica, last.seq)].into_iter().collect();
-            return PreviousIds { wrote, verified, private: Some(last.replica) };
+            return PreviousIds {
+                wrote,
+                verified,
+                private: Some(last.replica),
+            };
         }
         let ids = self.used.iter().copied().chain(self.spare);
         PreviousIds {
             wrote: ids.map(|id| (id, version.get(id))).collect(),
             verified,
-            private: Some(self.current).filter(|_| self.is_private).or(self.spare),
+            private: Some(self.current)
+                .filter(|_| self.is_private)
+                .or(self.spare),
         }
     }
 }

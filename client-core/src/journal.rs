@@ -9,7 +9,10 @@ use driftwood_crdt::{Delta, Doc, Journal, JournalError};
 ///
 /// # Errors
 /// If a later version stored the journal. It must not be overwritten.
-pub fn resume(stored: Option<&[u8]>, doc: &Doc) -> Result<(Journal, Option<JournalError>), JournalError> {
+pub fn resume(
+    stored: Option<&[u8]>,
+    doc: &Doc,
+) -> Result<(Journal, Option<JournalError>), JournalError> {
     let caught_up = |bytes| {
         let mut journal = Journal::from_bytes(bytes)?;
         journal.catch_up(doc).map(|_| journal)

@@ -73,13 +73,27 @@ impl Outbox {
     }
 
     /// Replaces the closed documents with those that storage lists. Their refusals are kept.
-    pub(crate) fn replace(&mut self, entries: Vec<OutboxEntry>, is_open: &dyn Fn(&DocumentName) -> bool) {
+    pub(crate) fn replace(
+        &mut self,
+        entries: Vec<OutboxEntry>,
+        is_open: &dyn Fn(&DocumentName) -> bool,
+    ) {
         let before = std::mem::take(&mut self.closed);
-        for OutboxEntry { document, has_other_grants } in entries {
+        for OutboxEntry {
+            document,
+            has_other_grants,
+        } in entries
+        {
             // An open document deletes its entry some time after the acknowledgement.
             if !is_open(&document) {
                 let is_refused = before.get(&document).is_some_and(|it| it.is_refused);
-                self.closed.insert(document, Unsent { is_refused, has_other_grants });
+                self.closed.insert(
+                    document,
+                    Unsent {
+                        is_refused,
+                        has_other_grants,
+                    },
+                );
             }
         }
     }

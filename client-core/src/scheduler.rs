@@ -86,16 +86,35 @@ impl Scheduler {
         self.job(session, name, Goal::Upload).handles -= 1;
     }
 
-    pub(crate) fn follow(&mut self, session: &mut Session, name: &DocumentName, level: Level, copy: &LocalCopy) {
+    pub(crate) fn follow(
+        &mut self,
+        session: &mut Session,
+        name: &DocumentName,
+        level: Level,
+        copy: &LocalCopy,
+    ) {
         let goal = Goal::Confirm(level);
-        if self.jobs.get(name).is_none_or(|job| !job.is_followed || job.goal < goal) {
+        if self
+            .jobs
+            .get(name)
+            .is_none_or(|job| !job.is_followed || job.goal < goal)
+        {
             self.job(session, name, goal).is_followed = true;
             self.copy_changed(session, name, copy);
         }
     }
 
-    pub(crate) fn copy_changed(&mut self, session: &mut Session, name: &DocumentName, copy: &LocalCopy) {
-        if let Some(job) = self.jobs.get_mut(name).filter(|_| session.progress(name).is_none()) {
+    pub(crate) fn copy_changed(
+        &mut self,
+        session: &mut Session,
+        name: &DocumentName,
+        copy: &LocalCopy,
+    ) {
+        if let Some(job) = self
+            .jobs
+            .get_mut(name)
+            .filter(|_| session.progress(name).is_none())
+        {
             let mut progress = Progress::default();
             progress.include(copy, session.settings.has_relay);
             job.status = Status::offline(&progress);
@@ -109,7 +128,11 @@ impl Scheduler {
     }
 
     /// Drops the downloads that no workspace waits for any more.
-    pub(crate) fn cancel_refreshes(&mut self, session: &mut Session, is_wanted: &dyn Fn(&DocumentName) -> bool) {
+    pub(crate) fn cancel_refreshes(
+        &mut self,
+        session: &mut Session,
+        is_wanted: &dyn Fn(&DocumentName) -> bool,
+    ) {
         for (name, job) in &mut self.jobs {
             if job.is_refresh && !is_wanted(name) {
                 job.is_refresh = false;
@@ -132,11 +155,22 @@ impl Scheduler {
         if job.awaited.is_some() || session.progress(name).is_some() {
             return;
         }
-        let Status { changes, unsent, fault, .. } = job.status;
+        let Status {
+            changes,
+            unsent,
+            fault,
+            ..
+        } = job.status;
         let is_intact = changes > 0 && unsent == 0 && fault != Some(Fault::Storage);
         let synced = is_subscribed && is_intact && !job.is_refresh;
         let saved = Some(if synced { Level::Relay } else { Level::Local });
-        job.status = Status { saved, synced, changes, unsent, ..Status::default() };
+        job.status = Status {
+            saved,
+            synced,
+            changes,
+            unsent,
+            ..Status::default()
+        };
         if !job.uses_outbox() && job.status.is_settled(job.goal) {
             self.queued.remove(name);
         } else {
@@ -145,7 +179,9 @@ impl Scheduler {
     }
 
     fn is_subscribed(&self, name: &DocumentName) -> bool {
-        self.subscribed.iter().any(|prefix| name.as_str().starts_with(&**prefix))
+        self.subscribed
+            .iter()
+            .any(|prefix| name.as_str().starts_with(&**prefix))
     }
 
     /// Hands followed documents over to the workspaces with these prefixes, or takes them back.
@@ -178,7 +214,8 @@ impl Scheduler {
         if !is_reachable {
             // The outbox is read again on the next connection, which may belong to another user.
             let jobs = &self.jobs;
-            self.queued.retain(|name| jobs.get(name).is_some_and(|job| job.goal > Goal::Upload));
+            self.queued
+                .retain(|name| jobs.get(name).is_some_and(|job| job.goal > Goal::Upload));
         }
     }
 
@@ -197,8 +234,13 @@ impl Scheduler {
 
     pub(crate) fn outbox_read(&mut self, session: &mut Session, entries: Vec<OutboxEntry>) {
         self.outbox.end_read();
-        self.outbox.replace(entries, &|name| session.progress(name).is_some());
-        let due = self.outbox.closed.iter().filter(|(_, it)| self.is_reachable && !it.is_refused);
+        self.outbox
+            .replace(entries, &|name| session.progress(name).is_some());
+        let due = self
+            .outbox
+            .closed
+            .iter()
+            .filter(|(_, it)| self.is_reachable && !it.is_refused);
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.job(session, &name, Goal::Upload);
             self.enqueue(session, &name);
@@ -206,11 +248,19 @@ impl Scheduler {
     }
 
     /// Records the relay's limit on documents per connection. Returns whether closing other documents can make room for `name`.
-    pub(crate) fn on_document_limit(&mut self, session: &mut Session, name: &DocumentName, max: usize) -> bool {
+    pub(crate) fn on_document_limit(
+        &mut self,
+        session: &mut Session,
+        name: &DocumentName,
+        max: usize,
+    ) -> bool {
         if self.capacity.replace(max).is_none() {
             session.changed.extend(self.jobs.keys().cloned());
         }
-        let held = self.jobs.iter().filter(|(other, job)| job.handles > 0 || *other == name);
+        let held = self
+            .jobs
+            .iter()
+            .filter(|(other, job)| job.handles > 0 || *other == name);
         self.jobs.contains_key(name) && held.count() <= max
     }
 
@@ -231,7 +281,11 @@ impl Scheduler {
     /// Refills the window once it is half empty, so that many documents share one transaction.
     fn fill_window(&mut self, session: &mut Session) {
         let settings = session.settings;
-        let window = if self.has_wide_window { settings.wide_window } else { settings.window };
+        let window = if self.has_wide_window {
+            settings.wide_window
+        } else {
+            settings.window
+        };
         if !self.is_reachable || self.in_flight.len() > window / 2 {
             return;
         }
@@ -242,7 +296,10 @@ impl Scheduler {
             if let Some(job) = self.jobs.get_mut(&document) {
                 job.awaited = Some(Awaited::Load);
                 self.in_flight.insert(document.clone());
-                session.commands.push_back(Command::Load { document, goal: job.goal });
+                session.commands.push_back(Command::Load {
+                    document,
+                    goal: job.goal,
+                });
             }
         }
     }
@@ -259,7 +316,11 @@ impl Scheduler {
     }
 
     pub(crate) fn has_background_work(&self) -> bool {
-        self.outbox.is_busy() || self.jobs.values().any(|job| job.handles == 0 && !job.is_followed)
+        self.outbox.is_busy()
+            || self
+                .jobs
+                .values()
+                .any(|job| job.handles == 0 && !job.is_followed)
     }
 
     pub(crate) fn is_held(&self, name: &DocumentName) -> bool {
@@ -267,7 +328,9 @@ impl Scheduler {
     }
 
     pub(crate) fn is_unloading(&self, name: &DocumentName) -> bool {
-        self.jobs.get(name).is_some_and(|job| job.awaited == Some(Awaited::Unload))
+        self.jobs
+            .get(name)
+            .is_some_and(|job| job.awaited == Some(Awaited::Unload))
     }
 
     pub(crate) fn status(&self, name: &DocumentName) -> Option<Status> {
@@ -280,9 +343,16 @@ impl Scheduler {
         session: &'a Session,
         prefix: &'a str,
     ) -> impl Iterator<Item = (&'a DocumentName, Goal, Status)> {
-        let jobs = self.jobs.iter().filter(move |(name, _)| name.as_str().starts_with(prefix));
+        let jobs = self
+            .jobs
+            .iter()
+            .filter(move |(name, _)| name.as_str().starts_with(prefix));
         jobs.filter_map(|(name, job)| {
-            let status = if job.uses_outbox() { session.status(name)? } else { job.status };
+            let status = if job.uses_outbox() {
+                session.status(name)?
+            } else {
+                job.status
+            };
             Some((name, job.goal, status))
         })
     }

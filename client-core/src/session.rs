@@ -128,10 +128,16 @@ impl Session {
         let mut keep = |new: &mut dyn Iterator<Item = Output>| outputs.extend(new);
         match call {
             Call::Input(input) => keep(&mut node.handle(now, input)),
-            Call::ReceiveEarly(link, name, delta) => keep(&mut node.receive_early(now, link, &name, delta)),
-            Call::OpenWorkspace(prefix, kept, entries) => keep(&mut node.open_workspace(now, &prefix, kept, entries)),
+            Call::ReceiveEarly(link, name, delta) => {
+                keep(&mut node.receive_early(now, link, &name, delta));
+            }
+            Call::OpenWorkspace(prefix, kept, entries) => {
+                keep(&mut node.open_workspace(now, &prefix, kept, entries));
+            }
             Call::CloseWorkspace(prefix) => keep(&mut node.close_workspace(now, &prefix)),
-            Call::WorkspaceStored(name, version) => keep(&mut node.workspace_stored(now, &name, &version)),
+            Call::WorkspaceStored(name, version) => {
+                keep(&mut node.workspace_stored(now, &name, &version));
+            }
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
         }
         self.events.extend(self.node.events());
@@ -150,7 +156,9 @@ impl Session {
         if kind == LinkKind::Up && self.links.iter().all(|(_, kind)| *kind != LinkKind::Up) {
             for name in self.names() {
                 if let Some(progress) = self.update(&name) {
-                    progress.fault.take_if(|fault| matches!(fault, Fault::Protocol(_)));
+                    progress
+                        .fault
+                        .take_if(|fault| matches!(fault, Fault::Protocol(_)));
                 }
             }
         }
@@ -169,7 +177,10 @@ impl Session {
     }
 
     fn link_kind(&self, link: LinkId) -> Option<LinkKind> {
-        self.links.iter().find(|(other, _)| *other == link).map(|(_, kind)| *kind)
+        self.links
+            .iter()
+            .find(|(other, _)| *other == link)
+            .map(|(_, kind)| *kind)
     }
 
     /// Returns the names of the open documents.
@@ -201,22 +212,34 @@ impl Session {
     /// Gives the node a document's sendable version and replica ID.
     pub(crate) fn announce(&mut self, name: &DocumentName, own: Option<ReplicaId>) {
         if let Some(progress) = self.update(name) {
-            let version = if progress.is_volatile { &progress.queued } else { &progress.local };
+            let version = if progress.is_volatile {
+                &progress.queued
+            } else {
+                &progress.local
+            };
             let (document, version) = (name.clone(), version.clone());
-            self.input(Input::Open { document, version, own });
+            self.input(Input::Open {
+                document,
+                version,
+                own,
+            });
         }
     }
 
     pub(crate) fn close(&mut self, name: &DocumentName) -> Option<Progress> {
         self.changed.remove(name);
-        self.input(Input::Shut { document: name.clone() });
+        self.input(Input::Shut {
+            document: name.clone(),
+        });
         Some(self.documents.remove(name)?.progress)
     }
 
     /// Records that the changes up to `version` need uploading. Returns `false` if they do not.
     pub(crate) fn mark_unsent(&mut self, name: &DocumentName, version: &VersionVector) -> bool {
         let has_relay = self.settings.has_relay;
-        let progress = self.update(name).filter(|it| has_relay && !it.acks.relay.includes(version));
+        let progress = self
+            .update(name)
+            .filter(|it| has_relay && !it.acks.relay.includes(version));
         progress.map(|it| it.to_upload.merge(version)).is_some()
     }
 }

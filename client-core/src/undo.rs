@@ -45,14 +45,20 @@ pub struct UndoManagers {
 impl UndoManagers {
     /// Adds a manager and returns its number. Returns `None` if its scopes overlap those of another manager.
     pub fn open(&mut self, options: UndoOptions) -> Option<usize> {
-        if self.all().any(|recorder| recorder.overlaps(&options.scopes)) {
+        if self
+            .all()
+            .any(|recorder| recorder.overlaps(&options.scopes))
+        {
             return None;
         }
         self.recorders.push(Some(Recorder {
             scopes: options.scopes.clone(),
             group_ms: options.group_ms,
             // `manager_for` decides when a step ends.
-            manager: UndoManager::new(UndoOptions { group_ms: u64::MAX, ..options }),
+            manager: UndoManager::new(UndoOptions {
+                group_ms: u64::MAX,
+                ..options
+            }),
             last_ms: 0,
             transaction: 0,
             extends: false,
@@ -96,9 +102,18 @@ impl UndoManagers {
         if self.is_paused {
             return None;
         }
-        let recorder = self.recorders.iter_mut().flatten().find(|it| it.covers(path))?;
-        let transaction = if self.is_in_transaction { self.transactions } else { 0 };
-        let is_joined = std::mem::take(&mut recorder.extends) || transaction > 0 && recorder.transaction == transaction;
+        let recorder = self
+            .recorders
+            .iter_mut()
+            .flatten()
+            .find(|it| it.covers(path))?;
+        let transaction = if self.is_in_transaction {
+            self.transactions
+        } else {
+            0
+        };
+        let is_joined = std::mem::take(&mut recorder.extends)
+            || transaction > 0 && recorder.transaction == transaction;
         if !is_joined && now_ms.saturating_sub(recorder.last_ms) >= recorder.group_ms {
             recorder.manager.stop_grouping();
         }

@@ -43,7 +43,14 @@ pub(crate) struct Workspaces {
 }
 
 impl Workspaces {
-    pub(crate) fn open(&mut self, session: &mut Session, prefix: &str, keep: Keep, is_leading: bool, entries: Vec<WorkspaceEntry>) {
+    pub(crate) fn open(
+        &mut self,
+        session: &mut Session,
+        prefix: &str,
+        keep: Keep,
+        is_leading: bool,
+        entries: Vec<WorkspaceEntry>,
+    ) {
         let prefix = Arc::<str>::from(prefix);
         self.open.retain(|it| it.prefix != prefix);
         session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, entries));
@@ -61,12 +68,24 @@ impl Workspaces {
     }
 
     /// Takes a fetched document under a prefix that can be stored as a new copy. Other ones get an ordinary exchange.
-    pub(crate) fn take_fetched(&mut self, session: &Session, prefix: &str) -> Option<FetchedDocument> {
+    pub(crate) fn take_fetched(
+        &mut self,
+        session: &Session,
+        prefix: &str,
+    ) -> Option<FetchedDocument> {
         loop {
-            let index = self.fetched.iter().position(|it| it.name.as_str().starts_with(prefix))?;
+            let index = self
+                .fetched
+                .iter()
+                .position(|it| it.name.as_str().starts_with(prefix))?;
             let document = self.fetched.remove(index)?;
-            let entry = self.open.iter().find_map(|it| it.entry(session, &document.name));
-            if !entry.is_some_and(WorkspaceEntry::is_stored) && session.progress(&document.name).is_none() {
+            let entry = self
+                .open
+                .iter()
+                .find_map(|it| it.entry(session, &document.name));
+            if !entry.is_some_and(WorkspaceEntry::is_stored)
+                && session.progress(&document.name).is_none()
+            {
                 return Some(document);
             }
             self.to_refresh.push(document.name);
@@ -76,12 +95,18 @@ impl Workspaces {
     pub(crate) fn advance(&mut self, session: &mut Session, scheduler: &mut Scheduler) {
         if take(&mut self.has_changed) {
             let status = |prefix| session.node.workspace_status(prefix);
-            let served = self.open.iter().filter(|it| status(&it.prefix).is_some_and(|it| it.error.is_none()));
+            let served = self
+                .open
+                .iter()
+                .filter(|it| status(&it.prefix).is_some_and(|it| it.error.is_none()));
             let served = served.map(|it| Arc::clone(&it.prefix)).collect();
             scheduler.set_subscribed(session, served);
         }
         for name in take(&mut self.to_refresh) {
-            let is_stale = |it: &Workspace| it.entry(session, &name).is_some_and(|entry| entry.is_stale(Keep::All));
+            let is_stale = |it: &Workspace| {
+                it.entry(session, &name)
+                    .is_some_and(|entry| entry.is_stale(Keep::All))
+            };
             if !self.open.iter().any(is_stale) {
                 session.call(Call::JobDone(name, true));
             } else if self.open.iter().any(|it| it.is_leading && it.covers(&name)) {

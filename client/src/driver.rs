@@ -116,13 +116,40 @@ pub trait Host {
     /// Receives the commands that concern neither a connection nor the log. Only a [`Repo`](crate::Repo) needs them all.
     #[doc(hidden)]
     fn command(&mut self, command: Command) {
-        let Command::Notify(notice) = command else { return };
+        let Command::Notify(notice) = command else {
+            return;
+        };
         let notice = match notice {
-            core::Notice::Saved { document, level, version } => Notice::Saved { document, level, version },
-            core::Notice::Presence { document, peer, state } => Notice::Presence { document, peer, state },
+            core::Notice::Saved {
+                document,
+                level,
+                version,
+            } => Notice::Saved {
+                document,
+                level,
+                version,
+            },
+            core::Notice::Presence {
+                document,
+                peer,
+                state,
+            } => Notice::Presence {
+                document,
+                peer,
+                state,
+            },
             core::Notice::Synced { document, link } => Notice::Synced { document, link },
             core::Notice::Forked { document, replica } => Notice::Forked { document, replica },
-            core::Notice::Problem { document, link, error, .. } => Notice::Problem { document, link, error },
+            core::Notice::Problem {
+                document,
+                link,
+                error,
+                ..
+            } => Notice::Problem {
+                document,
+                link,
+                error,
+            },
             core::Notice::Event(event) => return self.event(event),
             _ => return,
         };

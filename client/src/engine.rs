@@ -112,10 +112,15 @@ impl Engine {
     }
 
     /// Passes the stored copy of a document to the core. One that cannot be read counts as empty, and fails.
-    fn with_copy(&mut self, name: &DocumentName, method: impl FnOnce(&mut driftwood_client_core::Core, &LocalCopy)) {
+    fn with_copy(
+        &mut self,
+        name: &DocumentName,
+        method: impl FnOnce(&mut driftwood_client_core::Core, &LocalCopy),
+    ) {
         self.tracked(name);
         let copy = self.client.host_mut().entry(name).map(|entry| entry.copy());
-        self.client.update(|core| method(core, copy.as_ref().unwrap_or(&LocalCopy::default())));
+        self.client
+            .update(|core| method(core, copy.as_ref().unwrap_or(&LocalCopy::default())));
         if let Err(error) = copy {
             self.fail(name.clone(), error);
         }
@@ -128,7 +133,8 @@ impl Engine {
     /// Registers a handle. The caller must release it, even after an error.
     pub(crate) fn acquire(&mut self, name: &DocumentName) -> Result<SharedReplica> {
         self.documents.touch(name);
-        self.client.update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
+        self.client
+            .update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
         // Under the folder's lock, nothing can change between the refresh and the load.
         self.client.host_mut().disk.open()?;
         self.refresh()?;
@@ -151,7 +157,8 @@ impl Engine {
     /// Opens a document in the core, or updates its durable version and replica ID there.
     fn open(&mut self, name: &DocumentName) -> Result<()> {
         let copy = self.client.host_mut().entry(name)?.copy();
-        self.client.update(|core| core.open(name, &copy, Some(self.identity.current())));
+        self.client
+            .update(|core| core.open(name, &copy, Some(self.identity.current())));
         Ok(())
     }
 
@@ -178,7 +185,10 @@ impl Engine {
         };
         let mut replica = replica.lock();
         let deltas = take(&mut replica.outbox);
-        self.documents.touch(name).unreported.append(&mut replica.changes);
+        self.documents
+            .touch(name)
+            .unreported
+            .append(&mut replica.changes);
         drop(replica);
         for delta in deltas {
             self.client.handle(Input::Local {
@@ -275,7 +285,8 @@ impl Engine {
         }
         for document in stored {
             if !self.selective || self.workspaces.contains(&document.name) {
-                self.client.update(|core| core.set_stored(&document.name, &document.version));
+                self.client
+                    .update(|core| core.set_stored(&document.name, &document.version));
                 self.track(&document.name, Level::Relay);
             }
         }
@@ -318,9 +329,17 @@ impl Engine {
 
     /// Reports why a document cannot sync, unless the app knows already.
     fn report_fault(&mut self, name: DocumentName, error: Error) {
-        let previous = self.documents.touch(&name).status.error.replace(error.clone());
+        let previous = self
+            .documents
+            .touch(&name)
+            .status
+            .error
+            .replace(error.clone());
         if previous.as_ref().map(Error::code) != Some(error.code()) {
-            self.events.send(&Event::Error { document: Some(name), error });
+            self.events.send(&Event::Error {
+                document: Some(name),
+                error,
+            });
         }
     }
 

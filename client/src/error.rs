@@ -99,7 +99,8 @@ impl Error {
 
     /// Returns whether an upload exceeded a size limit or quota. The document still downloads.
     pub fn is_over_capacity(&self) -> bool {
-        self.code().is_some_and(driftwood_client_core::is_over_capacity)
+        self.code()
+            .is_some_and(driftwood_client_core::is_over_capacity)
     }
 
     pub(crate) fn io<'a>(action: &'static str, path: &'a Path) -> impl Fn(io::Error) -> Self + 'a {

@@ -112,7 +112,9 @@ impl RawWorkspace {
     /// Whether the local copy is missing or differs from the relay's.
     pub fn is_stale(&self, name: &str) -> bool {
         let node = self.0.client.node();
-        let entry = document_name(name).ok().and_then(|name| node.workspace_entry(&self.0.prefix, &name));
+        let entry = document_name(name)
+            .ok()
+            .and_then(|name| node.workspace_entry(&self.0.prefix, &name));
         entry.is_some_and(|entry| entry.is_stale(Keep::All))
     }
 
@@ -124,7 +126,9 @@ impl RawWorkspace {
             let mut core = workspace.client.core.borrow_mut();
             core.outbox_observed(entries);
             let unsent = core.unsent(&workspace.prefix);
-            let pairs = unsent.iter().map(|name| Array::of2(&name.as_str().into(), &core.is_refused(name).into()));
+            let pairs = unsent
+                .iter()
+                .map(|name| Array::of2(&name.as_str().into(), &core.is_refused(name).into()));
             Ok(pairs.collect::<Array>().into())
         })
     }

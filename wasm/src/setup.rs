@@ -73,7 +73,10 @@ impl Setup {
     }
 
     pub(crate) fn settings(&self) -> Settings {
-        Settings { has_relay: !self.relays.is_empty(), ..Settings::BROWSER }
+        Settings {
+            has_relay: !self.relays.is_empty(),
+            ..Settings::BROWSER
+        }
     }
 
     /// Where this client's changes go, and as whom.

@@ -12,7 +12,16 @@ use std::path::Path;
 /// encourages splitting one concern over several files.
 const LONG_FILE: usize = 700;
 /// The crates whose manifest must declare the order in which their modules may import each other.
-const LAYERED: [&str; 8] = ["crdt", "sync", "client-core", "net", "store", "client", "relay", "wasm"];
+const LAYERED: [&str; 8] = [
+    "crdt",
+    "sync",
+    "client-core",
+    "net",
+    "store",
+    "client",
+    "relay",
+    "wasm",
+];
 const SOURCES: [&str; 7] = ["rs", "ts", "tsx", "js", "mjs", "css", "html"];
 const TEXTS: [&str; 7] = ["md", "toml", "json", "yml", "yaml", "sh", "svg"];
 /// Generated files.

@@ -27,9 +27,14 @@ impl Job {
         }
         let Status { synced, fault, .. } = self.status;
         if let (false, Some(Fault::Protocol(error))) = (synced, fault) {
-            session.commands.push_back(Command::Notify(Notice::DownloadFailed(name.clone(), error)));
+            session
+                .commands
+                .push_back(Command::Notify(Notice::DownloadFailed(name.clone(), error)));
         }
-        session.call(Call::JobDone(name.clone(), synced && fault != Some(Fault::Storage)));
+        session.call(Call::JobDone(
+            name.clone(),
+            synced && fault != Some(Fault::Storage),
+        ));
     }
 }
 
@@ -65,7 +70,9 @@ impl Scheduler {
             return;
         };
         if !job.uses_outbox() {
-            session.commands.push_back(Command::Notify(Notice::Status(name.clone())));
+            session
+                .commands
+                .push_back(Command::Notify(Notice::Status(name.clone())));
         } else if job.handles > 0 && !job.is_refresh {
             // Nothing depends on the status, so a keystroke does not pay for computing it.
             return;
@@ -79,15 +86,22 @@ impl Scheduler {
         // A relay states access rights from protocol version 3 on.
         self.has_wide_window |= progress.access != Access::Unknown;
         job.status = Status::of(&session.node, name, progress);
-        if job.status.is_settled(job.goal.min(Goal::Confirm(Level::Relay))) {
+        if job
+            .status
+            .is_settled(job.goal.min(Goal::Confirm(Level::Relay)))
+        {
             self.in_flight.remove(name);
         }
-        if (job.handles > 0 || job.is_followed) && job.status.is_settled(Goal::Confirm(Level::Local)) {
+        if (job.handles > 0 || job.is_followed)
+            && job.status.is_settled(Goal::Confirm(Level::Local))
+        {
             job.end_refresh(session, name);
         }
         let is_settled = job.status.is_settled(job.goal);
         let must_close = if job.is_followed {
-            let room = self.capacity.map(|max| max.saturating_sub(session.settings.window));
+            let room = self
+                .capacity
+                .map(|max| max.saturating_sub(session.settings.window));
             let is_full = room.is_some_and(|room| session.node.document_count() > room);
             // After a storage failure, the next round starts the exchange afresh.
             is_settled && (is_full || is_subscribed || job.status.fault == Some(Fault::Storage))
@@ -107,7 +121,8 @@ impl Scheduler {
             return;
         }
         for name in session.names() {
-            let Some((due, sent)) = self.jobs.get_mut(&name).and_then(|job| job.stall.as_mut()) else {
+            let Some((due, sent)) = self.jobs.get_mut(&name).and_then(|job| job.stall.as_mut())
+            else {
                 continue;
             };
             if now >= *due {
@@ -124,9 +139,16 @@ impl Scheduler {
 
     /// Asks the shell to close a document, unless the app holds it.
     pub(super) fn unload(&mut self, session: &mut Session, name: &DocumentName) {
-        if let Some(job) = self.jobs.get_mut(name).filter(|job| job.handles == 0 && job.awaited.is_none()) {
+        if let Some(job) = self
+            .jobs
+            .get_mut(name)
+            .filter(|job| job.handles == 0 && job.awaited.is_none())
+        {
             (job.awaited, job.stall) = (Some(Awaited::Unload), None);
-            session.commands.push_back(Command::Unload { document: name.clone(), goal: job.goal });
+            session.commands.push_back(Command::Unload {
+                document: name.clone(),
+                goal: job.goal,
+            });
         }
     }
 
@@ -145,10 +167,18 @@ impl Scheduler {
         if job.uses_outbox() && status.unsent > 0 {
             let is_refused = status.is_refused && job.handles == 0;
             let has_other_grants = job.has_other_grants;
-            self.outbox.closed.insert(name.clone(), Unsent { is_refused, has_other_grants });
+            self.outbox.closed.insert(
+                name.clone(),
+                Unsent {
+                    is_refused,
+                    has_other_grants,
+                },
+            );
             match status.fault {
                 Some(Fault::Protocol(error)) if is_refused && !has_other_grants => {
-                    session.commands.push_back(Command::Notify(Notice::UploadFailed(name.clone(), error)));
+                    session
+                        .commands
+                        .push_back(Command::Notify(Notice::UploadFailed(name.clone(), error)));
                 }
                 _ if job.handles > 0 && !status.is_refused => self.outbox.request_round(),
                 _ => {}

@@ -31,7 +31,8 @@ impl Deferred {
 
     /// Returns `version` without the replicas that have deferred changes.
     pub(super) fn filter(&self, version: &VersionVector) -> VersionVector {
-        let is_free = |&(replica, _): &_| self.older.get(replica) == 0 && self.newer.get(replica) == 0;
+        let is_free =
+            |&(replica, _): &_| self.older.get(replica) == 0 && self.newer.get(replica) == 0;
         version.iter().filter(is_free).collect()
     }
 

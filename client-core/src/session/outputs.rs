@@ -23,26 +23,64 @@ pub(super) struct Arrival {
 
 impl Session {
     pub(super) fn on_output(&mut self, output: Output) -> Option<Command> {
-        let notice = match output {
-            Output::Send { link, channel, frame } => return Some(Command::Send { link, channel, frame }),
+        match output {
+            Output::Send {
+                link,
+                channel,
+                frame,
+            } => Some(Command::Send {
+                link,
+                channel,
+                frame,
+            }),
             Output::Disconnect { link, code, reason } => {
                 self.remove_link(link);
-                return Some(Command::Disconnect { link, code, reason });
+                Some(Command::Disconnect { link, code, reason })
             }
-            Output::Store { document, delta, from, to, origin } => {
-                return self.on_arrival(Arrival { document, delta, from, to, origin });
-            }
-            Output::Load { link, document, since, anchors } => {
-                return Some(Command::Export { document, link, since, anchors });
-            }
-            // Only relays authenticate and purge.
-            Output::Login { .. } | Output::Bind { .. } | Output::Mark { .. } | Output::Purge { .. } => return None,
-            Output::Saved { document, level, version } => {
+            Output::Store {
+                document,
+                delta,
+                from,
+                to,
+                origin,
+            } => self.on_arrival(Arrival {
+                document,
+                delta,
+                from,
+                to,
+                origin,
+            }),
+            Output::Load {
+                link,
+                document,
+                since,
+                anchors,
+            } => Some(Command::Export {
+                document,
+                link,
+                since,
+                anchors,
+            }),
+            output => self.notice_of(output).map(Command::Notify),
+        }
+    }
+
+    fn notice_of(&mut self, output: Output) -> Option<Notice> {
+        Some(match output {
+            Output::Saved {
+                document,
+                level,
+                version,
+            } => {
                 if let Some(progress) = self.update(&document) {
                     progress.acks.add(level, &version);
                 }
                 self.clear_fault_if_recovered(&document);
-                Notice::Saved { document, level, version }
+                Notice::Saved {
+                    document,
+                    level,
+                    version,
+                }
             }
             Output::Synced { document, link } => {
                 let is_relay = self.link_kind(link) == Some(LinkKind::Up);
@@ -52,21 +90,46 @@ impl Session {
                 self.clear_fault_if_recovered(&document);
                 Notice::Synced { document, link }
             }
-            Output::Presence { document, peer, state } => Notice::Presence { document, peer, state },
+            Output::Presence {
+                document,
+                peer,
+                state,
+            } => Notice::Presence {
+                document,
+                peer,
+                state,
+            },
             Output::Forked { document, replica } => Notice::Forked { document, replica },
-            Output::Problem { document, link, error } => {
+            Output::Problem {
+                document,
+                link,
+                error,
+            } => {
                 let impact = match Impact::of(error, document.is_some()) {
-                    Impact::Document if link.and_then(|it| self.link_kind(it)) == Some(LinkKind::Tab) => Impact::Warning,
+                    Impact::Document
+                        if link.and_then(|it| self.link_kind(it)) == Some(LinkKind::Tab) =>
+                    {
+                        Impact::Warning
+                    }
                     impact => impact,
                 };
-                Notice::Problem { document, link, error, impact }
+                Notice::Problem {
+                    document,
+                    link,
+                    error,
+                    impact,
+                }
             }
-        };
-        Some(Command::Notify(notice))
+            // The remaining outputs authenticate and purge, which only relays do.
+            _ => return None,
+        })
     }
 
     pub(super) fn on_event(&mut self, event: Event) -> Command {
-        if let Event::Access { document, right, .. } = &event {
+        if let Event::Access {
+            document, right, ..
+        } = &event
+        {
             if let Some(progress) = self.update(document) {
                 progress.access = match right {
                     None => Access::None,
@@ -86,12 +149,19 @@ impl Session {
         // A delta is merged before it is stored, so that the log can always be loaded.
         let (document, delta) = (arrival.document.clone(), Arc::clone(&arrival.delta));
         self.merging = Some(arrival);
-        Some(Command::Merge { document, delta, link })
+        Some(Command::Merge {
+            document,
+            delta,
+            link,
+        })
     }
 
     /// Rejects the delta of the last [`Command::Merge`]. `version` defaults to the changes that were accepted before.
     pub(crate) fn refuse(&mut self, refusal: MergeRefusal, version: Option<VersionVector>) {
-        let Some(Arrival { document, origin, .. }) = self.merging.take() else {
+        let Some(Arrival {
+            document, origin, ..
+        }) = self.merging.take()
+        else {
             return;
         };
         let accepted = || Some(self.progress(&document)?.queued.clone());
@@ -106,7 +176,13 @@ impl Session {
     }
 
     pub(super) fn store(&mut self, arrival: Arrival) -> Option<Command> {
-        let Arrival { document, delta, from, to, origin } = arrival;
+        let Arrival {
+            document,
+            delta,
+            from,
+            to,
+            origin,
+        } = arrival;
         let is_from_tab = origin.and_then(|link| self.link_kind(link)) == Some(LinkKind::Tab);
         let progress = self.update(&document)?;
         progress.queued.merge(&to);
@@ -123,7 +199,13 @@ impl Session {
         if self.sends_unstored(&document) {
             self.allow_sending(&document, &to);
         }
-        Some(Command::Store { document, delta, from, to, is_unsent })
+        Some(Command::Store {
+            document,
+            delta,
+            from,
+            to,
+            is_unsent,
+        })
     }
 
     fn clear_fault_if_recovered(&mut self, name: &DocumentName) {
@@ -134,7 +216,9 @@ impl Session {
         if progress.fault.is_some()
             && node.is_synced(name)
             && !node.is_refused(name)
-            && node.unsaved(name, Level::Relay, &progress.queued).is_empty()
+            && node
+                .unsaved(name, Level::Relay, &progress.queued)
+                .is_empty()
         {
             progress.fault = None;
         }

@@ -60,13 +60,26 @@ impl Session {
     pub(super) fn allow_sending(&mut self, name: &DocumentName, version: &VersionVector) {
         if let Some(document) = self.documents.get(name) {
             let version = document.deferred.filter(version);
-            self.input(Input::Flushed { document: name.clone(), version });
+            self.input(Input::Flushed {
+                document: name.clone(),
+                version,
+            });
         }
     }
 
-    pub(crate) fn exported(&mut self, name: &DocumentName, link: LinkId, version: VersionVector, deltas: Vec<Arc<[u8]>>) {
+    pub(crate) fn exported(
+        &mut self,
+        name: &DocumentName,
+        link: LinkId,
+        version: VersionVector,
+        deltas: Vec<Arc<[u8]>>,
+    ) {
         if let Some(document) = self.documents.get_mut(name) {
-            document.exports.push(Export { link, version, deltas });
+            document.exports.push(Export {
+                link,
+                version,
+                deltas,
+            });
             self.send_exports(name);
         }
     }
@@ -90,7 +103,11 @@ impl Session {
     }
 
     pub(super) fn defer(&mut self, name: &DocumentName, from: &VersionVector, to: &VersionVector) {
-        if let Some(document) = self.documents.get_mut(name).filter(|_| self.settings.has_relay) {
+        if let Some(document) = self
+            .documents
+            .get_mut(name)
+            .filter(|_| self.settings.has_relay)
+        {
             document.deferred.add(from, to);
             self.deferral_due.get_or_insert(self.now + deferral::PERIOD);
         }
@@ -115,15 +132,26 @@ impl Session {
     /// Returns whether the document still has deferred changes.
     fn end_deferral_period(&mut self, name: &DocumentName) -> bool {
         let sends_unstored = self.sends_unstored(name);
-        let Some(document) = self.documents.get_mut(name).filter(|it| !it.deferred.is_empty()) else {
+        let Some(document) = self
+            .documents
+            .get_mut(name)
+            .filter(|it| !it.deferred.is_empty())
+        else {
             return false;
         };
         let progress = &document.progress;
-        let sendable = if sends_unstored { &progress.queued } else { &progress.local };
+        let sendable = if sends_unstored {
+            &progress.queued
+        } else {
+            &progress.local
+        };
         let version = document.deferred.end_period(sendable);
         let has_more = !document.deferred.is_empty();
         if !version.is_empty() {
-            self.input(Input::Flushed { document: name.clone(), version });
+            self.input(Input::Flushed {
+                document: name.clone(),
+                version,
+            });
         }
         has_more
     }

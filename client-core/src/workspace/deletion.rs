@@ -54,7 +54,10 @@ impl Deletion {
             Action::Delete => version.is_empty(),
             Action::Restore => !deletion::is_deleted(version),
         };
-        Self { document, lacks_state }
+        Self {
+            document,
+            lacks_state,
+        }
     }
 
     pub(crate) fn readiness(&self, session: &Session, may_connect: bool) -> Readiness {
@@ -64,7 +67,9 @@ impl Deletion {
         }
         match session.progress(&self.document).and_then(|it| it.fault) {
             _ if !may_connect => Readiness::Offline,
-            Some(Fault::Protocol(error)) if !is_over_capacity(error.code) => Readiness::Failed(error),
+            Some(Fault::Protocol(error)) if !is_over_capacity(error.code) => {
+                Readiness::Failed(error)
+            }
             _ => Readiness::Waiting,
         }
     }

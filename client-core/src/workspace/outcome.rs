@@ -26,7 +26,11 @@ impl Outcome {
     /// Combines two outcomes into the one that a caller must know.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
-        if other.rank() > self.rank() { other } else { self }
+        if other.rank() > self.rank() {
+            other
+        } else {
+            self
+        }
     }
 
     fn rank(&self) -> u8 {

@@ -116,7 +116,11 @@ impl Workspace {
     /// # Errors
     /// As for [`delete`](Self::delete).
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
-        mark(&self.open_for(name, Action::Restore).await?, Action::Restore).await
+        mark(
+            &self.open_for(name, Action::Restore).await?,
+            Action::Restore,
+        )
+        .await
     }
 
     /// Opens a document, and waits until an action can be applied to it.

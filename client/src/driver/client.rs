@@ -325,26 +325,57 @@ impl<H: Host> Client<H> {
                 return self.unflushed.entry(document).or_default().merge(&to);
             };
             self.retry_later();
-            self.core.handle(Input::StoreFailed { document: document.clone(), code });
+            self.core.handle(Input::StoreFailed {
+                document: document.clone(),
+                code,
+            });
         }
-        self.unstored.push_back(Unstored { document, delta, to });
+        self.unstored.push_back(Unstored {
+            document,
+            delta,
+            to,
+        });
     }
 
     fn execute(&mut self, command: Command) {
         match command {
-            Command::Send { link, channel, frame } => {
+            Command::Send {
+                link,
+                channel,
+                frame,
+            } => {
                 if let Some(input) = self.outboxes.send(link, channel, frame) {
                     self.core.handle(input);
                 }
             }
             Command::Disconnect { link, code, reason } => self.outboxes.close(link, code, reason),
-            Command::Merge { document, delta, link } => {
-                if let Err(Refusal { code, version, anchors }) = self.host.merge(&document, &delta, link) {
-                    self.core.refuse(MergeRefusal { code, anchors }, Some(version));
+            Command::Merge {
+                document,
+                delta,
+                link,
+            } => {
+                if let Err(Refusal {
+                    code,
+                    version,
+                    anchors,
+                }) = self.host.merge(&document, &delta, link)
+                {
+                    self.core
+                        .refuse(MergeRefusal { code, anchors }, Some(version));
                 }
             }
-            Command::Store { document, delta, to, .. } => self.append(document, delta, to),
-            Command::Export { document, link, since, anchors } => {
+            Command::Store {
+                document,
+                delta,
+                to,
+                ..
+            } => self.append(document, delta, to),
+            Command::Export {
+                document,
+                link,
+                since,
+                anchors,
+            } => {
                 // A host loads only durable changes, so the answer need not wait for any version.
                 self.flush_host();
                 let deltas = if self.unflushed.is_empty() {
@@ -353,9 +384,17 @@ impl<H: Host> Client<H> {
                     Ok(Vec::new())
                 };
                 if let Err(code) = deltas {
-                    self.core.handle(Input::StoreFailed { document: document.clone(), code });
+                    self.core.handle(Input::StoreFailed {
+                        document: document.clone(),
+                        code,
+                    });
                 }
-                self.core.exported(&document, link, VersionVector::new(), deltas.unwrap_or_default());
+                self.core.exported(
+                    &document,
+                    link,
+                    VersionVector::new(),
+                    deltas.unwrap_or_default(),
+                );
             }
             command => self.host.command(command),
         }

@@ -81,7 +81,11 @@ impl Entry {
 
     /// Describes the durable copy.
     pub(super) fn copy(&self) -> LocalCopy {
-        LocalCopy { version: self.stored.clone(), acks: self.acknowledged.clone(), is_volatile: false }
+        LocalCopy {
+            version: self.stored.clone(),
+            acks: self.acknowledged.clone(),
+            is_volatile: false,
+        }
     }
 
     /// Appends the pending deltas. A retry after a failure stores nothing twice.
@@ -312,7 +316,10 @@ impl Host for Cache {
         let changes = replica.doc.merge(&delta).map_err(|error| {
             let MergeRefusal { code, anchors } = error.into();
             entry.restores_tombstones |= code == ErrorCode::NeedSkeleton;
-            Refusal { anchors, ..refusal(code) }
+            Refusal {
+                anchors,
+                ..refusal(code)
+            }
         })?;
         entry.has_remote = true;
         entry.received += delta.to().ahead_of(&entry.version);
@@ -362,13 +369,21 @@ impl Host for Cache {
 
     fn command(&mut self, command: Command) {
         match &command {
-            Command::Notify(core::Notice::Saved { document, level, version }) if *level > Level::Local => {
+            Command::Notify(core::Notice::Saved {
+                document,
+                level,
+                version,
+            }) if *level > Level::Local => {
                 if let Some(entry) = self.entries.get_mut(document) {
                     entry.acknowledged.add(*level, version);
                     self.dirty.insert(document.clone());
                 }
             }
-            Command::Notify(core::Notice::Problem { document: Some(document), error, .. }) if error.code == ErrorCode::Purged => {
+            Command::Notify(core::Notice::Problem {
+                document: Some(document),
+                error,
+                ..
+            }) if error.code == ErrorCode::Purged => {
                 if let Some(entry) = self.entries.get_mut(document) {
                     (entry.acknowledged, entry.purged) = (Acks::default(), true);
                     self.dirty.insert(document.clone());

@@ -16,7 +16,9 @@ impl Engine {
             Report::Failed(name, error) => self.fail(name, error),
             Report::Link(url, state) => self.uplink.on_link(self.client.host_mut(), url, state),
             // A repo follows its stored documents instead of keeping an outbox.
-            Report::Command(Command::ReadOutbox) => self.client.update(|core| core.outbox_read(Vec::new())),
+            Report::Command(Command::ReadOutbox) => {
+                self.client.update(|core| core.outbox_read(Vec::new()));
+            }
             Report::Command(Command::Load { document, .. }) => {
                 if self.workspaces.contains(&document) {
                     self.track(&document, Level::Relay);
@@ -25,7 +27,9 @@ impl Engine {
                     self.fail(document, error);
                 }
             }
-            Report::Command(Command::Unload { document, .. }) => self.documents.unloading.push(document),
+            Report::Command(Command::Unload { document, .. }) => {
+                self.documents.unloading.push(document);
+            }
             Report::Command(Command::Notify(notice)) => self.on_notice(notice),
             // The driver executes the other commands, and its dialer renews tokens.
             Report::Command(_) => {}
@@ -35,31 +39,62 @@ impl Engine {
     fn on_notice(&mut self, notice: Notice) {
         match notice {
             Notice::Status(document) => _ = self.documents.touch(&document),
-            Notice::Saved { document, level: Level::Local, .. } => self.events.send(&Event::Stored(document)),
+            Notice::Saved {
+                document,
+                level: Level::Local,
+                ..
+            } => self.events.send(&Event::Stored(document)),
             Notice::Saved { .. } | Notice::Synced { .. } => self.uplink.on_accepted(),
             Notice::Workspace => {
-                let is_listed = |prefix: &Arc<str>| self.node().workspace_status(prefix).is_some_and(|it| it.listed);
+                let is_listed = |prefix: &Arc<str>| {
+                    self.node()
+                        .workspace_status(prefix)
+                        .is_some_and(|it| it.listed)
+                };
                 if self.workspaces.open.keys().any(is_listed) {
                     self.uplink.on_accepted();
                 }
             }
-            Notice::Presence { document, peer, state } => {
+            Notice::Presence {
+                document,
+                peer,
+                state,
+            } => {
                 let peers = &mut self.tracked(&document).peers;
                 match &state {
                     Some(state) => peers.insert(peer, Arc::clone(state)),
                     None => peers.remove(&peer),
                 };
-                self.events.send(&Event::Presence { document, peer, state });
+                self.events.send(&Event::Presence {
+                    document,
+                    peer,
+                    state,
+                });
             }
             Notice::Forked { document, replica } => {
                 if replica == self.identity.current() {
                     self.change_replica_id(Some(document));
                 }
             }
-            Notice::Problem { document, error, impact, .. } => self.on_problem(document, error, impact),
-            Notice::Event(driftwood_sync::Event::NearLimit { document, code, used, limit }) => {
+            Notice::Problem {
+                document,
+                error,
+                impact,
+                ..
+            } => self.on_problem(document, error, impact),
+            Notice::Event(driftwood_sync::Event::NearLimit {
+                document,
+                code,
+                used,
+                limit,
+            }) => {
                 if self.tracked(&document).warned.insert(code) {
-                    self.events.send(&Event::NearLimit { document, code, used, limit });
+                    self.events.send(&Event::NearLimit {
+                        document,
+                        code,
+                        used,
+                        limit,
+                    });
                 }
             }
             // The problem that caused a failed transfer has been reported.
@@ -78,7 +113,10 @@ impl Engine {
                 self.report_fault(name, Error::Protocol(error));
             }
             (Impact::Warning, document) if error.code != ErrorCode::RateLimited => {
-                self.events.send(&Event::Error { document, error: Error::Protocol(error) });
+                self.events.send(&Event::Error {
+                    document,
+                    error: Error::Protocol(error),
+                });
             }
             _ => {}
         }

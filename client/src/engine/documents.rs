@@ -88,7 +88,9 @@ impl Documents {
     /// Publishes the status and the durable changes of the touched documents, and frees the content of those without a handle.
     pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
         for name in take(&mut self.touched) {
-            let (Some(tracked), Some(status)) = (self.all.get_mut(&name), client.core().status(&name)) else {
+            let (Some(tracked), Some(status)) =
+                (self.all.get_mut(&name), client.core().status(&name))
+            else {
                 continue;
             };
             let is_held = client.core().is_held(&name);
@@ -110,7 +112,11 @@ impl Documents {
     pub(super) fn unload(&mut self, client: &mut Client<Cache>) {
         self.unloading.retain(|name| {
             let is_due = client.core().is_unloading(name);
-            let is_flushed = client.host().entries.get(name).is_none_or(Entry::is_flushed);
+            let is_flushed = client
+                .host()
+                .entries
+                .get(name)
+                .is_none_or(Entry::is_flushed);
             if is_due && is_flushed {
                 client.update(|core| core.close(name));
             }

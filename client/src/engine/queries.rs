@@ -29,10 +29,18 @@ impl Engine {
             status.partial_bytes = transfers.iter().flatten().map(|(bytes, _)| bytes).sum();
             (name.clone(), status)
         });
-        Status { connection: self.uplink.state.clone(), documents: documents.collect() }
+        Status {
+            connection: self.uplink.state.clone(),
+            documents: documents.collect(),
+        }
     }
 
-    pub(crate) fn is_saved(&self, name: &DocumentName, level: Level, version: &VersionVector) -> Result<bool> {
+    pub(crate) fn is_saved(
+        &self,
+        name: &DocumentName,
+        level: Level,
+        version: &VersionVector,
+    ) -> Result<bool> {
         let is_saved = |level| self.node().unsaved(name, level, version).is_empty();
         if !is_saved(Level::Local) {
             return self.check_storage().map(|()| false);
@@ -44,7 +52,10 @@ impl Engine {
         if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
             return Err(Error::Protocol(error));
         }
-        self.document_status(name)?.error.clone().map_or(Ok(false), Err)
+        self.document_status(name)?
+            .error
+            .clone()
+            .map_or(Ok(false), Err)
     }
 
     pub(crate) fn is_downloaded(&self, name: &DocumentName) -> Result<bool> {
@@ -61,16 +72,30 @@ impl Engine {
         self.check_storage()?;
         self.uplink.check()?;
         let core = self.client.core();
-        let nested = self.workspaces.open.keys().filter(|it| it.len() > prefix.len() && it.starts_with(prefix));
-        match nested.map(|it| core.outcome(it)).fold(core.outcome(prefix), Outcome::and) {
+        let nested = self
+            .workspaces
+            .open
+            .keys()
+            .filter(|it| it.len() > prefix.len() && it.starts_with(prefix));
+        match nested
+            .map(|it| core.outcome(it))
+            .fold(core.outcome(prefix), Outcome::and)
+        {
             Outcome::Refused(error) => Err(Error::Protocol(error)),
-            Outcome::Failed(name) if self.is_online() => self.document_status(&name)?.error.clone().map_or(Ok(false), Err),
+            Outcome::Failed(name) if self.is_online() => self
+                .document_status(&name)?
+                .error
+                .clone()
+                .map_or(Ok(false), Err),
             outcome => Ok(outcome == Outcome::Synced && self.is_online()),
         }
     }
 
     pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
-        let (listing, synced) = (self.node().workspace_status(prefix)?, self.is_synced(prefix));
+        let (listing, synced) = (
+            self.node().workspace_status(prefix)?,
+            self.is_synced(prefix),
+        );
         Some(WorkspaceStatus {
             documents: listing.documents,
             stored: listing.stored,
@@ -84,9 +109,17 @@ impl Engine {
     }
 
     /// Returns whether an open document can be deleted or restored now.
-    pub(crate) fn is_ready(&self, prefix: &str, name: &DocumentName, deletion: &Deletion) -> Result<bool> {
+    pub(crate) fn is_ready(
+        &self,
+        prefix: &str,
+        name: &DocumentName,
+        deletion: &Deletion,
+    ) -> Result<bool> {
         let core = self.client.core();
-        match core.readiness(deletion, self.is_online() || self.uplink.state == Connection::Connecting) {
+        match core.readiness(
+            deletion,
+            self.is_online() || self.uplink.state == Connection::Connecting,
+        ) {
             Readiness::Waiting => return self.is_downloaded(name).map(|_| false),
             Readiness::Failed(error) => return Err(Error::Protocol(error)),
             Readiness::Ready | Readiness::Offline => {}
@@ -95,7 +128,11 @@ impl Engine {
             return Err(Error::NotFound(name.clone()));
         }
         if core.is_read_only(prefix, name) {
-            return Err(Error::Protocol(ProtocolError { code: ErrorCode::Forbidden, value: 0, reporter: Reporter::Here }));
+            return Err(Error::Protocol(ProtocolError {
+                code: ErrorCode::Forbidden,
+                value: 0,
+                reporter: Reporter::Here,
+            }));
         }
         Ok(true)
     }

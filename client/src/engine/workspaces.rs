@@ -64,7 +64,9 @@ impl Workspaces {
         }
         // The next refresh tracks the stored documents, which uploads their unsent changes.
         disk.seen = None;
-        client.update(|core| core.open_workspace(prefix, keep, true, entries.into_values().collect()));
+        client.update(|core| {
+            core.open_workspace(prefix, keep, true, entries.into_values().collect());
+        });
         Ok(())
     }
 

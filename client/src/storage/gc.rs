@@ -93,7 +93,9 @@ impl Storage {
             }
             // Collection discards the individual deltas, so unsent changes would need a full upload.
             let acknowledged = store.acknowledged(&document.name);
-            let peers = store.last_relay().map_or(Peers::None, |_| Peers::Relay(&acknowledged));
+            let peers = store
+                .last_relay()
+                .map_or(Peers::None, |_| Peers::Relay(&acknowledged));
             if gc::is_safe(peers, &document.version) {
                 store.collect(&document.name, &document.version, now_ms)?;
                 if started.elapsed() > TIME_BUDGET {
@@ -118,12 +120,18 @@ impl Transaction {
         let path = self.storage.ages_path(name);
         let state = fs::read(&path).unwrap_or_default();
         let (scanned_ms, ages) = state.split_first_chunk().unwrap_or((&[0; 8], &[]));
-        let mut scan = Scan { scanned_ms: u64::from_le_bytes(*scanned_ms), ages: ages.to_vec(), ..Scan::default() };
+        let mut scan = Scan {
+            scanned_ms: u64::from_le_bytes(*scanned_ms),
+            ages: ages.to_vec(),
+            ..Scan::default()
+        };
         if !scan.is_due(now_ms, version, false) {
             return Ok(());
         }
         let mut doc = self.read(name)?;
-        if scan.begin(&mut doc, now_ms, false, &Settings::NATIVE) && gc::collect(&mut doc, now_ms, &[]) {
+        if scan.begin(&mut doc, now_ms, false, &Settings::NATIVE)
+            && gc::collect(&mut doc, now_ms, &[])
+        {
             self.storage.check(self.store.replace(name, &doc))?;
             self.storage.check(self.store.tidy())?;
         }

@@ -49,7 +49,12 @@ impl TokenSource {
     /// and the next connection attempt reports the callback's error.
     pub(crate) async fn keep_fresh(&self, links: &Links, mut expires: Option<Time>) {
         while let Some(at) = expires {
-            sleep(renewal_delay(crate::util::clock::system(), at, &Settings::NATIVE)).await;
+            sleep(renewal_delay(
+                crate::util::clock::system(),
+                at,
+                &Settings::NATIVE,
+            ))
+            .await;
             match self.refresh(links).await {
                 Ok(next) => expires = next,
                 Err(error) => tracing::warn!(error, "token renewal failed; retrying"),

@@ -57,7 +57,7 @@ pub struct RawClient(Weak<Client>);
 impl RawClient {
     fn of(client: &Client) -> JsValue {
         let create = || Self(client.weak()).into();
-        client.js_client.get_or_init(create).clone()
+        client.js_handle.get_or_init(create).clone()
     }
 
     fn running(&self) -> Option<Rc<Client>> {

@@ -38,9 +38,17 @@ impl RawDocument {
             .map(|scope| handles.path(scope).cloned())
             .collect();
         let scopes = scopes?;
-        let options = UndoOptions { scopes, group_ms: whole_ms(group_ms), depth };
+        let options = UndoOptions {
+            scopes,
+            group_ms: whole_ms(group_ms),
+            depth,
+        };
         let number = self.document().undo.borrow_mut().open(options);
-        number.ok_or_else(|| Failure::argument("the scope overlaps that of another undo manager; close that manager first"))
+        number.ok_or_else(|| {
+            Failure::argument(
+                "the scope overlaps that of another undo manager; close that manager first",
+            )
+        })
     }
 
     /// Closes an undo manager.

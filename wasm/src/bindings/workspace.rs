@@ -155,7 +155,9 @@ impl RawWorkspace {
     #[wasm_bindgen(js_name = fetchDone)]
     pub fn fetch_done(&self, name: &str, is_stored: bool) -> Result<(), Failure> {
         let name = document_name(name)?;
-        self.0.client.update(|core| core.fetch_done(&name, is_stored));
+        self.0
+            .client
+            .update(|core| core.fetch_done(&name, is_stored));
         Ok(())
     }
 
@@ -179,7 +181,9 @@ impl RawWorkspace {
         };
         let workspace = self.0.clone();
         host::promise(async move {
-            workspace.run(&document_name(&name)?, action, discards).await?;
+            workspace
+                .run(&document_name(&name)?, action, discards)
+                .await?;
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -215,9 +219,7 @@ impl RawWorkspace {
         let (state, _) = client.connectivity();
         let refusal = match state {
             State::Refused => client.refusal(),
-            _ => listing
-                .error
-                .map(Failure::from),
+            _ => listing.error.map(Failure::from),
         };
         convert::serialize(&Status {
             state: refusal.as_ref().map_or(state, |_| State::Refused),
@@ -244,7 +246,10 @@ impl RawWorkspace {
     pub fn outcome(&self) -> JsValue {
         let core = self.0.client.core.borrow();
         let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
-        let mut raw = RawOutcome { unsent: unsent.iter().map(DocumentName::as_str).collect(), ..RawOutcome::default() };
+        let mut raw = RawOutcome {
+            unsent: unsent.iter().map(DocumentName::as_str).collect(),
+            ..RawOutcome::default()
+        };
         match &outcome {
             Outcome::Failed(name) => raw.refused = Some(name.as_str()),
             Outcome::DownloadsFailed(count) => raw.failed = *count as u32,

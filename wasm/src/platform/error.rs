@@ -1,9 +1,7 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
 use driftwood_client_core::MergeRefusal;
-use driftwood_crdt::{
-    limits::Limit, DecodeError, DeltaError, EditError, ImportError, SeedError,
-};
+use driftwood_crdt::{limits::Limit, DecodeError, DeltaError, EditError, ImportError, SeedError};
 use driftwood_sync::ProtocolError;
 use js_sys::{Error, Reflect};
 use wasm_bindgen::JsValue;

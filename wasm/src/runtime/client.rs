@@ -86,7 +86,7 @@ pub(crate) struct Client {
     /// Whether the core's background work holds the client.
     works_in_background: Cell<bool>,
     /// The JavaScript object through which attachments are stored and uploaded.
-    pub(crate) js_client: OnceCell<JsValue>,
+    pub(crate) js_handle: OnceCell<JsValue>,
     pub(crate) workspaces: Workspaces,
     /// Returns a promise of a `Login`.
     pub(crate) token_provider: RefCell<Option<Function>>,
@@ -184,7 +184,7 @@ impl Client {
                 ended: Cell::new(false),
                 acks: Timer::new(callback(|client| client.put_acks())),
                 works_in_background: Cell::new(false),
-                js_client: OnceCell::new(),
+                js_handle: OnceCell::new(),
                 workspaces: Workspaces::new(Timer::new(callback(|client| {
                     client.announce_written();
                 }))),

@@ -183,13 +183,19 @@ impl Document {
 
     /// Opens the document in the core, or adds a copy that was merged into it.
     pub(crate) fn open_in_core(&self, copy: &LocalCopy) {
-        self.client.core.borrow_mut().open(&self.name, copy, Some(self.replica()));
+        self.client
+            .core
+            .borrow_mut()
+            .open(&self.name, copy, Some(self.replica()));
     }
 
     /// How far the document is stored and synced.
     pub(crate) fn progress(&self) -> Ref<'_, Progress> {
         Ref::filter_map(self.last_progress.borrow(), Option::as_ref).unwrap_or_else(|_| {
-            Ref::map(self.client.core.borrow(), |core| core.progress(&self.name).expect("the core has every open document"))
+            Ref::map(self.client.core.borrow(), |core| {
+                core.progress(&self.name)
+                    .expect("the core has every open document")
+            })
         })
     }
 
@@ -257,7 +263,11 @@ impl Document {
             // A seed has timestamp 0, so every other write outranks it.
             let now_ms = if seeding { 0 } else { self.task_ms() };
             let mut undo = self.undo.borrow_mut();
-            let manager = if seeding { None } else { undo.manager_for(path, now_ms) };
+            let manager = if seeding {
+                None
+            } else {
+                undo.manager_for(path, now_ms)
+            };
             let mut edits = match manager {
                 Some(manager) => doc.edit_recorded(now_ms, manager),
                 None => doc.edit(now_ms),
@@ -453,7 +463,10 @@ impl Document {
 
     /// How many changes of the document are not saved at a level.
     pub(crate) fn unsaved(&self, level: Level) -> u64 {
-        self.doc.borrow().version().ahead_of(self.progress().saved(level))
+        self.doc
+            .borrow()
+            .version()
+            .ahead_of(self.progress().saved(level))
     }
 }
 

@@ -21,11 +21,20 @@ thread_local! {
 
 fn key(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> String {
     let storage = if setup.memory { "memory" } else { "stored" };
-    host::fingerprint(&[&setup.database(), storage, owner.unwrap_or_default(), name.as_str()])
+    host::fingerprint(&[
+        &setup.database(),
+        storage,
+        owner.unwrap_or_default(),
+        name.as_str(),
+    ])
 }
 
 /// Takes the IDs that this tab used when a copy was last open.
-pub(crate) fn take_previous(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> Option<PreviousIds> {
+pub(crate) fn take_previous(
+    setup: &Setup,
+    owner: Option<&str>,
+    name: &DocumentName,
+) -> Option<PreviousIds> {
     PREVIOUS_IDS.with_borrow_mut(|previous| previous.remove(&key(setup, owner, name)))
 }
 
@@ -39,9 +48,16 @@ pub(crate) fn leased(client: &Client, salt: u64) -> ReplicaId {
 }
 
 /// Chooses the first ID of a document that was just read.
-pub(crate) fn open(client: &Client, loaded: &mut Loaded, metadata: &Metadata, persistent: bool, previous: &PreviousIds) -> Identity {
+pub(crate) fn open(
+    client: &Client,
+    loaded: &mut Loaded,
+    metadata: &Metadata,
+    persistent: bool,
+    previous: &PreviousIds,
+) -> Identity {
     // No ID can have been used before the salt is stored.
-    let is_unique = metadata.acks.is_none() || client.lease.borrow().as_ref().is_none_or(Lease::is_unique);
+    let is_unique =
+        metadata.acks.is_none() || client.lease.borrow().as_ref().is_none_or(Lease::is_unique);
     let trust = if is_unique || client.setup.borrow().relays.is_empty() {
         Trust::Always
     } else if replica_pool::has_local_storage() {
@@ -72,7 +88,11 @@ impl Document {
 
     /// Switches to a safe replica ID if necessary.
     pub(crate) fn before_edit(&self) {
-        let has_changed = self.ids.borrow_mut().before_edit(lease(&self.client), self.doc.borrow().version(), &random_id);
+        let has_changed = self.ids.borrow_mut().before_edit(
+            lease(&self.client),
+            self.doc.borrow().version(),
+            &random_id,
+        );
         if has_changed {
             self.announce();
         }
@@ -92,7 +112,10 @@ impl Document {
 
     /// After a sync with a relay, returns to the leased ID, or retires it if it was used elsewhere.
     pub(crate) fn verify_leased_id(&self) {
-        let verdict = self.ids.borrow_mut().verify(lease(&self.client), self.doc.borrow().version());
+        let verdict = self
+            .ids
+            .borrow_mut()
+            .verify(lease(&self.client), self.doc.borrow().version());
         match verdict {
             Some(Verdict::Confirmed) => self.announce(),
             Some(Verdict::Retire(replica)) => self.client.retire(replica),
@@ -119,13 +142,17 @@ impl Document {
     /// Switches to the current ID, and declares it to the peers.
     pub(crate) fn announce(&self) {
         self.apply_id();
-        self.client.update(|core| core.set_replica(&self.name, self.replica()));
+        self.client
+            .update(|core| core.set_replica(&self.name, self.replica()));
     }
 
     /// Remembers the replica IDs of a closing document.
     pub(crate) fn remember_ids(&self) {
         let setup = self.client.setup.borrow();
-        let previous = self.ids.borrow().close(self.doc.borrow().version(), !setup.relays.is_empty());
+        let previous = self
+            .ids
+            .borrow()
+            .close(self.doc.borrow().version(), !setup.relays.is_empty());
         let key = key(&setup, self.owner.borrow().as_deref(), &self.name);
         PREVIOUS_IDS.with_borrow_mut(|all| all.insert(key, previous));
     }

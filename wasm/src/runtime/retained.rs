@@ -37,7 +37,8 @@ impl Retained {
         let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
         self.setup.database() == setup.database()
             && self.setup.memory == setup.memory
-            && (self.entry().is_for(&setup.destination()) || is_local && self.owner == setup.owner())
+            && (self.entry().is_for(&setup.destination())
+                || is_local && self.owner == setup.owner())
     }
 
     fn entry(&self) -> Destination {
@@ -59,7 +60,10 @@ pub(crate) fn keep(document: &Document) {
             false,
         )
     } else {
-        (document.has_unsent(), document.ids.borrow().writes_before_sync)
+        (
+            document.has_unsent(),
+            document.ids.borrow().writes_before_sync,
+        )
     };
     if !(is_unsent || is_cached) {
         return;

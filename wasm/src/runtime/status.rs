@@ -1,7 +1,9 @@
 //! The connection and sync state that `doc.status` reports.
 
 use driftwood_client_core::{Access, Core, Fault, Impact};
-use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError};
+use driftwood_sync::{
+    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError,
+};
 use serde::Serialize;
 
 use crate::platform::error::Failure;
@@ -110,7 +112,10 @@ impl Document {
         let Some(Fault::Protocol(error)) = self.progress().fault else {
             return None;
         };
-        self.client.node().is_refused(&self.name).then(|| error.into())
+        self.client
+            .node()
+            .is_refused(&self.name)
+            .then(|| error.into())
     }
 }
 
@@ -159,7 +164,9 @@ impl Client {
 
     pub(crate) fn node_event(&self, event: NodeEvent) {
         match event {
-            NodeEvent::Access { document, .. } | NodeEvent::Progress { document, .. } | NodeEvent::Replication { document } => {
+            NodeEvent::Access { document, .. }
+            | NodeEvent::Progress { document, .. }
+            | NodeEvent::Replication { document } => {
                 if let Some(document) = self.document(&document) {
                     document.emit(Event::Status);
                 }
@@ -189,7 +196,13 @@ impl Client {
         }
     }
 
-    pub(crate) fn problem(&self, name: Option<DocumentName>, link: Option<LinkId>, error: ProtocolError, impact: Impact) {
+    pub(crate) fn problem(
+        &self,
+        name: Option<DocumentName>,
+        link: Option<LinkId>,
+        error: ProtocolError,
+        impact: Impact,
+    ) {
         if impact == Impact::None {
             return;
         }
@@ -202,7 +215,10 @@ impl Client {
             }
             return;
         }
-        if let Some(socket) = link.and_then(|link| self.socket_of(link)).filter(|_| impact == Impact::Login) {
+        if let Some(socket) = link
+            .and_then(|link| self.socket_of(link))
+            .filter(|_| impact == Impact::Login)
+        {
             socket.refusal.replace(Some(failure.clone()));
             self.emit_all(&|| Event::Status);
         }

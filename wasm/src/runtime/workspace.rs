@@ -294,7 +294,9 @@ impl Workspaces {
     pub(crate) fn download_failed(&self, name: &DocumentName, cause: &Failure) {
         if let Some(workspace) = self.worker_for(name) {
             let message = format!("\"{name}\" could not be synced: {}", cause.message);
-            workspace.sink.error(Failure::new(cause.code, message).into(), false);
+            workspace
+                .sink
+                .error(Failure::new(cause.code, message).into(), false);
         }
     }
 

@@ -326,7 +326,7 @@ async fn what_was_exported_can_be_merged_into_a_document_begun_anew() {
         .await
         .expect("destroyed");
     // As a page that comes later, and remembers nothing.
-    let _forgotten = crate::runtime::identity::PreviousIds::take(&setup(&[]), None, &id);
+    let _forgotten = crate::runtime::identity::take_previous(&setup(&[]), None, &id);
     let again = open_plain(&name).await;
     write(&again, "new");
     again.import(&backup).expect("it can be merged");

@@ -16,6 +16,15 @@ fn edit(document: &Document, edit: impl FnOnce(&mut TextEdit<'_>)) {
     document.commit();
 }
 
+/// Drops the tombstones that have been unreferenced for `grace_ms`, and returns their number.
+fn collect_garbage(document: &Document, grace_ms: u64) -> u64 {
+    let roots = document.undo.borrow().gc_roots();
+    document
+        .doc
+        .borrow_mut()
+        .collect_garbage(host::now_ms(), grace_ms, &roots)
+}
+
 #[wasm_bindgen_test]
 async fn who_hangs_on_what_was_let_go_of_is_asked_for_it() {
     let name = unique("doc");
@@ -31,7 +40,7 @@ async fn who_hangs_on_what_was_let_go_of_is_asked_for_it() {
     away.client.suspend();
     edit(&away, |text| text.insert(2, "X").expect("between b and c"));
     edit(&here, |text| text.delete(0..3).expect("it is there"));
-    assert_eq!(here.collect_garbage(0), 3, "nobody here needs them");
+    assert_eq!(collect_garbage(&here, 0), 3, "nobody here needs them");
     let news = away.doc.borrow().delta_since(here.doc.borrow().version());
     let news = Delta::decode(&news.encode()).expect("it was just encoded");
     let refused = here.doc.borrow_mut().merge(&news);
@@ -62,7 +71,7 @@ async fn what_was_let_go_of_is_not_stored() {
     });
     let before = document.doc.borrow().save();
     // What is left was typed before the first of them, and hangs on it.
-    assert_eq!(document.collect_garbage(0), 4_999);
+    assert_eq!(collect_garbage(&document, 0), 4_999);
     assert_ne!(document.doc.borrow().save(), before);
     document.put_snapshot();
     stored(&document).await;

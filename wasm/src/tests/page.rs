@@ -199,6 +199,6 @@ async fn an_id_that_was_trusted_for_want_of_a_relay_is_not_once_there_is_one() {
     let opened = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
     let document = opened.expect("it opens");
     write(&document, "b");
-    assert!(document.has_private_id());
+    assert!(document.ids.borrow().is_private());
     close(&document).await;
 }

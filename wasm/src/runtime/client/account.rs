@@ -98,7 +98,10 @@ impl Client {
             .as_ref()
             .and_then(|it| it.expires_ms);
         let expires = expires.filter(|_| self.token_provider.borrow().is_some());
-        #[allow(clippy::cast_sign_loss, reason = "a negative time has passed, as has 0")]
+        #[allow(
+            clippy::cast_sign_loss,
+            reason = "a negative time has passed, as has 0"
+        )]
         self.update(|core| core.renew_token_before(expires.map(|ms| Time::from_millis(ms as u64))));
     }
 

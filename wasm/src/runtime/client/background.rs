@@ -26,7 +26,10 @@ pub(super) fn read_outbox(client: &Client) {
     let client = client.retain();
     host::spawn(async move {
         let entries = outbox_entries(&client).await;
-        let open: Vec<_> = entries.iter().filter_map(|it| client.document(&it.document)).collect();
+        let open: Vec<_> = entries
+            .iter()
+            .filter_map(|it| client.document(&it.document))
+            .collect();
         client.update(|core| core.outbox_read(entries));
         for document in open {
             // An open document uploads by itself, but the entry may be that of a tab which has closed since.
@@ -57,7 +60,10 @@ pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
     for (document, entry) in entries {
         if entry.is_for(&connection) || connection.is_local() && entry.is_local() {
             let has_other_grants = entry.has_other_grants(&connection);
-            own.push(OutboxEntry { document, has_other_grants });
+            own.push(OutboxEntry {
+                document,
+                has_other_grants,
+            });
         }
     }
     own
@@ -69,7 +75,9 @@ pub(super) fn load(client: &Client, name: DocumentName, goal: Goal) {
     client.core.borrow_mut().acquire(&name, goal);
     host::spawn(async move {
         match client.load_document(name.clone(), None).await {
-            Err(failure) if client.document(&name).is_none() => fail(&client, &name, goal, &failure),
+            Err(failure) if client.document(&name).is_none() => {
+                fail(&client, &name, goal, &failure);
+            }
             _ => {}
         }
         client.update(|core| core.release(&name));
@@ -78,7 +86,9 @@ pub(super) fn load(client: &Client, name: DocumentName, goal: Goal) {
 }
 
 pub(super) fn unload(client: &Client, name: &DocumentName, goal: Goal) {
-    let Some(document) = client.document(name) else { return };
+    let Some(document) = client.document(name) else {
+        return;
+    };
     if goal == Goal::Upload {
         return close(&document);
     }
@@ -101,7 +111,9 @@ pub(super) fn unload(client: &Client, name: &DocumentName, goal: Goal) {
 /// Waits until a document is stored, if there is a store.
 pub(crate) async fn finish_storing(document: &Rc<Document>) -> Result<(), Failure> {
     let client = &document.client;
-    let Some(store) = client.store() else { return Ok(()) };
+    let Some(store) = client.store() else {
+        return Ok(());
+    };
     client.attach_storage(document).await?;
     client.finish_storing(&store, document).await?;
     // A background document closes before its compaction timer fires.

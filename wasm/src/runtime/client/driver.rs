@@ -104,12 +104,16 @@ impl Client {
 
     /// Whether a relay was connected, or being dialled for the first time, when the documents were last told.
     pub(crate) fn may_reach_relay(&self) -> bool {
-        matches!(self.reported.get(), Some((State::Connecting | State::Online, _))) && !self.setup.borrow().isolated
+        matches!(
+            self.reported.get(),
+            Some((State::Connecting | State::Online, _))
+        ) && !self.setup.borrow().isolated
     }
 
     /// Keeps the connection open for background work, even without open documents.
     pub(crate) fn hold_for_background_work(&self) {
-        let is_needed = !self.ended.get() && self.may_reach_relay() && self.core.borrow().has_background_work();
+        let is_needed =
+            !self.ended.get() && self.may_reach_relay() && self.core.borrow().has_background_work();
         if self.works_in_background.replace(is_needed) == is_needed {
             return;
         }
@@ -122,12 +126,18 @@ impl Client {
     }
 
     fn set_timer(&self) {
-        let next = self.core.borrow().next_deadline().filter(|_| !self.ended.get());
+        let next = self
+            .core
+            .borrow()
+            .next_deadline()
+            .filter(|_| !self.ended.get());
         if next == self.deadline.replace(next) {
             return;
         }
         match next {
-            Some(next) => self.timer.set(next.since(self.clock.now()).as_millis() as f64),
+            Some(next) => self
+                .timer
+                .set(next.since(self.clock.now()).as_millis() as f64),
             None => self.timer.cancel(),
         }
     }
@@ -135,7 +145,10 @@ impl Client {
     /// Submits an encoded local delta to be stored and then sent.
     pub(crate) fn submit(&self, document: &DocumentName, delta: Arc<[u8]>) {
         self.send_early(document, &delta);
-        self.input(Input::Local { document: document.clone(), delta });
+        self.input(Input::Local {
+            document: document.clone(),
+            delta,
+        });
         if self.suspended.get() {
             self.hand_over_to_tabs(document);
         }
@@ -148,7 +161,9 @@ impl Client {
 
     /// Reports the version of a document whose deltas are not encoded.
     pub(crate) fn advance_version(&self, document: &Document) {
-        self.core.borrow_mut().applied(&document.name, document.doc.borrow().version());
+        self.core
+            .borrow_mut()
+            .applied(&document.name, document.doc.borrow().version());
         document.emit(Event::Status);
         self.note_written(&document.name);
         self.pump();
@@ -158,14 +173,26 @@ impl Client {
         match command {
             Command::Send { link, frame, .. } => self.send(link, &frame),
             Command::Disconnect { link, code, reason } => self.disconnect(link, code, reason),
-            Command::Merge { document, delta, .. } => {
-                let document = self.document(&document).filter(|it| !it.merge_keystroke(&delta));
+            Command::Merge {
+                document, delta, ..
+            } => {
+                let document = self
+                    .document(&document)
+                    .filter(|it| !it.merge_keystroke(&delta));
                 if let Some(Err(error)) = document.map(|it| it.merge_bytes(&delta)) {
                     self.core.borrow_mut().refuse(error.into(), None);
                 }
             }
-            Command::Store { document, delta, from, to, is_unsent } => {
-                let Some(document) = self.document(&document) else { return };
+            Command::Store {
+                document,
+                delta,
+                from,
+                to,
+                is_unsent,
+            } => {
+                let Some(document) = self.document(&document) else {
+                    return;
+                };
                 document.emit(Event::Status);
                 if document.persistent.get() {
                     document.put(Kind::Delta, &from, &to, &delta);
@@ -177,7 +204,12 @@ impl Client {
                     self.note_written(&document.name);
                 }
             }
-            Command::Export { document, link, since, anchors } => self.export(&document, link, &since, &anchors),
+            Command::Export {
+                document,
+                link,
+                since,
+                anchors,
+            } => self.export(&document, link, &since, &anchors),
             Command::ReadOutbox => background::read_outbox(self),
             Command::Load { document, goal } => background::load(self, document, goal),
             Command::Unload { document, goal } => background::unload(self, &document, goal),
@@ -192,23 +224,36 @@ impl Client {
     fn notify(&self, notice: Notice) {
         match notice {
             // The store has reported local durability already.
-            Notice::Saved { level: Level::Local, .. } | Notice::Status(_) => {}
+            Notice::Saved {
+                level: Level::Local,
+                ..
+            }
+            | Notice::Status(_) => {}
             Notice::Saved { document, .. } => {
-                let Some(document) = self.document(&document) else { return };
+                let Some(document) = self.document(&document) else {
+                    return;
+                };
                 if document.persistent.get() && !document.acks_due.replace(true) {
                     self.acks.set(ACKS_MS);
                 }
                 document.emit(Event::Status);
                 self.workspaces.wake();
             }
-            Notice::Presence { document, peer, state } => {
+            Notice::Presence {
+                document,
+                peer,
+                state,
+            } => {
                 if let Some(document) = self.document(&document) {
-                    let state = state.map_or(JsValue::UNDEFINED, |state| Uint8Array::from(&*state).into());
+                    let state =
+                        state.map_or(JsValue::UNDEFINED, |state| Uint8Array::from(&*state).into());
                     document.emit(Event::Presence(peer.to_string(), state));
                 }
             }
             Notice::Synced { document, link } => {
-                let Some(document) = self.document(&document) else { return };
+                let Some(document) = self.document(&document) else {
+                    return;
+                };
                 if self.socket_of(link).is_some() {
                     document.forget_damaged();
                     document.verify_leased_id();
@@ -221,9 +266,18 @@ impl Client {
                     self.retire(document.salted(replica));
                 }
             }
-            Notice::Problem { document, link, error, impact } => self.problem(document, link, error, impact),
-            Notice::UploadFailed(name, error) => background::upload_failed(self, &name, &error.into()),
-            Notice::DownloadFailed(name, error) => self.workspaces.download_failed(&name, &error.into()),
+            Notice::Problem {
+                document,
+                link,
+                error,
+                impact,
+            } => self.problem(document, link, error, impact),
+            Notice::UploadFailed(name, error) => {
+                background::upload_failed(self, &name, &error.into());
+            }
+            Notice::DownloadFailed(name, error) => {
+                self.workspaces.download_failed(&name, &error.into());
+            }
             Notice::Workspace => self.workspaces.wake(),
             Notice::Event(event) => self.node_event(event),
         }
@@ -234,12 +288,16 @@ impl Client {
     }
 
     fn export(&self, name: &DocumentName, link: LinkId, since: &VersionVector, anchors: &[Dot]) {
-        let Some(document) = self.document(name) else { return };
+        let Some(document) = self.document(name) else {
+            return;
+        };
         document.commit();
         let doc = document.doc.borrow();
         let missing = doc.delta_with_anchors(since, anchors);
         let deltas = Vec::from_iter((!missing.is_empty()).then(|| missing.encode().into()));
-        self.core.borrow_mut().exported(name, link, doc.version().clone(), deltas);
+        self.core
+            .borrow_mut()
+            .exported(name, link, doc.version().clone(), deltas);
     }
 
     /// Whether no later session can use an ID under which this tab holds unstored changes.
@@ -252,13 +310,16 @@ impl Client {
     pub(crate) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
         self.note_written(name);
         // A background document can close before the changes that it received are stored.
-        let Some(document) = self.document(name) else { return };
+        let Some(document) = self.document(name) else {
+            return;
+        };
         let mut version = version.clone();
         {
             let doc = document.doc.borrow();
             if !doc.version().includes(&version) {
                 // The document was closed while these changes could not be stored, and was opened again without them.
-                let held = |(replica, seq): (_, u64)| (replica, seq.min(doc.version().get(replica)));
+                let held =
+                    |(replica, seq): (_, u64)| (replica, seq.min(doc.version().get(replica)));
                 version = version.iter().map(held).collect();
                 Self::spawn_merge_stored(document.clone());
             }
@@ -272,7 +333,9 @@ impl Client {
     /// Removes a replica ID from the pool, because it forked or the store is failing. Its changes may then be sent
     /// unstored.
     pub(crate) fn retire(&self, replica: ReplicaId) {
-        let Some(database) = self.store().and_then(|store| store.database()) else { return };
+        let Some(database) = self.store().and_then(|store| store.database()) else {
+            return;
+        };
         let client = self.weak();
         host::spawn(async move {
             // If the ID stays in the pool, its next holder finds the same problem.

@@ -87,7 +87,9 @@ impl Client {
         }
         // The write can fail within the call, and must then count as unstored already.
         guard.records.set(u64::MAX);
-        self.update(|core| core.receive_early(link, &document.name, Arc::from(change.delta.as_slice())));
+        self.update(|core| {
+            core.receive_early(link, &document.name, Arc::from(change.delta.as_slice()));
+        });
         guard.records.set(store.queued());
     }
 

@@ -157,8 +157,15 @@ impl Client {
         document.outbox.take();
         document.reported.take();
         let had_journal = document.journal.take().is_some();
-        let mut copy = LocalCopy { is_volatile: true, ..LocalCopy::default() };
-        if document.replacement.take().is_some_and(|state| document.merge_bytes(&state).is_ok()) {
+        let mut copy = LocalCopy {
+            is_volatile: true,
+            ..LocalCopy::default()
+        };
+        if document
+            .replacement
+            .take()
+            .is_some_and(|state| document.merge_bytes(&state).is_ok())
+        {
             copy.version = document.doc.borrow().version().clone();
             copy.acks.relay = copy.version.clone();
         }

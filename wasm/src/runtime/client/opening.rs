@@ -51,8 +51,16 @@ impl Client {
         let metadata = Metadata::decode(copy.metadata.as_deref());
         let mut loaded = loading::load(identity::leased(self, metadata.salt), &copy.records)?;
         let (damaged, has_erased) = (loaded.damaged.len(), loaded.has_erased);
-        let previous = sink.as_ref().and_then(|_| identity::take_previous(&self.setup.borrow(), copy.owner.as_deref(), &name));
-        let ids = identity::open(self, &mut loaded, &metadata, persistent, &previous.unwrap_or_default());
+        let previous = sink.as_ref().and_then(|_| {
+            identity::take_previous(&self.setup.borrow(), copy.owner.as_deref(), &name)
+        });
+        let ids = identity::open(
+            self,
+            &mut loaded,
+            &metadata,
+            persistent,
+            &previous.unwrap_or_default(),
+        );
         let local = LocalCopy {
             version: loaded.doc.version().clone(),
             acks: metadata.acks.clone().unwrap_or_default(),
@@ -177,7 +185,9 @@ impl Client {
 
     /// Starts syncing a document with the next [`Self::update`].
     pub(crate) fn attach(&self, document: &Rc<Document>, copy: &LocalCopy) {
-        self.documents.borrow_mut().insert(document.name.clone(), document.clone());
+        self.documents
+            .borrow_mut()
+            .insert(document.name.clone(), document.clone());
         document.last_progress.take();
         document.open_in_core(copy);
         if !document.is_background() {
@@ -220,7 +230,11 @@ impl Client {
     /// Waits until a document is uploaded or refused, the connection is lost, or the upload stalls.
     async fn wait_for_upload(&self, document: &Document) {
         let (mut last, mut deadline) = (None, host::monotonic_ms() + CLOSE_UPLOAD_MS);
-        while self.may_reach_relay() && self.has_open(document) && document.has_unsent() && document.refusal().is_none() {
+        while self.may_reach_relay()
+            && self.has_open(document)
+            && document.has_unsent()
+            && document.refusal().is_none()
+        {
             let progress = self.node().sending(&document.name);
             if progress != last {
                 (last, deadline) = (progress, host::monotonic_ms() + CLOSE_UPLOAD_MS);

@@ -134,7 +134,11 @@ impl Client {
             document.start_journal(Some(&bytes))?;
         }
         let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
-        document.open_in_core(&LocalCopy { version: version.clone(), acks: acks.unwrap_or_default(), is_volatile: false });
+        document.open_in_core(&LocalCopy {
+            version: version.clone(),
+            acks: acks.unwrap_or_default(),
+            is_volatile: false,
+        });
         document.ids.borrow_mut().set_salt(salt);
         document.persistent.set(true);
         store.set_owner(&document.name, copy.owner);

@@ -105,7 +105,11 @@ struct Progress {
 impl Progress {
     fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        for time in [self.scan.scanned_ms, self.scan.attempted_ms, self.keep_until_ms] {
+        for time in [
+            self.scan.scanned_ms,
+            self.scan.attempted_ms,
+            self.keep_until_ms,
+        ] {
             out.varint(time);
         }
         out.byte(self.has_custom_transport.into());
@@ -239,13 +243,23 @@ impl Document {
         });
         progress.has_custom_transport |= self.collector.has_custom_transport.get();
 
-        if progress.scan.is_due(now_ms, self.doc.borrow().version(), has_backup) {
+        if progress
+            .scan
+            .is_due(now_ms, self.doc.borrow().version(), has_backup)
+        {
             let settings = self.client.setup.borrow().settings();
-            let collects = progress.scan.begin(&mut self.doc.borrow_mut(), now_ms, has_backup, &settings);
+            let collects =
+                progress
+                    .scan
+                    .begin(&mut self.doc.borrow_mut(), now_ms, has_backup, &settings);
             if collects {
                 self.collect(&progress).await?;
             }
-            progress.scan.finish(&mut self.doc.borrow_mut(), now_ms, &self.undo.borrow().gc_roots());
+            progress.scan.finish(
+                &mut self.doc.borrow_mut(),
+                now_ms,
+                &self.undo.borrow().gc_roots(),
+            );
         }
         let after = progress.encode();
         if after != before && self.client.has_open(self) {
@@ -300,7 +314,10 @@ impl Document {
     /// Whether collection is safe for peers, and shrinks `snapshot` by a quarter. A smaller gain does not justify a backup.
     fn should_collect(&self, snapshot: &[u8], progress: &Progress) -> bool {
         let acknowledged = self.progress().acks.relay.clone();
-        let peers = match (self.client.setup.borrow().relays.is_empty(), progress.has_custom_transport) {
+        let peers = match (
+            self.client.setup.borrow().relays.is_empty(),
+            progress.has_custom_transport,
+        ) {
             // The relay must have every tombstone that another tab may reference.
             (false, _) => Peers::Relay(&acknowledged),
             (true, true) => Peers::Custom,

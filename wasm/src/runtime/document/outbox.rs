@@ -29,20 +29,31 @@ impl Document {
             store.delete(key(&old));
         }
         let new = host::random_u64().to_string().into();
-        store.put(key(&new), outbox_entry::encode(&self.client.setup.borrow().destination()));
+        store.put(
+            key(&new),
+            outbox_entry::encode(&self.client.setup.borrow().destination()),
+        );
         keys.push(new);
     }
 
     /// Records that everything in the document needs uploading, unless a relay has acknowledged it.
     pub(crate) fn mark_all_unsent(&self) {
-        let is_unsent = self.client.core.borrow_mut().mark_unsent(&self.name, self.doc.borrow().version());
+        let is_unsent = self
+            .client
+            .core
+            .borrow_mut()
+            .mark_unsent(&self.name, self.doc.borrow().version());
         if is_unsent {
             self.put_outbox_entry();
         }
     }
 
     /// Takes over the entries that were read together with the records of `version`.
-    pub(crate) fn inherit_outbox(&self, entries: Vec<(Rc<str>, Destination)>, version: &VersionVector) {
+    pub(crate) fn inherit_outbox(
+        &self,
+        entries: Vec<(Rc<str>, Destination)>,
+        version: &VersionVector,
+    ) {
         let connection = self.client.setup.borrow().destination();
         for (key, entry) in entries {
             let mut keys = self.outbox.borrow_mut();
@@ -50,7 +61,11 @@ impl Document {
                 keys.insert(0, key);
             }
         }
-        let is_unsent = self.client.core.borrow_mut().mark_unsent(&self.name, version);
+        let is_unsent = self
+            .client
+            .core
+            .borrow_mut()
+            .mark_unsent(&self.name, version);
         if is_unsent && !self.has_outbox_entry() {
             // The changes were stored without a relay, or in layout 1.
             self.put_outbox_entry();

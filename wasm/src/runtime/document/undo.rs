@@ -8,9 +8,16 @@ use crate::platform::host;
 use crate::runtime::document::Document;
 
 impl Document {
-    pub(crate) fn with_undo<R>(&self, number: usize, act: impl FnOnce(&mut UndoManager) -> R) -> Result<R, Failure> {
+    pub(crate) fn with_undo<R>(
+        &self,
+        number: usize,
+        act: impl FnOnce(&mut UndoManager) -> R,
+    ) -> Result<R, Failure> {
         let mut managers = self.undo.borrow_mut();
-        managers.get(number).map(act).ok_or_else(|| Failure::new("CLOSED", "the undo manager was closed"))
+        managers
+            .get(number)
+            .map(act)
+            .ok_or_else(|| Failure::new("CLOSED", "the undo manager was closed"))
     }
 
     /// Removes erased content from the undo managers.
@@ -26,12 +33,22 @@ impl Document {
     ) -> Result<Option<Array>, Failure> {
         self.commit();
         self.before_edit();
-        let undone = self.with_undo(number, |manager| act(manager, &mut self.doc.borrow_mut(), host::now_ms()))?;
-        let Some(Undone { delta, changes, data }) = undone else {
+        let undone = self.with_undo(number, |manager| {
+            act(manager, &mut self.doc.borrow_mut(), host::now_ms())
+        })?;
+        let Some(Undone {
+            delta,
+            changes,
+            data,
+        }) = undone
+        else {
             return Ok(None);
         };
         self.submit(&delta);
         let data = String::from_utf8(data).unwrap_or_default();
-        Ok(Some(Array::of2(&data.into(), &self.changes_to_js(&changes).into())))
+        Ok(Some(Array::of2(
+            &data.into(),
+            &self.changes_to_js(&changes).into(),
+        )))
     }
 }

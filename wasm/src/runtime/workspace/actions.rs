@@ -15,7 +15,12 @@ use crate::storage::replica_pool::random_id;
 
 impl Workspace {
     /// Applies an action, if there is one, and waits until the document is stored. `discards` first clears the content.
-    pub(crate) async fn run(&self, name: &DocumentName, action: Option<Action>, discards: bool) -> Result<(), Failure> {
+    pub(crate) async fn run(
+        &self,
+        name: &DocumentName,
+        action: Option<Action>,
+        discards: bool,
+    ) -> Result<(), Failure> {
         let client = self.client.retain();
         client.core.borrow_mut().acquire(name, Goal::Upload);
         let result = loop {
@@ -31,7 +36,12 @@ impl Workspace {
     }
 
     /// Returns `false` if another user of the document opened or closed it meanwhile.
-    async fn attempt(&self, name: &DocumentName, action: Option<Action>, discards: bool) -> Result<bool, Failure> {
+    async fn attempt(
+        &self,
+        name: &DocumentName,
+        action: Option<Action>,
+        discards: bool,
+    ) -> Result<bool, Failure> {
         self.check_open()?;
         let client = &self.client;
         let (document, is_ours) = match client.document(name) {
@@ -55,7 +65,12 @@ impl Workspace {
         Ok(())
     }
 
-    async fn apply(&self, document: &Rc<Document>, action: Option<Action>, discards: bool) -> Result<bool, Failure> {
+    async fn apply(
+        &self,
+        document: &Rc<Document>,
+        action: Option<Action>,
+        discards: bool,
+    ) -> Result<bool, Failure> {
         if let Some(action) = action {
             if !self.wait_until_ready(document, action).await? {
                 return Ok(false);
@@ -77,19 +92,26 @@ impl Workspace {
             if !client.has_open(document) {
                 return Ok(false);
             }
-            let readiness = client.core.borrow().readiness(&deletion, client.may_reach_relay());
+            let readiness = client
+                .core
+                .borrow()
+                .readiness(&deletion, client.may_reach_relay());
             match readiness {
                 Readiness::Ready => break,
                 Readiness::Waiting => client.next_activity().await,
                 Readiness::Failed(error) => return Err(error.into()),
                 Readiness::Offline => {
-                    let message = format!("\"{name}\" must be downloaded first, and no relay is connected");
+                    let message =
+                        format!("\"{name}\" must be downloaded first, and no relay is connected");
                     return Err(Failure::new("OFFLINE", message));
                 }
             }
         }
         if client.core.borrow().is_read_only(&self.prefix, name) {
-            return Err(Failure::new("FORBIDDEN", format!("this user has no write access to \"{name}\"")));
+            return Err(Failure::new(
+                "FORBIDDEN",
+                format!("this user has no write access to \"{name}\""),
+            ));
         }
         Ok(true)
     }
@@ -109,7 +131,11 @@ fn edit(document: &Document, action: Action, discards: bool) -> Result<(), Failu
 }
 
 fn submit(document: &Document, delta: &Delta) -> Result<(), Failure> {
-    let changes = document.doc.borrow_mut().merge(delta).map_err(ImportError::Merge)?;
+    let changes = document
+        .doc
+        .borrow_mut()
+        .merge(delta)
+        .map_err(ImportError::Merge)?;
     document.emit_changes(&changes);
     document.submit(delta);
     Ok(())
