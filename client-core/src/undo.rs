@@ -17,6 +17,19 @@ struct Recorder {
 }
 
 impl Recorder {
+    /// Returns the manager for an edit, after ending its open step unless the edit joins that step. `transaction` is 0
+    /// outside a transaction.
+    #[inline]
+    fn begin_edit(&mut self, now_ms: u64, transaction: u64) -> &mut UndoManager {
+        let is_joined =
+            std::mem::take(&mut self.extends) || transaction > 0 && self.transaction == transaction;
+        if !is_joined && now_ms.saturating_sub(self.last_ms) >= self.group_ms {
+            self.manager.stop_grouping();
+        }
+        (self.last_ms, self.transaction) = (now_ms, transaction);
+        &mut self.manager
+    }
+
     fn covers(&self, path: &Path) -> bool {
         covers(&self.scopes, path)
     }
@@ -54,7 +67,7 @@ impl UndoManagers {
         self.recorders.push(Some(Recorder {
             scopes: options.scopes.clone(),
             group_ms: options.group_ms,
-            // `manager_for` decides when a step ends.
+            // `Recorder::begin_edit` decides when a step ends.
             manager: UndoManager::new(UndoOptions {
                 group_ms: u64::MAX,
                 ..options
@@ -102,23 +115,33 @@ impl UndoManagers {
         if self.is_paused {
             return None;
         }
+        let transaction = self.transaction();
         let recorder = self
             .recorders
             .iter_mut()
             .flatten()
             .find(|it| it.covers(path))?;
-        let transaction = if self.is_in_transaction {
+        Some(recorder.begin_edit(now_ms, transaction))
+    }
+
+    /// Like [`Self::manager_for`], for an edit whose paths are not known beforehand. The caller names the manager, which
+    /// records only the writes within its scopes. Returns `None` if that manager was closed or recording is paused.
+    pub fn begin_edit(&mut self, number: usize, now_ms: u64) -> Option<&mut UndoManager> {
+        if self.is_paused {
+            return None;
+        }
+        let transaction = self.transaction();
+        let recorder = self.recorders.get_mut(number)?.as_mut()?;
+        Some(recorder.begin_edit(now_ms, transaction))
+    }
+
+    /// Returns the number of the open transaction, or 0 if there is none.
+    fn transaction(&self) -> u64 {
+        if self.is_in_transaction {
             self.transactions
         } else {
             0
-        };
-        let is_joined = std::mem::take(&mut recorder.extends)
-            || transaction > 0 && recorder.transaction == transaction;
-        if !is_joined && now_ms.saturating_sub(recorder.last_ms) >= recorder.group_ms {
-            recorder.manager.stop_grouping();
         }
-        (recorder.last_ms, recorder.transaction) = (now_ms, transaction);
-        Some(&mut recorder.manager)
     }
 
     /// Returns the elements whose tombstones the managers need.

@@ -1,6 +1,7 @@
 //! Journal methods: named versions, past states and revert.
 
-use driftwood_crdt::{Doc, VersionVector};
+use driftwood_client_core::journal;
+use driftwood_crdt::VersionVector;
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
@@ -8,7 +9,6 @@ use crate::bindings::document::RawDocument;
 use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::document::journal::damaged;
 
 #[wasm_bindgen]
 impl RawDocument {
@@ -93,12 +93,8 @@ impl RawDocument {
         let document = self.document();
         let past = document.past(version)?;
         document.before_edit();
-        // Working on a copy makes the revert atomic, and merging the result yields the change events.
-        let saved = document.doc.borrow().save();
-        let mut reverted = Doc::load(document.replica(), &saved).map_err(|_| damaged())?;
-        let delta = reverted.revert_to(&past, host::now_ms())?;
-        let changes = document.doc.borrow_mut().merge(&delta);
-        let changes = changes.map_err(|error| Failure::new("INTERNAL", error.to_string()))?;
+        let (delta, changes) =
+            journal::revert(&mut document.doc.borrow_mut(), &past, host::now_ms())?;
         document.submit(&delta);
         Ok(document.changes_to_js(&changes))
     }

@@ -3,7 +3,7 @@
 //! The journal is one record. It is written when a version is named, after an erasure, with each compaction and on
 //! close. Changes that it missed in a crash are added as one step.
 
-use driftwood_client_core::journal;
+use driftwood_client_core::journal::{self, RevertError};
 use driftwood_crdt::{Delta, Doc, Journal, JournalError, VersionVector};
 
 use crate::platform::error::Failure;
@@ -95,11 +95,21 @@ fn too_new() -> Failure {
     )
 }
 
-pub(crate) fn damaged() -> Failure {
+fn damaged() -> Failure {
     Failure::new(
         "STORE_CORRUPT",
         "the stored journal is damaged; a new journal was started",
     )
+}
+
+impl From<RevertError> for Failure {
+    fn from(error: RevertError) -> Self {
+        match error {
+            RevertError::Edit(error) => error.into(),
+            RevertError::Load(_) => damaged(),
+            RevertError::Merge(error) => Self::new("INTERNAL", error.to_string()),
+        }
+    }
 }
 
 impl From<JournalError> for Failure {
