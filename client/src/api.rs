@@ -1,11 +1,15 @@
 //! The handles that apps use. They send commands to the engine's thread.
 
 mod document;
+mod journal;
 mod options;
 mod repo;
+mod undo;
 mod workspace;
 
 pub use self::document::Document;
+pub use self::journal::{Journal, VersionRef};
 pub use self::options::Options;
 pub use self::repo::Repo;
+pub use self::undo::{UndoManager, UndoStep};
 pub use self::workspace::Workspace;

@@ -6,6 +6,7 @@
 mod cache;
 mod commands;
 mod documents;
+mod journals;
 mod queries;
 mod uplink;
 pub(crate) mod worker;
@@ -25,6 +26,7 @@ use driftwood_sync::{Config, DocumentName, FetchedDocument, Input, Keep, Level, 
 
 use self::cache::{Cache, External};
 use self::documents::{Documents, Tracked};
+use self::journals::Journals;
 use self::uplink::Uplink;
 use self::workspaces::Workspaces;
 use crate::driver::Client;
@@ -48,6 +50,7 @@ pub(crate) struct Settings {
 pub(crate) struct Engine {
     client: Client<Cache>,
     documents: Documents,
+    journals: Journals,
     uplink: Uplink,
     pub(crate) workspaces: Workspaces,
     /// The replica ID of all documents. The pool detects a copied folder, so no relay has to confirm it.
@@ -82,6 +85,7 @@ impl Engine {
         Ok(Self {
             client,
             documents: Documents::default(),
+            journals: Journals::new(),
             identity: Identity::trusted(replica),
             uplink,
             workspaces: Workspaces::default(),
@@ -151,6 +155,9 @@ impl Engine {
         self.client.update(|core| core.release(name));
         if !self.client.core().is_held(name) {
             self.set_presence(name, None);
+            if let Err(error) = self.close_journal(name) {
+                self.report_journal_failure(name.clone(), error);
+            }
         }
     }
 
@@ -217,6 +224,7 @@ impl Engine {
         if self.refresh_failure.is_none() {
             self.refresh_failure = self.refresh().err();
         }
+        self.store_due_journals();
         loop {
             self.client.flush_unless_waiting();
             self.report_connection();
@@ -233,6 +241,7 @@ impl Engine {
         }
         self.documents.publish(&mut self.client, &mut self.events);
         self.workspaces.publish(&mut self.client);
+        self.report_failed_redactions();
         let failure = self.check_storage().err();
         let message = failure.as_ref().map(Error::to_string);
         if let Some(error) = failure.filter(|_| message != self.reported_failure) {
@@ -390,6 +399,7 @@ impl Engine {
         }
         let result = self.client.host_mut().write_back();
         self.client.flush();
+        let result = result.and(self.close_journals());
         self.turn();
         self.workspaces
             .store_listings(&self.client, &mut self.events);

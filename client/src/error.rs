@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use driftwood_crdt::{EditError, MergeError};
+use driftwood_crdt::{EditError, JournalError, MergeError};
 use driftwood_net::dialer::DialError;
 use driftwood_store::StoreError;
 use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError};
@@ -64,6 +64,55 @@ pub enum Error {
     /// A delta cannot be merged.
     #[error(transparent)]
     Merge(#[from] MergeError),
+    /// The scopes of a new undo manager overlap those of an existing one.
+    #[error("the scopes overlap those of another undo manager of `{0}`; drop that manager first, or share it")]
+    UndoScope(DocumentName),
+    /// An undo manager was given a depth of 0.
+    #[error("an undo manager with a depth of 0 cannot undo anything; use a depth of at least 1")]
+    UndoDepth,
+    /// The journal does not have the requested version.
+    #[error(
+        "the journal of `{document}` has no {}; `Journal::names` lists the named versions",
+        .label.as_ref().map_or("such version".to_owned(), |label| format!("version named `{label}`"))
+    )]
+    NotRecorded {
+        /// The document.
+        document: DocumentName,
+        /// The requested label, or `None` if a version vector was requested.
+        label: Option<String>,
+    },
+    /// A journal refused an operation, such as a label that is too long.
+    #[error(transparent)]
+    Journal(JournalError),
+    /// A stored journal is corrupt. The document is unaffected.
+    #[error(
+        "cannot read the journal of `{document}` in {}: {reason}; restore that file from a backup, or delete it with `Transaction::remove_journal`",
+        .path.display()
+    )]
+    JournalDamaged {
+        /// The document.
+        document: DocumentName,
+        /// The journal's file.
+        path: PathBuf,
+        /// The check that failed.
+        reason: String,
+    },
+    /// A later version of Driftwood has stored the journal.
+    #[error(
+        "the journal of `{document}` in {} has format {format}, which this program cannot read; upgrade the program",
+        .path.display()
+    )]
+    JournalTooNew {
+        /// The document.
+        document: DocumentName,
+        /// The journal's file.
+        path: PathBuf,
+        /// The format version of the file.
+        format: u8,
+    },
+    /// A stored journal has changes that its document lacks, for example after a partial restore of the data folder.
+    #[error("the journal of `{0}` has changes that the document lacks; sync the document, or delete the journal with `Transaction::remove_journal`")]
+    JournalAhead(DocumentName),
     /// The relay refused a login, document or change, or a protocol limit was exceeded.
     #[error("{} ({})", .0.explanation(), .0.code)]
     Protocol(ProtocolError),
@@ -92,7 +141,7 @@ impl Error {
         match self {
             Self::Protocol(error) => Some(error.code),
             Self::Store { cause, .. } => cause.code(),
-            Self::Damaged { .. } => Some(ErrorCode::StoreCorrupt),
+            Self::Damaged { .. } | Self::JournalDamaged { .. } => Some(ErrorCode::StoreCorrupt),
             _ => None,
         }
     }

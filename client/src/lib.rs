@@ -10,6 +10,7 @@ mod status;
 pub mod storage;
 
 pub use api::{Document, Options, Repo, Workspace};
+pub use api::{Journal, UndoManager, UndoStep, VersionRef};
 pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
 pub use driftwood_net::text;

@@ -4,6 +4,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use driftwood_client_core::journal::Backlog;
+use driftwood_client_core::undo::UndoManagers;
 use driftwood_crdt::{Delta, Doc};
 
 use crate::event::{Change, Subscribers};
@@ -21,6 +23,9 @@ pub(crate) struct Replica {
     pub(crate) subscribers: Subscribers<Change>,
     pub(crate) status: DocumentStatus,
     pub(crate) closed: bool,
+    pub(crate) undo: UndoManagers,
+    /// The deltas that the stored journal lacks. `None` unless the app has opened the journal.
+    pub(crate) journal: Option<Backlog>,
 }
 
 impl SharedReplica {
@@ -32,6 +37,8 @@ impl SharedReplica {
             status: DocumentStatus::default(),
             subscribers: Subscribers::default(),
             closed: false,
+            undo: UndoManagers::default(),
+            journal: None,
         })))
     }
 
@@ -42,10 +49,32 @@ impl SharedReplica {
 }
 
 impl Replica {
+    /// Queues a local delta that is already applied, to be stored and sent.
     pub(crate) fn queue(&mut self, delta: &Delta) {
         if !delta.is_empty() {
-            self.outbox.push(delta.encode().into());
+            let encoded = delta.encode().into();
+            self.on_applied(&encoded);
+            self.outbox.push(encoded);
             self.status.saved = None;
+        }
+    }
+
+    /// Commits and queues the writes of an edit whose closure panicked, if there are any.
+    pub(crate) fn commit_abandoned(&mut self) {
+        if self.doc.has_uncommitted() {
+            // This edit writes nothing, so its time does not matter.
+            let delta = self.doc.edit(0).commit();
+            self.queue(&delta);
+        }
+    }
+
+    /// Updates the undo managers and the journal after a local, remote or stored delta was applied to the document.
+    pub(crate) fn on_applied(&mut self, delta: &Arc<[u8]>) {
+        if Delta::is_erasing(delta) {
+            self.undo.forget_erased(&self.doc);
+        }
+        if let Some(backlog) = &mut self.journal {
+            backlog.push(Arc::clone(delta));
         }
     }
 }

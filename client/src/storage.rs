@@ -8,6 +8,7 @@
 //! replicas/     one file per replica ID, locked while the ID is in use
 //! ledger.json   the last relay, and each document's modification time and acknowledgements
 //! tombstones/   the age of each document's unreferenced tombstones
+//! journals/     the history of each document whose journal was opened
 //! workspaces/   the last known listing of each workspace
 //! running       a shared lock, held by every `Storage`
 //! lock          an exclusive lock, held by a `Transaction`
@@ -16,6 +17,7 @@
 //! Several processes can share a folder, because the log is open only during a transaction.
 
 mod gc;
+mod journal;
 mod lock;
 mod replica_pool;
 mod sync_state;

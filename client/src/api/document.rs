@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
-use std::sync::Arc;
+use std::sync::{Arc, MutexGuard};
 
 use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
 use driftwood_net::clock::now;
@@ -13,7 +13,7 @@ use crate::engine::worker::Worker;
 use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::event::{authors, Change, Origin, Subscribers, Subscription};
-use crate::replica::SharedReplica;
+use crate::replica::{Replica, SharedReplica};
 use crate::status::DocumentStatus;
 
 /// An open document. All handles of one name share the same content, which stays in memory until the last is dropped.
@@ -65,12 +65,23 @@ impl Document {
         &self.registration.name
     }
 
+    pub(super) fn worker(&self) -> &Arc<Worker> {
+        &self.registration.worker
+    }
+
+    /// Takes the document's lock.
+    pub(super) fn replica(&self) -> MutexGuard<'_, Replica> {
+        self.replica.lock()
+    }
+
     /// Reads the current content.
     pub fn read<T>(&self, read: impl FnOnce(&Doc) -> T) -> T {
         read(&self.replica.lock().doc)
     }
 
     /// Edits the document. The edit is visible at once, and is stored and sent as one delta in the background.
+    ///
+    /// To make an edit that can be undone, use [`UndoManager::edit`](crate::UndoManager::edit).
     ///
     /// # Errors
     /// If the repo is closed or the closure fails. Operations that succeeded before the failure are kept.
@@ -86,7 +97,7 @@ impl Document {
 
     /// Merges a delta from another copy of the document, then stores and sends it like an edit.
     ///
-    /// Use it for imports, seeds, or an editor with its own [`Doc`] and undo history. A clone of the content has this
+    /// Use it for imports, seeds, or an editor with its own [`Doc`]. A clone of the content has this
     /// repo's replica ID: edit either the clone or the handle, never both, and follow
     /// [`Event::ReplicaChanged`](crate::Event::ReplicaChanged).
     ///
@@ -105,16 +116,24 @@ impl Document {
         &self,
         apply: impl FnOnce(&mut Doc) -> Result<Option<(Delta, Changes)>>,
     ) -> Result<()> {
+        self.commit_in(|replica| apply(&mut replica.doc))
+    }
+
+    /// Like [`commit_with`](Self::commit_with), for a closure that also needs the state beside the content.
+    pub(super) fn commit_in(
+        &self,
+        apply: impl FnOnce(&mut Replica) -> Result<Option<(Delta, Changes)>>,
+    ) -> Result<()> {
         let mut replica = self.replica.lock();
         if replica.closed {
             return Err(Error::Closed);
         }
-        if let Some((delta, changes)) =
-            apply(&mut replica.doc)?.filter(|(delta, _)| !delta.is_empty())
-        {
-            if replica.outbox.is_empty() {
-                self.registration.send(Engine::collect_commits);
-            }
+        let was_empty = replica.outbox.is_empty();
+        let applied = apply(&mut replica);
+        let result = applied.map(|applied| {
+            let Some((delta, changes)) = applied.filter(|(delta, _)| !delta.is_empty()) else {
+                return;
+            };
             replica.queue(&delta);
             let authors = authors(delta.from(), delta.to());
             replica.changes.push(Change {
@@ -123,8 +142,11 @@ impl Document {
                 authors,
                 changes,
             });
+        });
+        if was_empty && !replica.outbox.is_empty() {
+            self.registration.send(Engine::collect_commits);
         }
-        Ok(())
+        result
     }
 
     /// Waits until the content at the time of this call is durable at `level`.

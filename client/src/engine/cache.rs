@@ -41,6 +41,14 @@ impl Disk {
         self.transaction.take().is_some()
     }
 
+    /// Returns the journals from which the open transaction could not remove erased content.
+    pub(super) fn take_failed_redactions(&mut self) -> Vec<(DocumentName, Error)> {
+        match &mut self.transaction {
+            Some(Ok(transaction)) => take(&mut transaction.redactions.failures),
+            _ => Vec::new(),
+        }
+    }
+
     pub(super) fn is_stale(&self) -> bool {
         self.seen != Some(self.storage.revision())
     }
@@ -77,6 +85,12 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn is_flushed(&self) -> bool {
         self.pending.is_empty()
+    }
+
+    fn has_open_journal(&self) -> bool {
+        self.replica
+            .as_ref()
+            .is_some_and(|replica| replica.lock().journal.is_some())
     }
 
     /// Describes the durable copy.
@@ -209,7 +223,11 @@ impl Cache {
             let mut replica = replica.lock();
             let authors = authors(replica.doc.version(), &stored);
             if !authors.is_empty() {
-                let changes = transaction.catch_up(name, &mut replica.doc)?;
+                let records = transaction.records_since(name, replica.doc.version())?;
+                let changes = transaction.merge_records(name, &records, &mut replica.doc)?;
+                for record in &records {
+                    replica.on_applied(record);
+                }
                 replica.changes.push(Change {
                     document: name.clone(),
                     origin: Origin::Storage,
@@ -238,6 +256,10 @@ impl Cache {
         for name in &self.dirty {
             if let Some(entry) = self.entries.get(name) {
                 entry.write(name, transaction)?;
+                if entry.has_open_journal() {
+                    // The engine removes erased content from an open journal, and keeps each change as its own version.
+                    transaction.redactions.due.remove(name);
+                }
                 if entry.purged {
                     transaction.sync_state.clear_acknowledged(name);
                 }
@@ -301,7 +323,7 @@ fn storage_code(error: &Error) -> ErrorCode {
 }
 
 impl Host for Cache {
-    fn merge(&mut self, name: &DocumentName, delta: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
+    fn merge(&mut self, name: &DocumentName, bytes: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
         let replica = self.replica(name).map_err(|error| self.failed(name, error));
         let entry = self.entries.entry(name.clone()).or_default();
         let refusal = |code| Refusal {
@@ -310,7 +332,7 @@ impl Host for Cache {
             anchors: Vec::new(),
         };
         let replica = replica.map_err(refusal)?;
-        let delta = Delta::decode(delta).map_err(|_| refusal(ErrorCode::BadFrame))?;
+        let delta = Delta::decode(bytes).map_err(|_| refusal(ErrorCode::BadFrame))?;
         let mut replica = replica.lock();
         let authors = authors(replica.doc.version(), delta.to());
         let changes = replica.doc.merge(&delta).map_err(|error| {
@@ -324,6 +346,7 @@ impl Host for Cache {
         entry.has_remote = true;
         entry.received += delta.to().ahead_of(&entry.version);
         if !authors.is_empty() {
+            replica.on_applied(bytes);
             replica.changes.push(Change {
                 document: name.clone(),
                 origin: Origin::Relay,

@@ -11,6 +11,7 @@ use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
+use super::journal::Redactions;
 use super::lock::FolderLock;
 use super::sync_state::SyncState;
 use super::{replica_pool, Lease, Storage};
@@ -26,6 +27,7 @@ pub struct Transaction {
     // Fields drop in order: the log closes before the lock is released.
     pub(super) store: LogStore,
     pub(crate) sync_state: SyncState,
+    pub(crate) redactions: Redactions,
     appended: bool,
     /// Whether the folder may be a restored backup, whose replica IDs have been used since.
     may_be_restored: bool,
@@ -43,6 +45,7 @@ impl Transaction {
         let mut transaction = Self {
             store: storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?,
             sync_state: SyncState::read(&storage.sync_state_path()),
+            redactions: Redactions::default(),
             appended: false,
             may_be_restored: false,
             storage: storage.clone(),
@@ -118,20 +121,25 @@ impl Transaction {
         let mut doc = Doc::new(replica);
         // Another process may store an edit after the erasure of its container.
         doc.keep_tombstones(true);
-        self.catch_up(name, &mut doc)?;
+        self.merge_records(name, &self.records_since(name, doc.version())?, &mut doc)?;
         Ok(doc)
     }
 
-    /// Merges the stored changes that `doc` lacks.
-    pub(crate) fn catch_up(&self, name: &DocumentName, doc: &mut Doc) -> Result<Changes> {
+    /// Merges the result of [`records_since`](Self::records_since) into `doc`.
+    pub(crate) fn merge_records(
+        &self,
+        name: &DocumentName,
+        records: &[Arc<[u8]>],
+        doc: &mut Doc,
+    ) -> Result<Changes> {
         let damaged = |reason: &dyn Display| Error::Damaged {
             document: name.clone(),
             reason: reason.to_string(),
         };
         let is_full_load = doc.version().is_empty();
         let mut changes = Changes::default();
-        for bytes in self.records_since(name, doc.version())? {
-            let delta = Delta::decode(&bytes).map_err(|error| damaged(&error))?;
+        for bytes in records {
+            let delta = Delta::decode(bytes).map_err(|error| damaged(&error))?;
             let merged = match doc.merge(&delta) {
                 // Another process restored collected tombstones, and only the full state has them.
                 Err(MergeError::MissingAnchors { .. }) if !is_full_load => {
@@ -176,16 +184,22 @@ impl Transaction {
         self.storage.check(self.store.append(name, delta, to))?;
         self.sync_state.touch(name, now().as_millis());
         self.appended = true;
+        if Delta::is_erasing(delta) {
+            self.redactions.due.insert(name.clone());
+        }
         Ok(())
     }
 
-    /// Durably removes the local copy of a document, including unsent changes. Other devices keep their copies.
+    /// Durably removes the local copy of a document, including its unsent changes and its journal. Other devices keep
+    /// their copies.
     ///
     /// # Errors
     /// If the folder cannot be written.
     pub fn remove(&mut self, document: &Stored) -> Result<()> {
         // In a new document of the same name, these IDs would repeat their sequence numbers.
         self.retire(|replica| document.version.get(replica) > 0)?;
+        // The journal is removed first, so that a crash cannot leave it behind without its document.
+        self.remove_journal(&document.name)?;
         let record = PurgeRecord {
             id: PurgeId::of(&document.name),
             // An even count leaves the name available.
@@ -231,6 +245,7 @@ impl Transaction {
             self.appended = false;
             // The changes are durable. An error from here on would make the caller repeat them.
             let _ = self.write_sync_state();
+            self.redact_journals();
             for document in self.store.due() {
                 let _ = self.store.checkpoint(&document);
             }

@@ -2,6 +2,8 @@
 
 mod config_example;
 mod dependencies;
+mod journal;
 mod repo;
 mod support;
+mod undo;
 mod workspace;

@@ -93,6 +93,18 @@ impl Relay {
             .await
     }
 
+    /// Downloads the document `trip` to a named device, and reopens it there without a connection.
+    pub(crate) async fn offline_copy(&self, device: &str) -> Result<(Repo, Document)> {
+        let online = self.repo(device).await?;
+        let doc = online.doc("trip").await?;
+        doc.synced().await?;
+        online.synced().await?;
+        online.close().await?;
+        let repo = Repo::open(self.config.data.with_file_name(device))?;
+        let doc = repo.doc("trip").await?;
+        Ok((repo, doc))
+    }
+
     pub(crate) async fn repo_with(
         &self,
         device: &str,

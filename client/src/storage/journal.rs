@@ -1,0 +1,140 @@
+//! The stored journal of each document.
+//!
+//! A file holds the output of `Journal::to_bytes`, which has a format version and a checksum. It is read and replaced only
+//! under the data folder's lock. It must never have a change that the log lacks: after a crash, a different change could get
+//! the same dot.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::mem::take;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use driftwood_client_core::journal;
+use driftwood_crdt::{Doc, Journal, JournalError};
+use driftwood_store::{make_folder, sync_folder};
+use driftwood_sync::{DocumentName, PurgeId};
+
+use super::Transaction;
+use crate::error::{Error, Result};
+
+const FOLDER: &str = "journals";
+/// The extension of a journal that is being written. The name is fixed so that a file left by a crash is replaced or removed.
+const PARTIAL: &str = "partial";
+
+/// Tracks the removal of erased content from stored journals.
+#[derive(Default)]
+pub(crate) struct Redactions {
+    /// The documents with an appended erasure. The next flush rewrites their journals.
+    pub(crate) due: BTreeSet<DocumentName>,
+    /// The journals that a flush could not rewrite.
+    pub(crate) failures: Vec<(DocumentName, Error)>,
+}
+
+impl Transaction {
+    /// Durably deletes a document's journal, with all of its named versions. The document is unchanged. Use this to
+    /// stop keeping a journal, or to replace a damaged one. A [`Journal`](crate::Journal) that is open starts again.
+    ///
+    /// # Errors
+    /// If the folder cannot be written.
+    pub fn remove_journal(&mut self, name: &DocumentName) -> Result<()> {
+        let path = self.journal_path(name);
+        for file in [path.with_extension(PARTIAL), path] {
+            match fs::remove_file(&file) {
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                removed => removed
+                    .and_then(|()| sync_folder(&self.storage.folder.join(FOLDER)))
+                    .map_err(Error::io("remove", &file))?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the bytes of a document's journal, or `None` if it has no journal.
+    pub(crate) fn read_journal(&self, name: &DocumentName) -> Result<Option<Vec<u8>>> {
+        let path = self.journal_path(name);
+        match fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(Error::io("read", &path)),
+        }
+    }
+
+    /// Decodes the bytes of a journal, and adds `deltas` and then any other changes of `doc` to it.
+    pub(crate) fn load_journal(
+        &self,
+        name: &DocumentName,
+        stored: &[u8],
+        deltas: &[Arc<[u8]>],
+        doc: &Doc,
+    ) -> Result<Journal> {
+        journal::load(stored, deltas, doc).map_err(|cause| {
+            let (document, path) = (name.clone(), self.journal_path(name));
+            match cause {
+                JournalError::FormatTooNew { found, .. } => Error::JournalTooNew {
+                    document,
+                    path,
+                    format: found,
+                },
+                cause => Error::JournalDamaged {
+                    document,
+                    path,
+                    reason: cause.to_string(),
+                },
+            }
+        })
+    }
+
+    /// Replaces a journal atomically and durably, unless it equals the `stored` bytes. The log must have been flushed.
+    pub(crate) fn write_journal(
+        &self,
+        name: &DocumentName,
+        journal: &Journal,
+        stored: Option<&[u8]>,
+    ) -> Result<()> {
+        let bytes = journal.to_bytes();
+        if stored == Some(&bytes) {
+            return Ok(());
+        }
+        let (folder, path) = (self.storage.folder.join(FOLDER), self.journal_path(name));
+        let partial = path.with_extension(PARTIAL);
+        let write = || -> io::Result<()> {
+            if stored.is_none() {
+                make_folder(&folder)?;
+                sync_folder(&self.storage.folder)?;
+            }
+            let mut file = File::create(&partial)?;
+            file.write_all(&bytes)?;
+            file.sync_all()?;
+            drop(file);
+            fs::rename(&partial, &path)?;
+            sync_folder(&folder)
+        };
+        write()
+            .inspect_err(|_| drop(fs::remove_file(&partial)))
+            .map_err(Error::io("write", &path))
+    }
+
+    /// Removes the content that the flushed deltas have erased from the journals of their documents. If this fails, the
+    /// content is removed when the journal is next opened.
+    pub(super) fn redact_journals(&mut self) {
+        for name in take(&mut self.redactions.due) {
+            if let Err(error) = self.redact_journal(&name) {
+                self.redactions.failures.push((name, error));
+            }
+        }
+    }
+
+    fn redact_journal(&self, name: &DocumentName) -> Result<()> {
+        let Some(stored) = self.read_journal(name)? else {
+            return Ok(());
+        };
+        let journal = self.load_journal(name, &stored, &[], &self.read(name)?)?;
+        self.write_journal(name, &journal, Some(&stored))
+    }
+
+    fn journal_path(&self, name: &DocumentName) -> PathBuf {
+        let file = PurgeId::of(name).to_string();
+        self.storage.folder.join(FOLDER).join(file)
+    }
+}
