@@ -58,3 +58,69 @@ impl Destination {
         !self.user.is_empty() && self.grants != connection.grants
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn destination(relays: &str, user: &str, grants: &str) -> Destination {
+        Destination {
+            relays: relays.into(),
+            user: user.into(),
+            grants: grants.into(),
+        }
+    }
+
+    #[test]
+    fn a_copy_is_kept_for_its_owner() {
+        assert_eq!(Handover::of(Some("ada"), Some("ada")), Handover::Keep);
+        assert_eq!(Handover::of(None, None), Handover::Keep);
+    }
+
+    #[test]
+    fn a_guest_copy_passes_to_the_user_who_logs_in() {
+        assert_eq!(Handover::of(None, Some("ada")), Handover::Adopt);
+    }
+
+    #[test]
+    fn a_users_copy_is_closed_for_another_user_or_a_guest() {
+        assert_eq!(Handover::of(Some("ada"), Some("bo")), Handover::Close);
+        assert_eq!(Handover::of(Some("ada"), None), Handover::Close);
+    }
+
+    #[test]
+    fn changes_are_uploaded_only_by_a_connection_with_a_relay_in_common() {
+        let changes = destination("ws://a ws://b", "ada", "");
+        assert!(changes.is_for(&destination("ws://c ws://b", "ada", "")));
+        assert!(!changes.is_for(&destination("ws://c", "ada", "")));
+        assert!(!changes.is_for(&destination("ws://ab", "ada", "")));
+    }
+
+    #[test]
+    fn changes_made_without_a_relay_are_never_uploaded() {
+        let local = Destination::default();
+        assert!(local.is_local());
+        assert!(!local.is_for(&local));
+        assert!(!local.is_for(&destination("ws://a", "", "")));
+    }
+
+    #[test]
+    fn a_users_changes_are_uploaded_only_under_that_users_login() {
+        let changes = destination("ws://a", "ada", "");
+        assert!(!changes.is_for(&destination("ws://a", "bo", "")));
+        assert!(!changes.is_for(&destination("ws://a", "", "")));
+    }
+
+    #[test]
+    fn a_guests_changes_are_uploaded_under_any_login() {
+        assert!(destination("ws://a", "", "").is_for(&destination("ws://a", "ada", "write")));
+    }
+
+    #[test]
+    fn different_grants_are_reported_only_for_a_users_changes() {
+        let connection = destination("ws://a", "ada", "read");
+        assert!(destination("ws://a", "ada", "write").has_other_grants(&connection));
+        assert!(!destination("ws://a", "ada", "read").has_other_grants(&connection));
+        assert!(!destination("ws://a", "", "").has_other_grants(&connection));
+    }
+}

@@ -249,3 +249,211 @@ impl Identity {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LEASE: ReplicaId = ReplicaId::new(1);
+    const PRIVATE: ReplicaId = ReplicaId::new(100);
+    const OTHER: ReplicaId = ReplicaId::new(200);
+
+    fn version(entries: &[(ReplicaId, u64)]) -> VersionVector {
+        entries.iter().copied().collect()
+    }
+
+    /// Describes an intact stored document whose leased ID needs a relay's confirmation.
+    fn opening(version: &VersionVector) -> Opening<'_> {
+        Opening {
+            lease: Some(LEASE),
+            trust: Trust::Never,
+            salt: 0,
+            version,
+            is_volatile: false,
+            is_damaged: false,
+        }
+    }
+
+    /// Opens a document and prepares an edit. A new random ID is `fresh`.
+    fn edited(opening: &Opening<'_>, previous: &PreviousIds, fresh: ReplicaId) -> Identity {
+        let mut identity = Identity::open(opening, previous, &|| fresh);
+        identity.before_edit(opening.lease, opening.version, &|| fresh);
+        identity
+    }
+
+    fn first_edit(opening: &Opening<'_>) -> Identity {
+        edited(opening, &PreviousIds::default(), PRIVATE)
+    }
+
+    #[test]
+    fn a_trusted_lease_writes_without_a_relays_confirmation() {
+        let identity = first_edit(&Opening {
+            trust: Trust::Always,
+            ..opening(&version(&[]))
+        });
+        assert_eq!(identity.used(), [LEASE]);
+        assert!(!identity.is_private());
+    }
+
+    #[test]
+    fn an_untrusted_lease_is_replaced_by_a_private_id_at_the_first_edit() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = Identity::open(&opening(&stored), &PreviousIds::default(), &|| OTHER);
+        assert!(identity.before_edit(Some(LEASE), &stored, &|| PRIVATE));
+        assert!(!identity.before_edit(Some(LEASE), &stored, &|| OTHER));
+        assert_eq!(identity.used(), [LEASE, PRIVATE]);
+        assert!(identity.is_private());
+    }
+
+    #[test]
+    fn a_lease_can_be_trusted_only_in_documents_with_more_than_128_ids() {
+        for (ids, expected) in [(128, PRIVATE), (129, LEASE)] {
+            let stored = (0..ids).map(|id| (ReplicaId::new(1_000 + id), 1)).collect();
+            let identity = first_edit(&Opening {
+                trust: Trust::WithManyIds,
+                ..opening(&stored)
+            });
+            assert_eq!(identity.current(), expected);
+        }
+    }
+
+    #[test]
+    fn a_damaged_or_unstored_document_never_uses_the_lease() {
+        let stored = version(&[]);
+        let trusted = Opening {
+            trust: Trust::Always,
+            ..opening(&stored)
+        };
+        for opening in [
+            Opening {
+                is_damaged: true,
+                ..trusted
+            },
+            Opening {
+                is_volatile: true,
+                ..trusted
+            },
+            Opening {
+                lease: None,
+                ..trusted
+            },
+        ] {
+            assert_eq!(first_edit(&opening).used(), [PRIVATE]);
+        }
+    }
+
+    #[test]
+    fn an_edit_after_the_lease_was_lost_uses_a_private_id() {
+        let mut identity = Identity::trusted(LEASE);
+        assert!(identity.before_edit(None, &version(&[]), &|| PRIVATE));
+        assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn the_lease_returns_if_the_relay_has_no_further_changes_under_it() {
+        let mut identity = first_edit(&opening(&version(&[(LEASE, 5)])));
+        let verdict = identity.verify(Some(LEASE), &version(&[(LEASE, 5), (OTHER, 9)]));
+        assert_eq!(verdict, Some(Verdict::Confirmed));
+        assert_eq!(identity.used(), [LEASE, PRIVATE, LEASE]);
+    }
+
+    #[test]
+    fn the_lease_is_retired_if_the_relay_has_further_changes_under_it() {
+        let mut identity = first_edit(&opening(&version(&[(LEASE, 5)])));
+        let verdict = identity.verify(Some(LEASE), &version(&[(LEASE, 6)]));
+        assert_eq!(verdict, Some(Verdict::Retire(LEASE)));
+        assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn a_lease_that_was_replaced_while_unconfirmed_does_not_return() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = first_edit(&opening(&stored));
+        assert_eq!(identity.verify(Some(OTHER), &stored), None);
+        assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn a_sync_before_the_first_edit_avoids_a_private_id() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = Identity::open(&opening(&stored), &PreviousIds::default(), &|| PRIVATE);
+        assert_eq!(identity.verify(Some(LEASE), &stored), None);
+        assert!(!identity.before_edit(Some(LEASE), &stored, &|| PRIVATE));
+        assert_eq!(identity.used(), [LEASE]);
+    }
+
+    #[test]
+    fn a_confirmed_lease_stays_trusted_after_reopening_only_if_there_was_a_relay() {
+        let stored = version(&[(LEASE, 5)]);
+        for (has_relay, expected) in [(true, LEASE), (false, PRIVATE)] {
+            let previous = Identity::trusted(LEASE).close(&stored, has_relay);
+            assert_eq!(
+                edited(&opening(&stored), &previous, PRIVATE).current(),
+                expected
+            );
+        }
+    }
+
+    #[test]
+    fn a_reopened_document_reuses_its_private_id() {
+        let stored = version(&[(PRIVATE, 3)]);
+        let previous = first_edit(&opening(&version(&[]))).close(&stored, true);
+        assert_eq!(
+            edited(&opening(&stored), &previous, OTHER).current(),
+            PRIVATE
+        );
+    }
+
+    #[test]
+    fn a_document_reopened_without_its_last_changes_uses_none_of_its_earlier_ids() {
+        let previous = first_edit(&opening(&version(&[]))).close(&version(&[(PRIVATE, 3)]), true);
+        let stored = version(&[(PRIVATE, 2)]);
+        let trusted = Opening {
+            trust: Trust::Always,
+            ..opening(&stored)
+        };
+        assert_eq!(edited(&trusted, &previous, OTHER).used(), [OTHER]);
+    }
+
+    #[test]
+    fn an_unstored_document_resumes_its_id_only_after_downloading_all_changes_under_it() {
+        let empty = version(&[]);
+        let volatile = Opening {
+            is_volatile: true,
+            ..opening(&empty)
+        };
+        let previous = first_edit(&volatile).close(&version(&[(PRIVATE, 3)]), true);
+        // Opening and closing without an edit must not forget the ID.
+        let previous = Identity::open(&volatile, &previous, &|| OTHER).close(&empty, true);
+        for (downloaded, expected) in [(3, PRIVATE), (2, OTHER)] {
+            let mut identity = Identity::open(&volatile, &previous, &|| OTHER);
+            identity.before_edit(None, &version(&[(PRIVATE, downloaded)]), &|| OTHER);
+            assert_eq!(identity.current(), expected);
+            assert_eq!(identity.writes_before_sync, expected == OTHER);
+        }
+    }
+
+    #[test]
+    fn a_salt_changes_the_id_in_the_document_but_not_the_id_to_retire() {
+        let (empty, in_document) = (version(&[]), salted(LEASE, 6));
+        assert_ne!(in_document, LEASE);
+        let mut identity = first_edit(&Opening {
+            salt: 6,
+            ..opening(&empty)
+        });
+        assert_eq!(identity.used()[0], in_document);
+        let verdict = identity.verify(Some(LEASE), &version(&[(in_document, 1)]));
+        assert_eq!(verdict, Some(Verdict::Retire(LEASE)));
+    }
+
+    #[test]
+    fn after_a_restart_neither_the_private_nor_the_leased_id_writes_again() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = first_edit(&opening(&stored));
+        identity.restart(&|| OTHER);
+        assert_eq!(identity.verify(Some(LEASE), &stored), None);
+        assert_eq!(identity.current(), OTHER);
+        identity.use_lease(LEASE);
+        assert!(![LEASE, PRIVATE].contains(&identity.current()));
+    }
+}

@@ -127,3 +127,185 @@ pub fn revert(doc: &mut Doc, past: &Doc, now_ms: u64) -> Result<(Delta, Changes)
     let changes = doc.merge(&delta).map_err(RevertError::Merge)?;
     Ok((delta, changes))
 }
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::{Edit, ReplicaId};
+
+    use super::*;
+
+    fn new_doc(id: u64) -> Doc {
+        Doc::new(ReplicaId::new(id))
+    }
+
+    fn commit(doc: &mut Doc, write: impl FnOnce(&mut Edit<'_>) -> Result<(), EditError>) -> Delta {
+        let mut edit = doc.edit(1);
+        write(&mut edit).unwrap();
+        edit.commit()
+    }
+
+    fn insert(doc: &mut Doc, at: usize, text: &str) -> Delta {
+        commit(doc, |edit| edit.text("body").insert(at, text))
+    }
+
+    fn erase(doc: &mut Doc) -> Delta {
+        commit(doc, |edit| edit.text("body").erase(0..1))
+    }
+
+    fn encoded(delta: &Delta) -> Arc<[u8]> {
+        delta.encode().into()
+    }
+
+    /// Returns the text at each recorded version.
+    fn bodies(journal: &Journal) -> Vec<String> {
+        let states = journal.versions().map(|it| journal.at(&it).unwrap());
+        states.map(|doc| doc.text("body").to_string()).collect()
+    }
+
+    #[test]
+    fn a_new_journal_starts_at_the_current_content() {
+        let mut doc = new_doc(1);
+        insert(&mut doc, 0, "a");
+        let (journal, error) = resume(None, &doc).unwrap();
+        assert_eq!(bodies(&journal), ["a"]);
+        assert_eq!(error, None);
+    }
+
+    #[test]
+    fn changes_that_the_stored_journal_missed_become_one_version() {
+        let mut doc = new_doc(1);
+        let stored = Journal::new(&doc).to_bytes();
+        insert(&mut doc, 0, "a");
+        insert(&mut doc, 1, "b");
+        assert_eq!(bodies(&resume(Some(&stored), &doc).unwrap().0), ["", "ab"]);
+    }
+
+    #[test]
+    fn resuming_a_damaged_journal_returns_the_error_and_a_new_journal() {
+        let mut doc = new_doc(1);
+        let mut stored = Journal::new(&doc).to_bytes();
+        stored.push(0);
+        insert(&mut doc, 0, "a");
+        let (journal, error) = resume(Some(&stored), &doc).unwrap();
+        assert_eq!(bodies(&journal), ["a"]);
+        assert_eq!(error, Some(JournalError::Damaged));
+    }
+
+    #[test]
+    fn a_journal_in_a_newer_format_is_not_replaced() {
+        let doc = new_doc(1);
+        let mut stored = Journal::new(&doc).to_bytes();
+        stored[4] += 1;
+        assert!(matches!(
+            resume(Some(&stored), &doc),
+            Err(JournalError::FormatTooNew { .. })
+        ));
+    }
+
+    #[test]
+    fn recording_asks_for_storage_after_a_new_erasure_but_not_after_an_edit() {
+        let mut doc = new_doc(1);
+        let mut journal = Journal::new(&doc);
+        assert!(!record(&mut journal, &insert(&mut doc, 0, "ab"), &doc));
+        let erasure = erase(&mut doc);
+        assert!(record(&mut journal, &erasure, &doc));
+        assert!(!record(&mut journal, &erasure, &doc));
+        assert_eq!(bodies(&journal), ["", "b", "b"]);
+    }
+
+    #[test]
+    fn recording_after_a_missed_delta_catches_up_and_asks_for_storage() {
+        let mut doc = new_doc(1);
+        let mut journal = Journal::new(&doc);
+        insert(&mut doc, 0, "a");
+        assert!(record(&mut journal, &insert(&mut doc, 1, "b"), &doc));
+        assert_eq!(bodies(&journal), ["", "ab"]);
+    }
+
+    #[test]
+    fn loading_skips_recorded_deltas_and_joins_those_after_a_gap() {
+        let mut doc = new_doc(1);
+        let mut journal = Journal::new(&doc);
+        let deltas = ["a", "b", "c", "d", "e"].map(|text| insert(&mut doc, 0, text));
+        journal.record(&deltas[0]).unwrap();
+        let backlog = [0, 1, 3, 4].map(|index| encoded(&deltas[index]));
+        let loaded = load(&journal.to_bytes(), &backlog, &doc).unwrap();
+        assert_eq!(bodies(&loaded), ["", "a", "ba", "edcba"]);
+    }
+
+    #[test]
+    fn loading_a_delta_that_needs_collected_tombstones_takes_them_from_the_document() {
+        let (mut doc, mut remote) = (new_doc(1), new_doc(2));
+        remote.merge(&insert(&mut doc, 0, "abc")).unwrap();
+        commit(&mut doc, |edit| edit.text("body").delete(1..3));
+        let mut collected = doc.clone();
+        assert_eq!(collected.collect_garbage(0, 0, &[]), 2);
+        let stored = Journal::new(&collected).to_bytes();
+        let delta = insert(&mut remote, 3, "d");
+        doc.merge(&delta).unwrap();
+        assert_eq!(
+            bodies(&load(&stored, &[encoded(&delta)], &doc).unwrap()),
+            ["a", "ad"]
+        );
+    }
+
+    #[test]
+    fn a_backlog_is_due_until_its_erasure_is_stored() {
+        let (mut doc, mut backlog) = (new_doc(1), Backlog::default());
+        backlog.push(encoded(&insert(&mut doc, 0, "a")));
+        assert!(!backlog.is_due());
+        backlog.push(encoded(&erase(&mut doc)));
+        for is_due in [true, false] {
+            backlog.set_stored(1, &Journal::new(&doc));
+            assert_eq!(backlog.is_due(), is_due);
+        }
+    }
+
+    #[test]
+    fn a_backlog_is_due_at_1024_deltas_or_a_quarter_of_a_longer_journal() {
+        for (versions, limit) in [(1, 1_024), (4_400, 1_100)] {
+            let (mut doc, mut backlog) = (new_doc(1), Backlog::default());
+            let mut journal = Journal::new(&doc);
+            for at in 0..versions - 1 {
+                journal.record(&insert(&mut doc, at, "x")).unwrap();
+            }
+            backlog.set_stored(0, &journal);
+            while !backlog.is_due() {
+                backlog.push(encoded(&insert(&mut doc, 0, "x")));
+            }
+            assert_eq!(backlog.deltas().len(), limit);
+        }
+    }
+
+    #[test]
+    fn a_revert_is_one_delta_with_change_events() {
+        let mut doc = new_doc(1);
+        insert(&mut doc, 0, "old");
+        let past = doc.clone();
+        commit(&mut doc, |edit| edit.text("body").replace(0..3, "new"));
+        let mut remote = doc.clone();
+        let (delta, changes) = revert(&mut doc, &past, 2).unwrap();
+        assert_eq!(doc.text("body").to_string(), "old");
+        assert!(!changes.is_empty() && !doc.has_uncommitted());
+        remote.merge(&delta).unwrap();
+        assert_eq!(remote.canonical(), doc.canonical());
+    }
+
+    #[test]
+    fn a_revert_that_exceeds_a_limit_leaves_the_document_unchanged() {
+        let (mut doc, mut past) = (new_doc(1), new_doc(9));
+        insert(&mut doc, 0, "kept");
+        // One replica cannot subtract what three replicas have added.
+        for id in 2..5 {
+            let delta = commit(&mut new_doc(id), |edit| edit.counter("count").add(1 << 52));
+            doc.merge(&delta).unwrap();
+        }
+        commit(&mut past, |edit| edit.counter("count").add(1));
+        let before = doc.canonical();
+        assert!(matches!(
+            revert(&mut doc, &past, 2),
+            Err(RevertError::Edit(_))
+        ));
+        assert_eq!(doc.canonical(), before);
+    }
+}

@@ -167,3 +167,180 @@ impl UndoManagers {
         self.recorders.iter().flatten()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::{Kind, ReplicaId};
+
+    use super::*;
+
+    fn text(name: &str) -> Path {
+        Path::root(name, Kind::Text)
+    }
+
+    fn scoped(scopes: &[Path]) -> UndoOptions {
+        UndoOptions {
+            scopes: scopes.to_vec(),
+            ..UndoOptions::default()
+        }
+    }
+
+    /// A document, and one manager that covers its root text `body` and groups edits for 500 ms.
+    struct Editor {
+        doc: Doc,
+        managers: UndoManagers,
+    }
+
+    impl Editor {
+        fn new() -> Self {
+            let mut managers = UndoManagers::default();
+            assert_eq!(managers.open(scoped(&[text("body")])), Some(0));
+            Self {
+                doc: Doc::new(ReplicaId::new(1)),
+                managers,
+            }
+        }
+
+        fn edit(&mut self, now_ms: u64) -> driftwood_crdt::Edit<'_> {
+            match self.managers.manager_for(&text("body"), now_ms) {
+                Some(manager) => self.doc.edit_recorded(now_ms, manager),
+                None => self.doc.edit(now_ms),
+            }
+        }
+
+        fn type_at(&mut self, times_ms: &[u64]) {
+            for &now_ms in times_ms {
+                self.edit(now_ms).text("body").insert(0, "x").unwrap();
+            }
+        }
+
+        /// Undoes every step, and returns the length of the text after each.
+        fn undo_all(&mut self) -> Vec<usize> {
+            let (manager, mut lengths) = (self.managers.get(0).unwrap(), Vec::new());
+            while manager.undo(&mut self.doc, 0).is_some() {
+                lengths.push(self.doc.text("body").len());
+            }
+            lengths
+        }
+    }
+
+    #[test]
+    fn equal_nested_and_whole_document_scopes_overlap() {
+        let map = Path::root("notes", Kind::Map);
+        let (inner, outer) = (vec![map.key("a", Kind::Text)], vec![map]);
+        for first in [&inner, &outer, &Vec::new()] {
+            for second in [&inner, &outer, &Vec::new()] {
+                let mut managers = UndoManagers::default();
+                assert!(managers.open(scoped(first)).is_some());
+                assert_eq!(managers.open(scoped(second)), None);
+            }
+        }
+    }
+
+    #[test]
+    fn closing_a_manager_frees_its_scopes_but_not_its_number() {
+        let mut managers = Editor::new().managers;
+        managers.close(0);
+        assert_eq!(managers.open(scoped(&[text("body")])), Some(1));
+        assert!(managers.get(0).is_none() && managers.begin_edit(0, 0).is_none());
+    }
+
+    #[test]
+    fn an_edit_is_recorded_only_by_the_manager_that_covers_its_path() {
+        let mut editor = Editor::new();
+        let title = editor.managers.open(scoped(&[text("title")])).unwrap();
+        editor.type_at(&[0]);
+        assert!(editor.managers.get(0).unwrap().can_undo());
+        assert!(!editor.managers.get(title).unwrap().can_undo());
+        assert!(editor.managers.manager_for(&text("other"), 0).is_none());
+    }
+
+    #[test]
+    fn a_pause_of_the_grouping_time_starts_a_new_step() {
+        let mut editor = Editor::new();
+        editor.type_at(&[0, 499, 998, 1_498]);
+        assert_eq!(editor.undo_all(), [3, 0]);
+    }
+
+    #[test]
+    fn a_manager_chosen_by_number_groups_by_time_and_ignores_writes_outside_its_scopes() {
+        let mut editor = Editor::new();
+        for now_ms in [0, 499, 999] {
+            let manager = editor.managers.begin_edit(0, now_ms).unwrap();
+            let mut edit = editor.doc.edit_recorded(now_ms, manager);
+            edit.text("body").insert(0, "x").unwrap();
+            edit.text("title").insert(0, "x").unwrap();
+        }
+        assert_eq!(editor.undo_all(), [2, 0]);
+        assert_eq!(editor.doc.text("title").len(), 3);
+    }
+
+    #[test]
+    fn each_transaction_is_one_step_however_long_it_takes() {
+        let mut editor = Editor::new();
+        for times_ms in [[0, 5_000], [10_000, 15_000]] {
+            editor.managers.set_transaction(true);
+            editor.type_at(&times_ms);
+            editor.managers.set_transaction(false);
+        }
+        assert_eq!(editor.undo_all(), [2, 0]);
+    }
+
+    #[test]
+    fn extending_a_step_adds_only_the_next_edit_to_it() {
+        let mut editor = Editor::new();
+        editor.type_at(&[0]);
+        editor.managers.extend_step(0);
+        editor.type_at(&[5_000, 10_000]);
+        assert_eq!(editor.undo_all(), [2, 0]);
+    }
+
+    #[test]
+    fn edits_are_not_recorded_while_recording_is_paused() {
+        let mut editor = Editor::new();
+        assert!(editor.managers.set_paused(true) && !editor.managers.set_paused(true));
+        assert!(editor.managers.begin_edit(0, 0).is_none());
+        editor.type_at(&[0]);
+        assert!(editor.managers.set_paused(false));
+        editor.type_at(&[1]);
+        assert_eq!(editor.undo_all(), [1]);
+    }
+
+    #[test]
+    fn deleted_text_is_protected_from_collection_until_the_stacks_are_cleared() {
+        let mut editor = Editor::new();
+        editor.type_at(&[0]);
+        editor.edit(1_000).text("body").delete(0..1).unwrap();
+        editor.doc.commit_without_delta();
+        assert_eq!(
+            editor
+                .doc
+                .collect_garbage(0, 0, &editor.managers.gc_roots()),
+            0
+        );
+        editor.managers.clear();
+        assert_eq!(
+            editor
+                .doc
+                .collect_garbage(0, 0, &editor.managers.gc_roots()),
+            1
+        );
+    }
+
+    #[test]
+    fn erased_content_is_dropped_from_the_stacks() {
+        let mut editor = Editor::new();
+        let mut edit = editor.doc.edit(0);
+        edit.text("body").insert(0, "secret").unwrap();
+        let mut remote = Doc::new(ReplicaId::new(2));
+        remote.merge(&edit.commit()).unwrap();
+        editor.edit(1).text("body").delete(0..6).unwrap();
+        let mut edit = remote.edit(2);
+        edit.text("body").erase(0..6).unwrap();
+        editor.doc.merge(&edit.commit()).unwrap();
+
+        assert!(!editor.managers.gc_roots().is_empty());
+        editor.managers.forget_erased(&editor.doc);
+        assert!(editor.managers.gc_roots().is_empty());
+    }
+}
