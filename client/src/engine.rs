@@ -1,4 +1,4 @@
-//! Connects the client core to a data folder and a relay. It runs on the worker thread, in turns.
+//! Connects the client core to a data folder and a relay. It runs on the worker thread, one batch of work (a *turn*) at a time.
 //!
 //! A turn merges the writes of other processes, flushes all new deltas with one fsync, executes the core's
 //! commands and publishes the results. The data folder is unlocked between turns.
@@ -53,7 +53,8 @@ pub(crate) struct Engine {
     journals: Journals,
     uplink: Uplink,
     pub(crate) workspaces: Workspaces,
-    /// The replica ID of all documents. The pool detects a copied folder, so no relay has to confirm it.
+    /// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool
+    /// of IDs detects a copied folder.
     identity: Identity,
     /// `None` if the replica ID does not come from the folder's pool.
     lease: Option<Lease>,
@@ -115,7 +116,8 @@ impl Engine {
         self.with_copy(name, |core, copy| core.follow(name, level, copy));
     }
 
-    /// Passes the stored copy of a document to the core. One that cannot be read counts as empty, and fails.
+    /// Calls `method` with the core and a description of a stored document. If the document cannot be read, it is described as
+    /// empty and the error is reported.
     fn with_copy(
         &mut self,
         name: &DocumentName,
@@ -134,7 +136,7 @@ impl Engine {
         self.documents.all.entry(name.clone()).or_default()
     }
 
-    /// Registers a handle. The caller must release it, even after an error.
+    /// Loads a document for a new handle. The caller must call [`Self::release`] later, even after an error.
     pub(crate) fn acquire(&mut self, name: &DocumentName) -> Result<SharedReplica> {
         self.documents.touch(name);
         self.client
@@ -219,7 +221,8 @@ impl Engine {
         failure.cloned().map_or(Ok(()), Err)
     }
 
-    /// Runs one turn. Returns whether it locked the data folder.
+    /// Runs one batch of work: merges other processes' writes, flushes, executes the core's commands and notifies the app.
+    /// Returns whether it locked the data folder.
     fn turn(&mut self) -> bool {
         if self.refresh_failure.is_none() {
             self.refresh_failure = self.refresh().err();
@@ -254,7 +257,8 @@ impl Engine {
         self.client.host_mut().disk.close()
     }
 
-    /// Does the periodic work. The following turn reports any failure.
+    /// Does the periodic work: stores acknowledgements and workspace listings, and frees unused documents. The next call of
+    /// `turn` reports any failure.
     fn tick(&mut self) {
         self.refresh_failure = None;
         let _ = self.client.host_mut().write_back();
@@ -336,7 +340,7 @@ impl Engine {
         self.report_fault(name, error);
     }
 
-    /// Reports why a document cannot sync, unless the app knows already.
+    /// Reports why a document cannot sync, unless the last reported error had the same code.
     fn report_fault(&mut self, name: DocumentName, error: Error) {
         let previous = self
             .documents
@@ -352,7 +356,8 @@ impl Engine {
         }
     }
 
-    /// Replaces the replica ID in all documents at once, because a relay disconnects for each use of a foreign ID.
+    /// Replaces the replica ID in all documents at once. Otherwise each document that still used an ID which the relay has bound
+    /// to another user would cause a disconnect.
     fn change_replica_id(&mut self, forked: Option<DocumentName>) {
         let retired = self.lease.take().map_or(Ok(()), Lease::retire);
         match retired.and_then(|()| self.client.host_mut().disk.open()?.lease()) {

@@ -30,7 +30,7 @@ pub struct Change {
     pub document: DocumentName,
     /// The source of the change.
     pub origin: Origin,
-    /// The replicas that wrote it.
+    /// The replicas that wrote the change.
     pub authors: Vec<ReplicaId>,
     /// The affected containers, with their patches.
     pub changes: Changes,

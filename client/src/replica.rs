@@ -16,9 +16,9 @@ pub(crate) struct SharedReplica(Arc<Mutex<Replica>>);
 
 pub(crate) struct Replica {
     pub(crate) doc: Doc,
-    /// Local commits that the engine has not collected yet.
+    /// Encoded local deltas that the engine's thread has not taken for storing and sending yet.
     pub(crate) outbox: Vec<Arc<[u8]>>,
-    /// Unreported changes, in the order in which they were applied.
+    /// Change events that subscribers have not received yet, in the order in which the changes were applied.
     pub(crate) changes: Vec<Change>,
     pub(crate) subscribers: Subscribers<Change>,
     pub(crate) status: DocumentStatus,

@@ -21,7 +21,7 @@ pub enum Connection {
     Online(Transport),
     /// The connection failed or was lost.
     Offline {
-        /// A message for the user.
+        /// Why the connection failed, as a message for the user.
         reason: String,
         /// The delay before the next attempt, if there is one.
         retry_in: Option<Duration>,
@@ -36,7 +36,7 @@ pub enum Connection {
 pub struct DocumentStatus {
     /// The highest level confirmed for all changes since the repo was opened. `None` until they are on disk.
     pub saved: Option<Level>,
-    /// Whether the download from the connected relay has caught up, or a workspace has taken it over.
+    /// Whether the document has all changes of the connected relay, or an open workspace is keeping it up to date.
     pub synced: bool,
     /// The total number of changes. Zero means that the document does not exist yet.
     pub changes: u64,
@@ -91,6 +91,6 @@ pub struct WorkspaceStatus {
     pub unsent: usize,
     /// Whether [`Workspace::synced`](crate::Workspace::synced) would succeed at once.
     pub synced: bool,
-    /// The error that it would return.
+    /// The error that [`Workspace::synced`](crate::Workspace::synced) would return, if any.
     pub error: Option<Error>,
 }

@@ -126,41 +126,45 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_new_folder_is_private() {
+    fn a_new_data_folder_is_accessible_only_to_its_owner() {
         use std::os::unix::fs::PermissionsExt as _;
-        let folder = tempfile::tempdir().expect("temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
         let data = folder.path().join("share/notes");
-        let storage = Storage::open(&data).expect("a folder");
-        drop(storage.transaction().expect("free"));
+        let storage = Storage::open(&data).expect("the data folder opens");
+        drop(storage.transaction().expect("the lock is free"));
         for part in ["", "store", "replicas"] {
-            let meta = fs::metadata(data.join(part)).expect("it is there");
+            let meta = fs::metadata(data.join(part)).expect("the folder exists");
             assert_eq!(meta.permissions().mode() & 0o777, 0o700, "{part}");
         }
     }
 
     #[test]
-    fn an_edit_stored_after_its_container_was_erased_loads() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let storage = Storage::open(folder.path()).expect("a folder");
-        let name = DocumentName::new("trip").expect("a name");
+    fn a_document_loads_if_an_edit_was_stored_after_its_container_was_erased() {
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
+        let storage = Storage::open(folder.path()).expect("the data folder opens");
+        let name = DocumentName::new("trip").expect("the name is valid");
         let [mut here, mut there] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
         let write = |doc: &mut Doc, at, text| {
             let mut edit = doc.edit(1);
             let mut map = edit.map("notes");
-            map.text("n").insert(at, text).expect("inside");
+            map.text("n")
+                .insert(at, text)
+                .expect("the offset is within the text");
             edit.commit()
         };
         let made = write(&mut there, 0, "Hello");
-        here.merge(&made).expect("follows");
+        here.merge(&made).expect("the delta merges");
         let mut edit = there.edit(2);
-        edit.map("notes").erase("n").expect("it is there");
+        edit.map("notes").erase("n").expect("the key exists");
         let erased = edit.commit();
         let edited = write(&mut here, 5, "!");
-        let mut store = storage.transaction().expect("free");
+        let mut store = storage.transaction().expect("the lock is free");
         for delta in [made, erased, edited] {
-            store.append(&name, &delta).expect("room");
+            store
+                .append(&name, &delta)
+                .expect("the delta can be appended");
         }
-        let doc = store.read(&name).expect("readable");
+        let doc = store.read(&name).expect("the stored data can be read");
         assert_eq!(doc.map("notes").text_at("n").to_string(), "!");
     }
 }

@@ -52,7 +52,7 @@ impl Document {
             worker: Arc::clone(worker),
         });
         let replica = worker.call(move |engine| engine.acquire(&name)).await?;
-        // The turn's end publishes the initial status.
+        // Wait for the end of the engine's current batch of work, which publishes the document's initial status.
         worker.wait_until(|_| Ok(true)).await?;
         Ok(Self {
             registration,

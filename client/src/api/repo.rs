@@ -41,7 +41,8 @@ impl Repo {
     /// If the folder cannot be read or written.
     pub fn open_with(folder: impl AsRef<Path>, options: Options) -> Result<Self> {
         let storage = Storage::open(folder)?;
-        // A full disk or one damaged document must not prevent reading. Both are reported when they affect the app.
+        // Ignore a failed collection: a full disk or one damaged document must not prevent reading. Either is reported when it
+        // affects the app.
         let _ = storage.collect_garbage();
         Self::with_storage(storage, options)
     }

@@ -101,7 +101,8 @@ impl Workspace {
     pub async fn discard(&self, name: impl AsRef<str>) -> Result<()> {
         let document = self.open_for(name, Action::Delete).await?;
         document.commit_with(|doc| {
-            // Clearing a copy makes a failure harmless, and merging the result reports the changes.
+            // Clear a copy, so that a failure leaves the document unchanged. Merging the resulting delta yields the change
+            // events.
             let (mut copy, now_ms) = (doc.clone(), now().as_millis());
             deletion::clear(&mut copy, now_ms)?;
             let delta = copy.edit(now_ms).commit();
@@ -123,7 +124,7 @@ impl Workspace {
         .await
     }
 
-    /// Opens a document, and waits until an action can be applied to it.
+    /// Opens a document, and waits until enough of it is downloaded to delete or restore it.
     async fn open_for(&self, name: impl AsRef<str>, action: Action) -> Result<Document> {
         let document = self.open(name).await?;
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());

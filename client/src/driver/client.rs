@@ -16,7 +16,7 @@ use tokio::time::{sleep_until, timeout, Instant};
 
 use super::{DialError, Host, LinkState, Notice, Refusal};
 
-/// How long [`Client::close`] takes at most.
+/// The longest time that [`Client::close`] waits for connections to end.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
 
 /// The delay before a failed append or flush is retried.
@@ -28,7 +28,7 @@ const DONE: Close = Close {
     reason: "DONE",
 };
 
-/// A node with its links, driven by the task that owns it.
+/// A protocol state machine with its relay connections. It makes progress only while its owner calls [`step`](Self::step).
 pub struct Client<H> {
     core: Core,
     host: H,
@@ -41,7 +41,7 @@ pub struct Client<H> {
     trust: Option<Trust>,
     pub(crate) tokens: Option<TokenSource>,
     quic_pause: Duration,
-    /// Appended, and not flushed yet.
+    /// Each document's changes that were appended to the host's log, but not flushed yet.
     unflushed: BTreeMap<DocumentName, VersionVector>,
     /// Deltas that wait for a failed append to be retried, in order.
     unstored: VecDeque<Unstored>,
@@ -189,7 +189,7 @@ impl<H: Host> Client<H> {
         tokio::select! {
             Some(event) = self.events.recv() => {
                 self.happened(event);
-                // Queued events share the next fsync.
+                // Handle all queued events now, so that their deltas share one fsync.
                 self.catch_up();
             }
             Some((url, state)) = self.states.recv() => {
@@ -228,7 +228,7 @@ impl<H: Host> Client<H> {
         let mut events = self.events;
         let ended = async {
             for dial in std::mem::take(&mut self.dials).into_values() {
-                // Connections report to the end, and must not wait for room to do so.
+                // Keep reading events while the connection closes, or it could block on the full event channel.
                 let mut task = dial.task;
                 loop {
                     tokio::select! {
@@ -376,7 +376,8 @@ impl<H: Host> Client<H> {
                 since,
                 anchors,
             } => {
-                // A host loads only durable changes, so the answer need not wait for any version.
+                // Flush first, because a host loads only durable changes. The loaded deltas can then be sent without waiting for
+                // storage.
                 self.flush_host();
                 let deltas = if self.unflushed.is_empty() {
                     self.host.load(&document, &since, &anchors)

@@ -20,11 +20,12 @@ use crate::storage::{Revision, Storage, Transaction};
 /// A longer run of local commits is stored as one delta.
 const SINGLE_RECORDS_MAX: usize = 64;
 
-/// Opens at most one transaction per turn of the engine, and detects writes by other processes.
+/// The engine's access to the data folder. One transaction serves a whole batch of work, and writes by other processes are
+/// detected.
 pub(super) struct Disk {
     pub(super) storage: Storage,
     transaction: Option<Result<Transaction>>,
-    /// The revision that the cache reflects.
+    /// The data folder's revision when the cache last merged other processes' writes.
     pub(super) seen: Option<Revision>,
 }
 
@@ -36,7 +37,7 @@ impl Disk {
         transaction.as_mut().map_err(|error| error.clone())
     }
 
-    /// Releases the lock. Returns whether it was taken.
+    /// Releases the data folder's lock. Returns whether it was held.
     pub(super) fn close(&mut self) -> bool {
         self.transaction.take().is_some()
     }
@@ -64,19 +65,20 @@ impl Disk {
 
 #[derive(Default)]
 pub(super) struct Entry {
-    /// Loaded while the document has a handle or unflushed changes.
+    /// The document's content. It is loaded only while the document has a handle or unflushed changes.
     pub(super) replica: Option<SharedReplica>,
     /// The durable version.
     pub(super) stored: VersionVector,
-    /// The durable version plus `pending`.
+    /// The version that will be durable once the `pending` deltas are written.
     pub(super) version: VersionVector,
     pending: Vec<(Arc<[u8]>, VersionVector)>,
-    /// Remote deltas are stored unchanged, because they may carry tombstones that a combined delta would omit.
+    /// Whether `pending` has a remote delta. Those are stored unchanged, because they may carry tombstones that a combined delta
+    /// would omit.
     has_remote: bool,
-    /// Whether collected tombstones were requested, and the answer is not stored yet.
+    /// Whether garbage-collected tombstones were requested from the relay, and its answer is not stored yet.
     restores_tombstones: bool,
     pub(super) acknowledged: Acks,
-    /// Whether a purge has invalidated the stored acknowledgements.
+    /// Whether the relay has permanently deleted the document, which invalidates the stored acknowledgements.
     purged: bool,
     pub(super) received: u64,
     pub(super) sent: u64,
@@ -108,7 +110,8 @@ impl Entry {
             return Ok(());
         };
         let mut stored = transaction.version(name)?;
-        // If another process removed the document, the new changes need the old ones again.
+        // If another process has removed the stored document, the earlier changes must be stored again, because the new ones
+        // depend on them.
         let was_removed = !stored.includes(&self.stored);
         if was_removed || (!self.has_remote && self.pending.len() > SINGLE_RECORDS_MAX) {
             let delta = replica.lock().doc.delta_since(&stored);
@@ -150,7 +153,7 @@ pub(super) struct Cache {
     /// A relay URL to record with the next write.
     pub(super) reached: Option<String>,
     pub(super) reports: Vec<Report>,
-    /// Set from a failed write until the next successful one.
+    /// The error of the last failed write, until a write succeeds.
     pub(super) failure: Option<Error>,
 }
 
@@ -183,7 +186,10 @@ impl Cache {
             };
             self.entries.insert(name.clone(), entry);
         }
-        Ok(self.entries.get_mut(name).expect("inserted above"))
+        Ok(self
+            .entries
+            .get_mut(name)
+            .expect("the entry was inserted above"))
     }
 
     /// Returns a document's content, which is loaded on first use.
@@ -307,7 +313,8 @@ impl Cache {
         if records.len() <= 1 && anchors.is_empty() {
             return Ok(records);
         }
-        // Sent one by one, an insertion above the relay's size limit would block the deletion that follows it.
+        // Combine the deltas into one. If they were sent separately, an insertion above the relay's size limit would block a
+        // later deletion of that content.
         Ok(encode(&transaction.read(name)?))
     }
 

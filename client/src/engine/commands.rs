@@ -15,7 +15,8 @@ impl Engine {
         match report {
             Report::Failed(name, error) => self.fail(name, error),
             Report::Link(url, state) => self.uplink.on_link(self.client.host_mut(), url, state),
-            // A repo follows its stored documents instead of keeping an outbox.
+            // The core asks for the stored list of documents with unsent changes. A repo keeps no such list, because it syncs all
+            // its stored documents.
             Report::Command(Command::ReadOutbox) => {
                 self.client.update(|core| core.outbox_read(Vec::new()));
             }
@@ -31,7 +32,7 @@ impl Engine {
                 self.documents.unloading.push(document);
             }
             Report::Command(Command::Notify(notice)) => self.on_notice(notice),
-            // The driver executes the other commands, and its dialer renews tokens.
+            // `driver::Client` executes the other commands, and its connection task renews tokens.
             Report::Command(_) => {}
         }
     }
@@ -97,7 +98,7 @@ impl Engine {
                     });
                 }
             }
-            // The problem that caused a failed transfer has been reported.
+            // A failed transfer needs no event, because its cause was reported as a `Notice::Problem`.
             Notice::UploadFailed(..) | Notice::DownloadFailed(..) | Notice::Event(_) => {}
         }
     }

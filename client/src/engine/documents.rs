@@ -1,4 +1,4 @@
-//! What the app sees of each document that is open or syncs in the background.
+//! Publishes the status, presence and changes of each document that is open or syncs in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -20,7 +20,7 @@ pub(crate) struct Tracked {
     /// The limits that the app was warned about.
     pub(super) warned: BTreeSet<ErrorCode>,
     pub(crate) peers: BTreeMap<PeerId, Arc<[u8]>>,
-    /// Changes that wait for the next flush.
+    /// Change events that subscribers receive once the changes are durable.
     pub(super) unreported: Vec<Change>,
 }
 
@@ -34,7 +34,7 @@ impl Tracked {
         match new.fault {
             None => status.error = None,
             Some(Fault::Protocol(error)) => status.error = Some(Error::Protocol(error)),
-            // `Engine::fail` has recorded the cause.
+            // `Engine::fail` has already put the storage error into the status.
             Some(Fault::Storage) => {}
         }
         if let Some(entry) = entry {
@@ -85,7 +85,8 @@ impl Documents {
         self.all.entry(name.clone()).or_default()
     }
 
-    /// Publishes the status and the durable changes of the touched documents, and frees the content of those without a handle.
+    /// Publishes the status and the durable changes of the documents that were passed to `touch`. Frees the content of those that
+    /// have no handle.
     pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
         for name in take(&mut self.touched) {
             let (Some(tracked), Some(status)) =

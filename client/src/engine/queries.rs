@@ -67,7 +67,8 @@ impl Engine {
         }
     }
 
-    /// Returns whether all documents under a prefix have settled, and then the first error among them.
+    /// Returns whether all documents under a prefix are synced. If one has failed, its error is returned once the others have
+    /// finished.
     pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
         self.check_storage()?;
         self.uplink.check()?;

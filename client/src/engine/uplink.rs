@@ -13,9 +13,10 @@ pub(super) struct Uplink {
     pub(super) state: Connection,
     /// Whether a callback supplies a new token for each attempt.
     has_token_callback: bool,
-    /// Whether the next refusal may concern a replaced token. A relay also ends the connection if the user changes.
+    /// Whether to ignore the next refused login, which may still concern the token that was just replaced. A relay also ends the
+    /// connection if the new token is for another user.
     tolerates_refusal: bool,
-    /// The last state that the dialer reported, which `state` hides during a refusal.
+    /// The last state that the connection task reported. While the login is refused, `state` shows the refusal instead.
     link: Connection,
 }
 
@@ -96,7 +97,7 @@ impl Uplink {
         self.state = Connection::Refused(error);
     }
 
-    /// Fails if waiting for the relay is pointless.
+    /// Returns an error if no relay is configured or the login was refused, because waiting for the relay would never end.
     pub(super) fn check(&self) -> Result<()> {
         match self.state {
             Connection::Local => Err(Error::NoRelay),

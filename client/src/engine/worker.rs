@@ -14,10 +14,10 @@ use crate::error::{Error, Result};
 
 /// How often to check for writes by other processes, and to store acknowledgements.
 const TICK_PERIOD: Duration = Duration::from_millis(200);
-/// A busy engine pauses this long once per tick, so that processes which poll for the folder's lock can get it.
+/// A busy engine pauses this long once per `TICK_PERIOD`, so that other processes can get the data folder's lock.
 const FAIRNESS_PAUSE: Duration = Duration::from_millis(10);
 
-/// A condition that is checked after every turn. It returns `true` when it is finished.
+/// A condition that is checked after each batch of the engine's work. It returns `true` once it no longer needs checking.
 type Waiter = Box<dyn FnMut(&Engine) -> bool + Send>;
 
 enum Command {
@@ -67,7 +67,7 @@ impl Worker {
         result.await.map_err(|_| Error::Closed)?
     }
 
-    /// Runs a query after each turn until it returns a value or fails.
+    /// Runs a query after each batch of the engine's work, until it returns a value or fails.
     pub(crate) async fn poll<T: Send + 'static>(
         &self,
         query: impl Fn(&Engine) -> Result<Option<T>> + Send + 'static,

@@ -27,7 +27,7 @@ pub(crate) struct Workspaces {
 }
 
 impl Workspaces {
-    /// Registers a handle. The caller must release it, even after an error.
+    /// Opens a workspace for a new handle. The caller must call [`Self::release`] later, even after an error.
     pub(super) fn acquire(
         &mut self,
         client: &mut Client<Cache>,
@@ -62,7 +62,8 @@ impl Workspaces {
         for (name, entry) in &mut entries {
             entry.set_stored(stored.get(name).unwrap_or(&VersionVector::new()));
         }
-        // The next refresh tracks the stored documents, which uploads their unsent changes.
+        // Force the next refresh to reread the folder. It then starts syncing the workspace's stored documents, which uploads
+        // their unsent changes.
         disk.seen = None;
         client.update(|core| {
             core.open_workspace(prefix, keep, true, entries.into_values().collect());
@@ -127,7 +128,8 @@ impl Workspaces {
     }
 }
 
-/// Stores the fetched documents with one fsync, and returns them. A document that fails here gets an ordinary exchange.
+/// Stores the documents that were downloaded in bulk with one fsync, and returns them. A document that fails here is opened and
+/// synced individually instead.
 pub(super) fn store_fetched(client: &mut Client<Cache>) -> Vec<FetchedDocument> {
     let mut merged = Vec::new();
     while let Some(document) = client.update(|core| core.take_fetched("")) {

@@ -19,11 +19,11 @@ use fs4::fs_std::FileExt;
 use super::{replica_pool, Storage, Transaction};
 use crate::error::{Error, Result};
 
-/// No further scan starts after this time. The next collection continues.
+/// The time budget of one collection. After it, no further document is scanned until the next collection.
 const TIME_BUDGET: Duration = Duration::from_millis(250);
 const AGES_FOLDER: &str = "tombstones";
 
-/// The shared lock that each running process holds. A read-only folder has none.
+/// The shared lock that each process holds while it uses the data folder. A read-only folder has none.
 #[derive(Clone, Debug)]
 pub(super) struct RunningLock(Option<Arc<File>>);
 
@@ -78,8 +78,8 @@ impl Storage {
             return Ok(());
         }
         let store = self.transaction()?;
-        // Checked again under the store's lock, which a new process needs before it can load a document.
-        // Commands of version 0.1.0 are recognised by their leases.
+        // Check again under the data folder's lock, which a new process needs before it can load a document. Version 0.1.0 of the
+        // CLI takes no shared lock, so it is detected by its leased replica ID.
         if !self.running.release_and_check_alone()
             || replica_pool::is_any_leased(&self.replicas())
                 .map_err(Error::io("read", &self.replicas()))?
@@ -91,7 +91,8 @@ impl Storage {
             if document.damaged || document.bytes < gc::STORED_BYTES_MIN as u64 {
                 continue;
             }
-            // Collection discards the individual deltas, so unsent changes would need a full upload.
+            // Skip documents with unsent changes. Collection discards the individual deltas, so those changes would need a full
+            // upload.
             let acknowledged = store.acknowledged(&document.name);
             let peers = store
                 .last_relay()
@@ -106,7 +107,7 @@ impl Storage {
         Ok(())
     }
 
-    /// The file holds the time of the last scan, then `Doc::tombstone_ages`.
+    /// Returns the path of the file with the time of a document's last tombstone scan, followed by its `Doc::tombstone_ages`.
     pub(super) fn ages_path(&self, name: &DocumentName) -> PathBuf {
         self.folder
             .join(AGES_FOLDER)
@@ -142,8 +143,8 @@ impl Transaction {
             .map_err(Error::io("write", &path))
     }
 
-    /// Makes sure that the log has every tombstone of a full `state`. The delta that restored them is not appended if
-    /// another process stored the same changes first.
+    /// Makes sure that the log has every tombstone of the whole document `state`. This is needed because the delta that restored
+    /// collected tombstones is not appended if another process has stored the same changes first.
     pub(crate) fn restore_tombstones(&mut self, name: &DocumentName, state: &Delta) -> Result<()> {
         if !self.version(name)?.includes(state.to()) {
             return self.append(name, state);

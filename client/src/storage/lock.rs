@@ -13,7 +13,7 @@ use crate::error::{Error, Result};
 /// How often the lock is tried while another process has it.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Held until dropped, or until the process exits.
+/// The data folder's exclusive lock. It is held until this value is dropped or the process exits.
 pub(super) struct FolderLock {
     _file: File,
 }
@@ -46,7 +46,7 @@ impl FolderLock {
             }
             thread::sleep(POLL);
         }
-        // The label is only informational.
+        // A failure is ignored, because the holder's name is used only in error messages.
         let _ = write_holder(&mut file, label);
         Ok(Self { _file: file })
     }
@@ -73,38 +73,43 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_timeout_names_the_holder() {
-        let folder = tempfile::tempdir().expect("temporary folder");
+    fn the_lock_timeout_error_names_the_process_that_holds_the_lock() {
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
         let path = folder.path().join("lock");
-        let first = FolderLock::take(&path, "replay", Duration::ZERO).expect("free");
+        let first = FolderLock::take(&path, "replay", Duration::ZERO).expect("the lock is free");
         let error = FolderLock::take(&path, "show", Duration::from_millis(20));
-        let error = error.err().expect("taken").to_string();
+        let error = error.err().expect("the lock is held").to_string();
         assert!(error.contains("`replay` (process "), "{error}");
         drop(first);
-        FolderLock::take(&path, "show", Duration::ZERO).expect("free again");
+        FolderLock::take(&path, "show", Duration::ZERO).expect("the lock was released");
     }
 
     #[cfg(unix)]
     #[test]
-    fn the_timeout_restarts_when_the_holder_changes() {
-        let folder = tempfile::tempdir().expect("temporary folder");
+    fn the_lock_timeout_restarts_when_the_holder_changes() {
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
         let path = folder.path().join("lock");
         let wait = Duration::from_millis(500);
-        let lock = FolderLock::take(&path, "set 0", Duration::ZERO).expect("free");
+        let lock = FolderLock::take(&path, "set 0", Duration::ZERO).expect("the lock is free");
         let last = thread::spawn({
             let path = path.clone();
             move || FolderLock::take(&path, "show", wait).map(drop)
         });
         let begun = Instant::now();
-        let mut file = OpenOptions::new().write(true).open(&path).expect("there");
+        let mut file = OpenOptions::new()
+            .write(true)
+            .open(&path)
+            .expect("the lock file exists");
         for number in 1.. {
-            file.rewind().expect("a file");
-            write!(file, "{number:020}").expect("written");
+            file.rewind().expect("the file is seekable");
+            write!(file, "{number:020}").expect("the write succeeds");
             if begun.elapsed() > 3 * wait {
                 break;
             }
         }
         drop(lock);
-        last.join().expect("no panic").expect("its turn comes");
+        last.join()
+            .expect("no panic")
+            .expect("the waiting thread gets the lock");
     }
 }

@@ -43,7 +43,8 @@ impl Lease {
     /// # Errors
     /// If the ID's file cannot be written.
     pub fn set_reusable(&self, reusable: bool) -> Result<()> {
-        // With an extra byte, the file no longer matches its identity, and the next lease retires it.
+        // To prevent reuse, append a byte. The file's content then differs from its `identity`, so the next attempt to lease the
+        // ID retires it.
         identity(&self.file)
             .and_then(|it| self.file.set_len(it.len() as u64 + u64::from(!reusable)))
             .and_then(|()| self.file.sync_all())
@@ -70,7 +71,7 @@ pub(super) fn lease(folder: &Path) -> io::Result<Lease> {
     for (replica, path) in ids(folder)? {
         let file = match OpenOptions::new().read(true).write(true).open(&path) {
             Ok(file) => file,
-            // Retired since we looked.
+            // Another process has retired this ID since the folder was listed.
             Err(error) if error.kind() == ErrorKind::NotFound => continue,
             Err(error) => return Err(error),
         };
@@ -117,7 +118,7 @@ fn make(folder: &Path) -> io::Result<Lease> {
         .create_new(true)
         .open(&path)?;
     if !try_lock(&file)? {
-        // Another process found it between the two calls; it is theirs.
+        // Another process locked the new file between its creation and this lock, so create a different ID.
         return make(folder);
     }
     file.write_all(identity(&file)?.as_bytes())?;
@@ -134,10 +135,10 @@ fn make(folder: &Path) -> io::Result<Lease> {
 pub(super) fn identity(file: &File) -> io::Result<String> {
     let about = file.metadata()?;
     let number = inode(&about);
-    // Not every file system knows.
+    // Some file systems do not record a creation time.
     let made = about.created().unwrap_or(UNIX_EPOCH);
     let made = made.duration_since(UNIX_EPOCH).unwrap_or_default();
-    // Only Linux has it.
+    // Only Linux has a boot ID. Elsewhere this is empty.
     let start = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     Ok(format!("{number} {} {}\n", made.as_nanos(), start.trim()))
 }
@@ -181,25 +182,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_used_again_but_never_by_two() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let first = lease(folder.path()).expect("an id");
-        let second = lease(folder.path()).expect("another id");
+    fn replica_ids_are_leased_exclusively_and_reused_after_release() {
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
+        let first = lease(folder.path()).expect("a replica ID can be leased");
+        let second = lease(folder.path()).expect("a second replica ID can be leased");
         let (one, two) = (first.replica(), second.replica());
         assert_ne!(one, two);
         drop((first, second));
-        let again = lease(folder.path()).expect("an id");
+        let again = lease(folder.path()).expect("a replica ID can be leased");
         assert_eq!(again.replica(), one.min(two));
-        assert_eq!(ids(folder.path()).expect("readable").len(), 2);
+        assert_eq!(
+            ids(folder.path())
+                .expect("the stored data can be read")
+                .len(),
+            2
+        );
     }
 
     #[test]
-    fn a_copy_of_the_folder_has_ids_of_its_own() {
-        let [folder, copy] = [(); 2].map(|()| tempfile::tempdir().expect("temporary folder"));
-        let lease_in = |folder: &Path| lease(folder).expect("an id").replica();
+    fn a_copied_folder_does_not_reuse_the_original_replica_ids() {
+        let [folder, copy] =
+            [(); 2].map(|()| tempfile::tempdir().expect("a temporary folder can be created"));
+        let lease_in = |folder: &Path| lease(folder).expect("a replica ID can be leased").replica();
         let replica = lease_in(folder.path());
         let name = replica.to_string();
-        fs::copy(folder.path().join(&name), copy.path().join(&name)).expect("copied");
+        fs::copy(folder.path().join(&name), copy.path().join(&name))
+            .expect("the file can be copied");
         assert_ne!(lease_in(copy.path()), replica);
         assert_eq!(lease_in(folder.path()), replica);
     }
@@ -220,10 +228,15 @@ mod tests {
 
     #[test]
     fn a_retired_id_is_not_used_again() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let first = lease(folder.path()).expect("an id");
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
+        let first = lease(folder.path()).expect("a replica ID can be leased");
         let retired = first.replica();
-        first.retire().expect("renamed");
-        assert_ne!(lease(folder.path()).expect("an id").replica(), retired);
+        first.retire().expect("the ID can be retired");
+        assert_ne!(
+            lease(folder.path())
+                .expect("a replica ID can be leased")
+                .replica(),
+            retired
+        );
     }
 }

@@ -24,9 +24,10 @@ pub(crate) struct SyncState {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) relay: Option<String>,
     documents: BTreeMap<String, Entry>,
-    /// The identity of the file that was written. `None` if the state was read from a copy.
+    /// The inode, creation time and boot ID of the file when it was written. `None` if they no longer match, as in a copied
+    /// folder.
     file: Option<String>,
-    /// The total number of changes in the log at that time.
+    /// The total number of changes in the log when the file was written.
     changes: u64,
     #[serde(skip)]
     pub(super) dirty: bool,
@@ -75,7 +76,7 @@ impl SyncState {
         self.dirty |= self.relay.replace(url.to_owned()).as_deref() != Some(url);
     }
 
-    /// When a document was last changed here, in milliseconds since 1970.
+    /// Returns when a document was last written on this device, in Unix milliseconds.
     pub(crate) fn changed_ms(&self, name: &DocumentName) -> Option<u64> {
         self.documents
             .get(name.as_str())
@@ -149,9 +150,9 @@ mod tests {
 
     #[test]
     fn state_round_trips_and_a_damaged_file_is_ignored() {
-        let folder = tempfile::tempdir().expect("temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary folder can be created");
         let path = folder.path().join("ledger.json");
-        let name = DocumentName::new("trip").expect("a name");
+        let name = DocumentName::new("trip").expect("the name is valid");
         let mut state = SyncState::read(&path);
         let version: VersionVector = [(ReplicaId::new(7), 12)].into_iter().collect();
         let mut saved = Acks::default();
@@ -159,7 +160,7 @@ mod tests {
         assert!(state.acknowledge(&name, &saved));
         assert!(!state.acknowledge(&name, &saved));
         state.touch(&name, 99);
-        state.write(&path, 12).expect("written");
+        state.write(&path, 12).expect("the write succeeds");
 
         let read = SyncState::read(&path);
         assert_eq!(read.acknowledged(&name).relay, version);
@@ -167,7 +168,7 @@ mod tests {
         assert_eq!(read.changed_ms(&name), Some(99));
         assert!(read.matches(12) && !read.matches(11));
 
-        std::fs::write(&path, b"{ \"documents\": 7").expect("written");
+        std::fs::write(&path, b"{ \"documents\": 7").expect("the write succeeds");
         assert_eq!(SyncState::read(&path).changed_ms(&name), None);
     }
 }

@@ -202,7 +202,7 @@ impl Transaction {
         self.remove_journal(&document.name)?;
         let record = PurgeRecord {
             id: PurgeId::of(&document.name),
-            // An even count leaves the name available.
+            // An odd count would mark the name as purged. An even one lets a new document use it.
             count: 2,
             time: now(),
             by: RelayId(0),
@@ -212,7 +212,7 @@ impl Transaction {
         self.storage
             .check(self.store.purge(&BTreeSet::from([record.id])))?;
         self.storage.check(self.store.flush())?;
-        // The document is gone. The remaining files are caches.
+        // The document is now durably removed. The remaining files are only caches, so failures to update them are ignored.
         self.sync_state.remove(&document.name);
         let _ = fs::remove_file(self.storage.ages_path(&document.name));
         let _ = self.write_sync_state();
@@ -243,7 +243,8 @@ impl Transaction {
         if self.appended {
             self.storage.check(self.store.flush())?;
             self.appended = false;
-            // The changes are durable. An error from here on would make the caller repeat them.
+            // The changes are durable, so the remaining steps do not return errors. An error would make the caller repeat the
+            // changes.
             let _ = self.write_sync_state();
             self.redact_journals();
             for document in self.store.due() {
@@ -258,7 +259,8 @@ impl Transaction {
         Ok(())
     }
 
-    /// Writing the state hides the evidence of a restore, so suspect replica IDs are retired first.
+    /// Writes `ledger.json`. That destroys the evidence that the folder was restored from a backup, so in that case all replica
+    /// IDs are retired first.
     fn write_sync_state(&mut self) -> Result<()> {
         if self.may_be_restored {
             self.retire(|_| true)?;

@@ -1,4 +1,4 @@
-//! The stored listing of each workspace, which makes its names available offline.
+//! The stored list of each workspace's documents, which makes their names available offline.
 //!
 //! It is only a cache: a lost, damaged or outdated file costs traffic, never data.
 

@@ -22,7 +22,7 @@ fn dropping_a_repo_stores_its_edits_and_frees_its_replica_id() -> Result<()> {
 }
 
 #[test]
-fn misuse_is_an_error_instead_of_a_hang() -> Result<()> {
+fn invalid_arguments_a_missing_relay_and_a_closed_repo_return_errors() -> Result<()> {
     run(async |dir| {
         let repo = Repo::open(dir)?;
         assert!(matches!(repo.doc("").await, Err(Error::Name(_))));
@@ -215,7 +215,7 @@ fn presence_lasts_until_the_handle_is_dropped() -> Result<()> {
 }
 
 #[test]
-fn refusals_fail_the_wait_and_a_new_token_recovers() -> Result<()> {
+fn a_refused_login_fails_saved_and_a_new_token_resumes_syncing() -> Result<()> {
     run(async |dir| {
         let relay = Relay::with_auth(dir).await?;
         let repo = relay.repo("a").await?;

@@ -61,7 +61,7 @@ fn a_new_device_gets_every_document_for_offline_use() -> Result<()> {
 }
 
 #[test]
-fn keep_opened_lists_everything_and_updates_only_stored_documents() -> Result<()> {
+fn keep_opened_mode_lists_all_names_but_updates_only_stored_documents() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;
         let (author, repo) = (relay.repo("a").await?, relay.repo("b").await?);
@@ -89,7 +89,7 @@ fn keep_opened_lists_everything_and_updates_only_stored_documents() -> Result<()
 }
 
 #[test]
-fn a_deletion_spreads_unless_an_offline_edit_restores_the_document() -> Result<()> {
+fn a_deletion_reaches_other_devices_unless_an_offline_edit_restores_the_document() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;
         let (a, b) = (relay.repo("a").await?, relay.repo("b").await?);
@@ -126,7 +126,7 @@ fn a_deletion_spreads_unless_an_offline_edit_restores_the_document() -> Result<(
 }
 
 #[test]
-fn rights_limit_listing_and_deletion() -> Result<()> {
+fn token_grants_limit_which_documents_can_be_listed_and_deleted() -> Result<()> {
     run(async |dir| {
         let relay = Relay::with_auth(dir).await?;
         let login = async |user, grant| {
