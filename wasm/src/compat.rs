@@ -59,7 +59,7 @@ impl RawDocument {
         self.0.client.set_login(opaque_login(token));
     }
 
-    /// `[state, peers, local, relay, replicated, unsaved, persistent]`
+    /// Returns the status as an array: `[state, peers, local, relay, replicated, unsaved, persistent]`.
     pub fn status(&self) -> Array {
         let status = self.0.status();
         let fields: [JsValue; 7] = [
@@ -74,7 +74,7 @@ impl RawDocument {
         fields.into_iter().collect()
     }
 
-    /// `[value, replica, ms, id]*`
+    /// Returns a key's concurrently written values as a flat array of `value, replica, ms, id` groups.
     ///
     /// # Errors
     /// As [`Self::conflicts`].
@@ -82,7 +82,7 @@ impl RawDocument {
         Ok(flatten(&self.conflicts(handle, key)?))
     }
 
-    /// `[start, end, replica, ms]*`
+    /// Returns the authors of a text range as a flat array of `start, end, replica, ms` groups.
     ///
     /// # Errors
     /// As [`Self::blame`].
@@ -90,7 +90,7 @@ impl RawDocument {
         Ok(flatten(&self.blame(handle, start, end)?))
     }
 
-    /// `[label, version, ms]*`
+    /// Returns the named versions as a flat array of `label, version, ms` groups.
     ///
     /// # Errors
     /// As [`Self::named_versions`].

@@ -10,7 +10,7 @@ use crate::platform::host;
 
 /// The database of the default namespace.
 pub(crate) const DATABASE: &str = "driftwood";
-/// Begins the name of every database on a storage adapter.
+/// The prefix of every database name on a storage adapter.
 pub(crate) const ADAPTER_PREFIX: &str = "driftwood-adapter:";
 
 /// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
@@ -22,7 +22,7 @@ pub(crate) type Owner = Option<Rc<str>>;
 pub(crate) struct Login {
     pub(crate) token: String,
     pub(crate) user: Option<String>,
-    /// Equal for tokens that can replace each other on one connection.
+    /// A fingerprint of the token, which is equal for tokens that can replace each other on one connection.
     pub(crate) identity: String,
     pub(crate) expires_ms: Option<f64>,
 }
@@ -35,11 +35,11 @@ pub(crate) struct Setup {
     /// Addresses of relays, sorted.
     pub(crate) relays: Vec<String>,
     pub(crate) login: Option<Login>,
-    /// Whether nothing is to be stored.
+    /// Whether documents are kept only in memory, and never stored.
     pub(crate) memory: bool,
     /// The registered name of the storage adapter that replaces IndexedDB.
     pub(crate) adapter: Option<String>,
-    /// Whether the client is unshared and talks to relays only.
+    /// Whether the client is private to one caller, and connects to relays but not to other tabs.
     #[serde(skip)]
     pub(crate) isolated: bool,
 }
@@ -61,7 +61,7 @@ impl Setup {
         self.login.as_ref()?.user.as_deref()
     }
 
-    /// The owner of the copies that this client writes. A namespace is not divided by user.
+    /// The user who owns the stored copies that this client writes. It is `None` if the app has set the `namespace` option.
     pub(crate) fn owner(&self) -> Owner {
         self.user()
             .filter(|_| self.namespace.is_none())
@@ -79,7 +79,7 @@ impl Setup {
         }
     }
 
-    /// Where this client's changes go, and as whom.
+    /// The relays to which this client sends changes, and the user and grants under which it sends them.
     pub(crate) fn destination(&self) -> Destination {
         Destination {
             relays: self.relays.join(" "),

@@ -1,4 +1,4 @@
-//! Tests in a real browser: its IndexedDB, its Web Locks, its BroadcastChannel.
+//! Tests that run in a real browser, with its IndexedDB, Web Locks and BroadcastChannel.
 
 mod clock;
 mod convert;
@@ -32,20 +32,24 @@ use crate::storage::database::Database;
 
 wasm_bindgen_test::wasm_bindgen_test_configure!(run_in_browser);
 
-/// Waits.
+/// Waits for `ms` milliseconds.
 async fn sleep(ms: f64) {
     let mut timer = None;
     let promise = Promise::new(&mut |resolve, _| {
         let once = Timer::new(move || {
-            resolve.call0(&JsValue::UNDEFINED).expect("resolving works");
+            resolve
+                .call0(&JsValue::UNDEFINED)
+                .expect("resolving a promise does not throw");
         });
         once.set(ms);
         timer = Some(once);
     });
-    JsFuture::from(promise).await.expect("it is never rejected");
+    JsFuture::from(promise)
+        .await
+        .expect("the promise is never rejected");
 }
 
-/// Waits until something holds; fails after five seconds.
+/// Waits until `holds` returns `true`. Panics after about five seconds.
 async fn until(what: &str, holds: impl Fn() -> bool) {
     for _ in 0..500 {
         if holds() {
@@ -53,16 +57,18 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
         }
         sleep(10.0).await;
     }
-    panic!("waited in vain until {what}");
+    panic!("timed out waiting until {what}");
 }
 
-/// A name that no other test uses, nor an earlier run.
+/// Returns a name that neither another test nor an earlier run uses.
 fn unique(what: &str) -> String {
     format!("{what}-{:016x}", host::random_u64())
 }
 
 async fn database() -> Database {
-    Database::open(DATABASE).await.expect("there is IndexedDB")
+    Database::open(DATABASE)
+        .await
+        .expect("IndexedDB is available")
 }
 
 /// The events that a document emitted.
@@ -88,17 +94,17 @@ impl Heard {
     }
 }
 
-/// A face that tells what it hears.
+/// Creates a stand-in for the TypeScript wrapper, which passes each document event to the function `emit`.
 fn sink_of(emit: &JsValue) -> Sink {
     let sink = Object::new();
     let always = Function::new_no_args("return 2");
     for (name, call) in [("tell", emit), ("listens", &always)] {
-        Reflect::set(&sink, &name.into(), call).expect("it is new");
+        Reflect::set(&sink, &name.into(), call).expect("a new object is writable");
     }
     sink.unchecked_into()
 }
 
-/// Nothing is stored.
+/// Returns options under which documents are kept only in memory.
 fn in_memory(relays: &[&str]) -> Setup {
     Setup {
         memory: true,
@@ -113,12 +119,12 @@ fn setup(relays: &[&str]) -> Setup {
     }
 }
 
-/// Relays that do not exist: clients of other relays are as other tabs to each other.
+/// The address of a relay that does not exist. Opening a document with it creates a second client, which acts as another tab.
 const NOWHERE: &str = "ws://127.0.0.1:9/sync";
 
 async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, Failure> {
     let client = Client::get(setup).await?;
-    let name = DocumentName::new(name).expect("a good name");
+    let name = DocumentName::new(name).expect("the name is valid");
     let opened = client.open(name, heard.sink()).await;
     if opened.is_err() {
         client.release();
@@ -129,7 +135,7 @@ async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, F
 async fn open_plain(name: &str) -> Rc<Document> {
     open(name, setup(&[]), &Heard::default())
         .await
-        .expect("it opens")
+        .expect("opening succeeds")
 }
 
 async fn close(document: &Rc<Document>) {
@@ -137,7 +143,7 @@ async fn close(document: &Rc<Document>) {
         .client
         .close(document)
         .await
-        .expect("everything can be stored");
+        .expect("closing stores all changes");
 }
 
 /// Inserts at the start of the text `body`.
@@ -147,7 +153,7 @@ fn write(document: &Document, text: &str) -> f64 {
     let edit =
         |node: driftwood_crdt::NodeEdit<'_>| driftwood_crdt::TextEdit::from(node).insert(0, text);
     let written = document.edit(handle, Kind::Text, edit);
-    written.expect("the edit is fine").1
+    written.expect("the edit is valid").1
 }
 
 fn body(document: &Document) -> String {
@@ -164,7 +170,7 @@ async fn stored(document: &Document) {
 
 /// The keys of a document's records.
 async fn records(name: &str) -> Vec<String> {
-    let range = crate::storage::database::prefix(&["rec", name]).expect("a range");
+    let range = crate::storage::database::prefix(&["rec", name]).expect("the key range is valid");
     let keys = database()
         .await
         .keys(&range)
@@ -182,7 +188,7 @@ async fn delete_records(database: &Database, name: &DocumentName) -> Result<bool
     database.write(&deletes, &[])?.complete().await
 }
 
-/// While it lives, nothing more can be stored.
+/// Simulates a full disk: until this value is dropped, every IndexedDB `put` throws.
 struct FullDisk {
     stores: JsValue,
     right: JsValue,
@@ -191,16 +197,17 @@ struct FullDisk {
 impl FullDisk {
     fn new() -> Self {
         let stores = Reflect::get(&host::global("IDBObjectStore"), &"prototype".into());
-        let stores = stores.expect("it is there");
-        let right = Reflect::get(&stores, &"put".into()).expect("it is there");
+        let stores = stores.expect("`IDBObjectStore` has a prototype");
+        let right = Reflect::get(&stores, &"put".into()).expect("the prototype has `put`");
         let full = "throw new DOMException('no room', 'QuotaExceededError')";
-        Reflect::set(&stores, &"put".into(), &Function::new_no_args(full)).expect("it can be set");
+        Reflect::set(&stores, &"put".into(), &Function::new_no_args(full))
+            .expect("the property is writable");
         Self { stores, right }
     }
 }
 
 impl Drop for FullDisk {
     fn drop(&mut self) {
-        Reflect::set(&self.stores, &"put".into(), &self.right).expect("it can be set");
+        Reflect::set(&self.stores, &"put".into(), &self.right).expect("the property is writable");
     }
 }

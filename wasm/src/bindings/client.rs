@@ -38,7 +38,7 @@ pub fn on_upload(listener: Function) {
     })));
 }
 
-/// See `ClientInfo` in `ts/core.d.ts`.
+/// A client's options and connection state, for JavaScript; see `ClientInfo` in `ts/core.d.ts`.
 #[derive(serde::Serialize)]
 struct ClientInfo<'a> {
     namespace: Option<&'a str>,
@@ -108,7 +108,8 @@ impl RawClient {
         }
     }
 
-    /// Reads the rows under some key prefixes, and applies the removal log.
+    /// Reads the database rows under some key prefixes. It also applies any deletions of stored documents that other tabs have
+    /// logged.
     ///
     /// # Errors
     /// `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`.
@@ -119,8 +120,9 @@ impl RawClient {
         }))
     }
 
-    /// Passes the rows under some prefixes, and the unapplied entries of the removal log, to `change`. Writes the rows that it
-    /// returns in the same transaction. A row without a value deletes all keys with that prefix.
+    /// Passes the database rows under some prefixes to `change`, together with the logged deletions of stored documents that this
+    /// tab has not applied yet. Writes the rows that `change` returns in the same transaction. A returned row without a value
+    /// deletes all keys with that prefix.
     ///
     /// # Errors
     /// As [`Self::read`], or `STORAGE_FULL`.
@@ -145,7 +147,8 @@ impl RawDocument {
         RawClient::of(&self.0.client)
     }
 
-    /// The user whose stored copy this is. It is `None` for a guest and within a namespace.
+    /// The user who owns this stored copy of the document. It is `None` for a guest, and if the app has set the `namespace`
+    /// option.
     pub fn owner(&self) -> Option<String> {
         self.0.owner.borrow().as_deref().map(str::to_owned)
     }

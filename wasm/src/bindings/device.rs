@@ -16,7 +16,7 @@ use crate::storage::database::{has_backend, Database};
 use crate::storage::layout;
 use crate::storage::removal::Removal;
 
-/// The database of a namespace, and the user of the token or else the last user.
+/// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last.
 async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
     let database = Database::open(&setup.database()).await?;
     let user = match setup.owner() {
@@ -50,7 +50,7 @@ pub fn list_stored(setup: JsValue) -> Promise {
 pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
     host::promise(async move {
         let (name, setup): (_, Setup) = (document_name(&name)?, deserialize(setup)?);
-        // This holds without IndexedDB too.
+        // Closed documents that are kept in memory are dropped first, so that this works even if IndexedDB is unavailable.
         let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
         retained::remove(&setup.database(), &in_memory);
         destroy(&name, &setup).await?;

@@ -8,7 +8,7 @@ use wasm_bindgen::{JsCast, JsValue};
 use crate::platform::convert::{self, format_dot};
 use crate::runtime::document::Document;
 
-/// `[complete, handle, differences, handle, differences, …]`
+/// Returns the changes since a version as a flat array: `[complete, handle, differences, handle, differences, …]`.
 pub(crate) fn to_js(document: &Document, since: &VersionVector) -> Array {
     let found = document.doc.borrow().changes_since(since);
     let mut handles = document.handles.borrow_mut();
@@ -21,11 +21,11 @@ pub(crate) fn to_js(document: &Document, since: &VersionVector) -> Array {
     flat
 }
 
-/// A document value, which is converted as in snapshots.
+/// A document value that is already converted to JavaScript. Serde passes it through unchanged.
 #[derive(Serialize)]
 struct Converted(#[serde(with = "serde_wasm_bindgen::preserve")] JsValue);
 
-/// See `Difference` in `ts/types.ts`.
+/// One difference as a plain JavaScript object; see `Difference` in `ts/types.ts`.
 #[derive(Default, Serialize)]
 struct Plain<'a> {
     r#type: &'a str,

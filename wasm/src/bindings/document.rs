@@ -31,7 +31,7 @@ pub fn on_panic(report: Function) {
     PANIC.set(Some(report));
     std::panic::set_hook(Box::new(|panic| {
         if let Some(report) = PANIC.take() {
-            // Nothing can be done about a failure to report a failure.
+            // If the panic callback throws, there is nowhere left to report that.
             let _ = report.call1(&JsValue::UNDEFINED, &panic.to_string().into());
         }
     }));
@@ -79,7 +79,7 @@ impl RawDocument {
         self.0.clone()
     }
 
-    /// Reads a container of this kind.
+    /// Reads the container that `handle` identifies. Fails if the container is not of the given kind.
     pub(crate) fn read<R>(
         &self,
         handle: Handle,
@@ -91,7 +91,8 @@ impl RawDocument {
         Ok(read(doc.at(handles.path_of(handle, kind)?)))
     }
 
-    /// Edits a container of this kind and returns the receipt.
+    /// Edits the container that `handle` identifies, which must be of the given kind. Returns the edit's receipt, a number for
+    /// [`Self::is_saved`].
     pub(crate) fn write<R, E: Into<Failure>>(
         &self,
         handle: Handle,
@@ -101,21 +102,22 @@ impl RawDocument {
         self.0.edit(handle, kind, edit).map(|(_, receipt)| receipt)
     }
 
-    /// The container at a key of a map.
+    /// The handle of the container at a key of a map.
     pub(crate) fn child_at(&self, map: Handle, key: &str, kind: Kind) -> Result<Handle, Failure> {
         let key = key.into();
         let mut handles = self.0.handles.borrow_mut();
         handles.inside(map, Kind::Map, &PathSegment { key, kind })
     }
 
-    /// The container in an element of a list.
+    /// The handle of the container that is the list element with the ID `dot`.
     pub(crate) fn child_in(&self, list: Handle, dot: Dot, kind: Kind) -> Result<Handle, Failure> {
         let key = dot.into();
         let mut handles = self.0.handles.borrow_mut();
         handles.inside(list, Kind::List, &PathSegment { key, kind })
     }
 
-    /// `[tag, value]`
+    /// Converts a map entry or list element for JavaScript: `[-1, value]` for a plain value, and `[kind, handle]` for a
+    /// container.
     pub(crate) fn entry(
         item: &Item,
         child: impl FnOnce(Kind) -> Result<Handle, Failure>,
@@ -209,7 +211,7 @@ impl RawDocument {
 
     /// The version vector, encoded.
     pub fn version(&self) -> Vec<u8> {
-        // A journal records only committed versions.
+        // A journal records only committed versions, so commit first. The app can then pass the result to the journal.
         if self.0.journal.borrow().is_some() {
             self.0.commit();
         }
@@ -319,7 +321,7 @@ impl RawDocument {
         Ok(crate::bindings::differences::to_js(&self.0, &since))
     }
 
-    /// Whether the edit with this receipt is saved at a level: 0 local, 1 relay, 2 replicated.
+    /// Whether the edit that returned the number `receipt` is saved at a durability level: 0 local, 1 relay, 2 replicated.
     #[wasm_bindgen(js_name = isSaved)]
     pub fn is_saved(&self, level: u8, receipt: f64) -> bool {
         self.0.is_saved(self::level(level), receipt)
@@ -373,7 +375,7 @@ impl RawDocument {
         Ok(())
     }
 
-    /// Has `provider` called for a token before each further connection attempt, and before the token expires.
+    /// Sets the function that supplies a token before each later connection attempt, and before the current token expires.
     #[wasm_bindgen(js_name = setTokenProvider)]
     pub fn set_token_provider(&self, provider: Function) {
         self.0.client.set_token_provider(provider);

@@ -17,7 +17,7 @@ impl RawDocument {
     /// `DELETED`.
     #[allow(
         clippy::redundant_closure_for_method_calls,
-        reason = "the method itself does not do for all lifetimes"
+        reason = "the method path is not general enough over lifetimes"
     )]
     pub fn erase(&self, handle: Handle) -> Result<f64, Failure> {
         let erased = self
@@ -27,7 +27,7 @@ impl RawDocument {
         Ok(erased.1)
     }
 
-    /// Erases a key.
+    /// Erases a map key and its content.
     ///
     /// # Errors
     /// `DELETED`.
@@ -39,7 +39,7 @@ impl RawDocument {
         })
     }
 
-    /// Erases elements.
+    /// Erases `count` list elements, starting at `index`.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `DELETED`.
@@ -50,7 +50,7 @@ impl RawDocument {
         })
     }
 
-    /// Erases code units.
+    /// Erases `count` UTF-16 code units of a text, starting at `at`.
     ///
     /// # Errors
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`, `DELETED`.
@@ -61,7 +61,7 @@ impl RawDocument {
         })
     }
 
-    /// Erases a value.
+    /// Erases a value from a set.
     ///
     /// # Errors
     /// `INVALID_VALUE`, `DELETED`.

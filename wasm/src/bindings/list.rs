@@ -119,7 +119,7 @@ impl RawDocument {
                     len: list.len(),
                 });
             }
-            // One of several may be too large.
+            // Check all values before inserting any, so that one oversized value leaves the list unchanged.
             values.iter().try_for_each(Value::check)?;
             for (done, value) in values.into_iter().enumerate() {
                 list.insert(index + done, value)?;

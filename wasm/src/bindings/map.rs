@@ -13,7 +13,7 @@ use crate::platform::error::Failure;
 use crate::platform::shared_buffer;
 use crate::runtime::document::handles::Handle;
 
-/// See `Conflict` in `ts/types.ts`.
+/// One of the concurrently written values of a key; see `Conflict` in `ts/types.ts`.
 #[derive(serde::Serialize)]
 struct Conflict {
     #[serde(with = "serde_wasm_bindgen::preserve")]

@@ -61,7 +61,7 @@ impl RawDocument {
 }
 
 impl RawDocument {
-    /// Whether this container is visible in its parent, and the wrapper may hold a snapshot that includes it.
+    /// Whether this container is visible in its parent, and the TypeScript wrapper may have cached a snapshot that includes it.
     pub(crate) fn is_in_snapshot(&self, handle: Handle) -> bool {
         let handles = self.0.handles.borrow();
         let (Ok(path), Ok(parent)) = (handles.path(handle), handles.parent(handle)) else {

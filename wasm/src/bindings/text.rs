@@ -144,7 +144,10 @@ impl RawDocument {
     }
 }
 
-#[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
+#[allow(
+    clippy::cast_sign_loss,
+    reason = "the TypeScript wrapper rejects negative values"
+)]
 fn delta_op(kind: &JsValue, what: &JsValue, attributes: &JsValue) -> Result<DeltaOp, Failure> {
     let marks = || -> Result<Marks, Failure> {
         if attributes.is_undefined() {

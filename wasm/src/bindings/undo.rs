@@ -105,7 +105,7 @@ impl RawDocument {
             .with_undo(number, UndoManager::stop_grouping)
     }
 
-    /// Makes the next change join the open step, however late it comes.
+    /// Makes the next change part of the current undo step, even if the grouping time has passed.
     #[wasm_bindgen(js_name = undoExtend)]
     pub fn undo_extend(&self, number: usize) {
         self.document().undo.borrow_mut().extend_step(number);
@@ -122,7 +122,10 @@ impl RawDocument {
     }
 }
 
-#[allow(clippy::cast_sign_loss, reason = "the wrapper has checked it")]
+#[allow(
+    clippy::cast_sign_loss,
+    reason = "the TypeScript wrapper rejects negative values"
+)]
 fn whole_ms(ms: f64) -> u64 {
     ms as u64
 }

@@ -25,7 +25,7 @@ struct Status {
     persistent: bool,
 }
 
-/// See `RawOutcome` in `ts/core.d.ts`.
+/// The result of a workspace's uploads and downloads, for JavaScript; see `RawOutcome` in `ts/core.d.ts`.
 #[derive(Default, serde::Serialize)]
 struct RawOutcome<'a> {
     unsent: Vec<&'a str>,
@@ -68,7 +68,8 @@ impl RawWorkspace {
         host::promise(async move { Ok(workspace.stored_names().await?.into()) })
     }
 
-    /// Resolves to the revision markers and index rows of the names in `[first, last]*`.
+    /// Resolves to the stored index entries of some documents, and the revision markers that show whether those entries are
+    /// current. `bounds` holds pairs of a first and a last document name.
     #[wasm_bindgen(js_name = readIndex)]
     pub fn read_index(&self, bounds: Vec<String>) -> Promise {
         let workspace = self.0.clone();
@@ -82,7 +83,7 @@ impl RawWorkspace {
         })
     }
 
-    /// Whether a document is open, so that its state in memory supersedes its index row.
+    /// Whether a document is open. If so, its state in memory is newer than its stored entry in the workspace index.
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
         document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
@@ -105,14 +106,15 @@ impl RawWorkspace {
         self.0.take_fetched(with_content, writes)
     }
 
-    /// The `[key, value]` pair that stores the current listing.
+    /// The database `[key, value]` pair that stores the workspace's current list of documents.
     #[wasm_bindgen(js_name = listingRecord)]
     pub fn listing_record(&self) -> Array {
         let (key, bytes) = self.0.listing_record();
         Array::of2(&key, &Uint8Array::from(&*bytes))
     }
 
-    /// The current position in the removal log, for [`Self::write`].
+    /// The current position in the log of deleted local copies. Pass it to [`Self::write`], which fails if the log has grown
+    /// since.
     pub fn fence(&self) -> JsValue {
         self.0
             .store()
@@ -134,7 +136,7 @@ impl RawWorkspace {
         })
     }
 
-    /// Records the version of a local copy. With `is_new`, other workspaces and tabs are notified.
+    /// Records the version of a document's local copy. If `is_new` is set, other workspaces and tabs are notified.
     ///
     /// # Errors
     /// `LIMIT_NAME`, `BAD_BYTES`.
@@ -188,12 +190,12 @@ impl RawWorkspace {
         })
     }
 
-    /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
+    /// Subscribes to the relay's list of documents. Call it once, after calling [`Self::set_stored`] for each local copy.
     pub fn start(&self) {
         self.0.start();
     }
 
-    /// Passes the changed entries to the sink, followed by all entries if `all` is set.
+    /// Passes the changed entries of the document list to the TypeScript wrapper, followed by all entries if `all` is set.
     #[wasm_bindgen(js_name = emitEntries)]
     pub fn emit_entries(&self, all: bool) {
         self.0.emit_changes();
@@ -202,14 +204,14 @@ impl RawWorkspace {
         }
     }
 
-    /// Starts or stops downloading in this tab.
+    /// Starts or stops downloading documents in this tab. Only the elected tab of a workspace downloads.
     #[wasm_bindgen(js_name = setLeading)]
     pub fn set_leading(&self, is_leading: bool, keeps_all: bool) {
         self.0
             .set_leading(is_leading.then_some(if keeps_all { Keep::All } else { Keep::Opened }));
     }
 
-    /// The state of the connection, the listing and the jobs.
+    /// The state of the connection, of the document list and of the pending downloads.
     pub fn status(&self) -> JsValue {
         let client = &self.0.client;
         let listing = client
@@ -242,7 +244,7 @@ impl RawWorkspace {
         })
     }
 
-    /// Whether the uploads and downloads have ended, and how.
+    /// Whether the workspace's uploads and downloads have finished, and whether any of them failed.
     pub fn outcome(&self) -> JsValue {
         let core = self.0.client.core.borrow();
         let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
@@ -259,7 +261,7 @@ impl RawWorkspace {
         convert::serialize(&raw)
     }
 
-    /// Starts uploading the outbox, if a relay is reachable.
+    /// Starts uploading the stored documents that have unsent changes, if a relay is reachable.
     pub fn upload(&self) {
         self.0.client.update(Core::upload);
     }

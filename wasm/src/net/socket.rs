@@ -25,7 +25,7 @@ extern "C" {
 }
 
 thread_local! {
-    /// `openSharedSocket` of `ts/shared-socket/socket.ts`.
+    /// The function that opens a relay connection shared by all tabs: `openSharedSocket` in `ts/shared-socket/socket.ts`.
     pub(crate) static SHARED_OPENER: RefCell<Option<Function>> = const { RefCell::new(None) };
 }
 
@@ -38,55 +38,56 @@ const DRAIN_MS: f64 = 50.0;
 /// The send buffer size above which the link counts as congested.
 const BACKLOG_BYTES: u32 = 256 << 10;
 
-/// What happens on a socket.
+/// An event that a [`Socket`] reports to its owner.
 pub(crate) enum Event {
-    /// It is connected.
+    /// The connection was established.
     Open,
-    /// One binary message came.
+    /// A binary message arrived.
     Message(Vec<u8>),
-    /// A text message came.
+    /// A text message arrived, which the protocol forbids.
     Text,
-    /// More than 256 KiB wait to be sent.
+    /// More than 256 KiB are waiting in the send buffer.
     Congested,
-    /// Nothing waits any more.
+    /// The send buffer has emptied after a congestion.
     Drained,
-    /// It was connected and is not any more; it dials again by itself.
+    /// An established connection was lost. The socket reconnects automatically.
     Closed,
-    /// An attempt to connect failed; it dials again by itself.
+    /// A connection attempt failed. The socket retries automatically.
     Failed,
     /// The browser blocks the address, or the relay refuses this origin.
     Refused(Failure),
-    /// A further attempt is due. The owner calls [`Socket::connect`] when it has a token for it.
+    /// The next connection attempt is due. The socket's owner calls [`Socket::connect`] once it has a token for that attempt.
     Redialling(Rc<Socket>),
 }
 
 struct Connection {
     socket: WebSocket,
     open: bool,
-    /// When it opened.
+    /// When the connection was established, in Unix milliseconds.
     since: u64,
     congested: bool,
     _listeners: [Listener; 3],
 }
 
-/// The link to one relay, for as long as it is wanted.
+/// A connection to one relay. It reconnects automatically until it is stopped.
 pub(crate) struct Socket {
     url: String,
-    /// The database whose tabs share the connection, unless it is private.
+    /// The name of the database whose tabs share this connection, or `None` if the connection is not shared.
     database: Option<String>,
     connection: RefCell<Option<Connection>>,
     backoff: RefCell<Backoff>,
-    /// Whether a new token was tried at once, and no connection has held since.
+    /// Whether a new token has already skipped the backoff delay, and no connection has been stable since.
     retried: Cell<bool>,
-    /// Whether it should be connected.
+    /// Whether the socket was started, and should therefore keep trying to connect.
     wanted: Cell<bool>,
-    /// Whether an attempt failed, or the connection was lost, since it was first wanted.
+    /// Whether a connection attempt has failed, or a connection was lost, since the socket was started.
     failed: Cell<bool>,
     /// Why the last attempt was refused, if it was.
     pub(crate) refusal: RefCell<Option<Failure>>,
     has_dialled: Cell<bool>,
     is_probing: Cell<bool>,
-    /// The time, by [`host::monotonic_ms`], before which the relay wants no new attempt.
+    /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
+    /// [`host::monotonic_ms`].
     not_before_ms: Cell<f64>,
     /// Fires for the next attempt, or when the current attempt times out.
     dial: Timer,
@@ -95,7 +96,7 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// A link to `url`, not dialled yet.
+    /// Creates a socket for `url`. It does not connect until [`Self::start`] is called.
     pub(crate) fn new(
         url: &str,
         database: Option<String>,
@@ -131,7 +132,7 @@ impl Socket {
         })
     }
 
-    /// Whether it is connected now.
+    /// Whether the connection is established.
     fn is_open(&self) -> bool {
         self.connection
             .borrow()
@@ -139,12 +140,12 @@ impl Socket {
             .is_some_and(|connection| connection.open)
     }
 
-    /// Whether it is being connected and nothing has failed so far.
+    /// Whether the socket is started, and no attempt or connection has failed yet.
     pub(crate) fn is_first_attempt(&self) -> bool {
         self.wanted.get() && !self.failed.get()
     }
 
-    /// Connects, and keeps connecting.
+    /// Connects, and reconnects after every failure until [`Self::stop`] is called.
     pub(crate) fn start(self: &Rc<Self>) {
         if !self.wanted.replace(true) {
             self.failed.set(false);
@@ -152,7 +153,7 @@ impl Socket {
         }
     }
 
-    /// Disconnects, and leaves it at that.
+    /// Disconnects without reconnecting.
     pub(crate) fn stop(&self) {
         self.wanted.set(false);
         self.refusal.take();
@@ -177,15 +178,15 @@ impl Socket {
         }
     }
 
-    /// Drops the connection without waiting for a timeout, because the browser went offline. A local relay reconnects
-    /// at once.
+    /// Drops the connection without waiting for a timeout, because the browser went offline. If the relay is still reachable, as
+    /// on localhost, the next attempt reconnects.
     pub(crate) fn drop_connection(self: &Rc<Self>) {
         if self.connection.borrow().is_some() {
             self.closed();
         }
     }
 
-    /// Ends this connection, with a reason for the other side, and dials again later.
+    /// Closes the current connection with a code and reason for the relay, and reconnects after the backoff delay.
     pub(crate) fn disconnect(self: &Rc<Self>, code: u16, reason: &str) {
         self.close_connection(Some((code, reason)));
         self.dial_later();
@@ -205,7 +206,7 @@ impl Socket {
             let Some(connection) = connection.as_mut().filter(|connection| connection.open) else {
                 return;
             };
-            // It throws only while connecting; a closing socket swallows it, and `close` follows.
+            // `send` throws only while the socket is connecting. A closing socket discards the frame, and then emits `close`.
             let _ = connection.socket.send_with_u8_array(frame);
             let over = connection.socket.buffered_amount() > BACKLOG_BYTES;
             over && !std::mem::replace(&mut connection.congested, over)
@@ -234,7 +235,7 @@ impl Socket {
 
     fn dial_timer(self: &Rc<Self>) {
         if self.connection.borrow().is_some() {
-            // The attempt takes too long.
+            // The connection attempt has timed out.
             self.closed();
         } else {
             self.dial_now();
@@ -260,7 +261,7 @@ impl Socket {
         }
     }
 
-    /// Makes a connection attempt, unless one is under way or none is wanted.
+    /// Makes a connection attempt, unless one is in progress or the socket is stopped.
     pub(crate) fn connect(self: &Rc<Self>) {
         if !self.wanted.get() || self.connection.borrow().is_some() {
             return;
@@ -292,8 +293,8 @@ impl Socket {
             listen("message", Self::message),
             listen("close", Self::on_close),
         ];
-        // The `ws` package ends the Node process on an unhandled `error`, even after `close()`. This no-op listener
-        // therefore stays.
+        // The `ws` package ends the Node process on an unhandled `error` event, even after `close()`. This no-op listener is
+        // therefore never removed.
         let ignore = host::global("Object");
         let _ = socket.add_event_listener_with_callback("error", ignore.unchecked_ref());
         *self.connection.borrow_mut() = Some(Connection {
@@ -323,7 +324,7 @@ impl Socket {
         self.attempt_failed(blocked(&self.url, error));
     }
 
-    /// Handles a `close` event. That of a shared socket has further properties.
+    /// Handles a `close` event. For a connection shared between tabs, the event has extra properties that describe the failure.
     fn on_close(self: &Rc<Self>, event: &JsValue) {
         let thrown = host::member(event, "thrown");
         if !thrown.is_undefined() {
@@ -386,8 +387,7 @@ impl Socket {
         }
     }
 
-    /// Forgets the connection. Its `close` event is not waited for: on a dead network that takes
-    /// minutes.
+    /// Closes the connection and drops it without waiting for its `close` event, which can take minutes on a dead network.
     fn close_connection(&self, reason: Option<(u16, &str)>) {
         self.drain.cancel();
         let Some(connection) = self.connection.borrow_mut().take() else {
@@ -404,13 +404,13 @@ impl Socket {
                 .is_ok()
         });
         if !said {
-            // Browsers let scripts send only 1000 and 3000 to 4999.
+            // There is no close code, or the browser rejected it: scripts may send only 1000 and 3000 to 4999.
             let _ = connection.socket.close();
         }
     }
 }
 
-/// Explains why the `WebSocket` constructor threw. `open` reports a missing constructor.
+/// Explains why the `WebSocket` constructor threw. Returns `None` if there is no such constructor, because `open` reports that.
 fn blocked(url: &str, error: &JsValue) -> Option<Failure> {
     host::global("WebSocket").is_function().then(|| {
         let cause = describe(error);

@@ -39,7 +39,7 @@ const CONFIRM: f64 = 7.0;
 const NOTICE: &str = "notice";
 
 thread_local! {
-    /// Identifies this tab in notices that it has already handled itself.
+    /// A random ID of this tab. It is sent with each notice, so that the tab can ignore its own notices.
     static TAB: String = host::random_u64().to_string();
 }
 
@@ -48,64 +48,64 @@ thread_local! {
 pub(crate) enum Notice {
     /// Stored copies were removed.
     Removed(Removal),
-    /// The sender has no token, and holds the copy of this document that belongs to this user.
+    /// `Owner(document, user)`: a tab without a token announces which user's copy of a document it has open.
     Owner(String, Option<String>),
-    /// The sender has no token, and asks for [`Self::Owner`].
+    /// A tab without a token asks the other tabs to send [`Self::Owner`] for the named document.
     AskOwner(String),
-    /// The stored copies of these documents have changed.
+    /// The stored copies of the named documents have changed.
     Written(Vec<String>),
 }
 
-/// A change that its writer has not stored yet.
+/// A change that a tab broadcasts before storing it, so that other tabs can show it sooner.
 pub(crate) struct EarlyChange {
-    /// The writer's ID in the pool.
+    /// The replica ID that the writing tab has leased from the shared pool.
     pub(crate) lease: ReplicaId,
     pub(crate) document: String,
     pub(crate) delta: Vec<u8>,
 }
 
-/// Asks a tab whether it still holds a lease.
+/// Asks a tab whether it still holds the lock on a leased replica ID.
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) struct Challenge {
     pub(crate) lease: ReplicaId,
     pub(crate) nonce: u64,
 }
 
-/// What happens between tabs.
+/// An event on the channel between tabs. A first `String` field is the other tab's name, unless stated otherwise.
 pub(crate) enum Event {
-    /// A link with this tab begins.
+    /// A link to the named tab was established.
     Joined(String),
-    /// It is over.
+    /// The link to the named tab has ended.
     Left(String),
-    /// One message came.
+    /// A protocol frame arrived from the named tab.
     Message(String, Vec<u8>),
-    /// This tab sent a change before storing it.
+    /// The named tab sent a change before storing it.
     Early(String, EarlyChange),
-    /// This tab asks whether the lease is still held.
+    /// The named tab asks whether this tab still holds the lease on a replica ID.
     Challenged(String, Challenge),
-    /// The challenged tab still held its lease.
+    /// Another tab has confirmed that it still holds the lease on its replica ID.
     Confirmed(Challenge),
-    /// A closing tab stored changes to this document without sending them.
+    /// A closing tab stored changes to the named document without sending them.
     Stored(String),
-    /// A notice arrived.
+    /// A message to all tabs arrived.
     Notice(Notice),
 }
 
-/// The siblings of this tab.
+/// This tab's links to the other tabs that use the same database.
 pub(crate) struct Tabs {
     channel: BroadcastChannel,
     version: JsValue,
     me: String,
     linked: RefCell<SortedMap<String, ()>>,
-    /// The content of the next `DATA`.
+    /// The queued frames and their recipients, which the next `DATA` message carries.
     unsent: RefCell<Option<Array>>,
     emit: Box<dyn Fn(Event)>,
     listener: RefCell<Option<Listener>>,
 }
 
 impl Tabs {
-    /// Joins the siblings as `me`, a name that no other tab has. `None` where there is no such thing
-    /// as a sibling.
+    /// Joins the channel under the name `me`, which must be unique among tabs. Returns `None` in a host without tabs, such as
+    /// Node.
     pub(crate) fn join(
         channel: &str,
         user: Option<&str>,
@@ -137,7 +137,7 @@ impl Tabs {
         Some(tabs)
     }
 
-    /// Sends one message to a tab, with the next [`Self::flush`].
+    /// Queues a frame for one tab. The next [`Self::flush`] sends it.
     pub(crate) fn send(&self, to: &str, frame: &[u8]) {
         let mut unsent = self.unsent.borrow_mut();
         let unsent = unsent.get_or_insert_with(Array::new);
@@ -175,8 +175,8 @@ impl Tabs {
         }
     }
 
-    /// Gives up a link that fell silent. Should the tab have been frozen only, it answers when it
-    /// wakes up.
+    /// Drops the link to a tab that has stopped responding, and sends it a `HELLO`. If the tab was only frozen, it answers when
+    /// it resumes.
     pub(crate) fn drop_link(&self, tab: &str) {
         self.linked.borrow_mut().remove(&tab.to_owned());
         self.post(HELLO, Some(tab));
@@ -187,7 +187,7 @@ impl Tabs {
         post_notice(&self.channel, "", notice);
     }
 
-    /// Says goodbye to all.
+    /// Ends the links to all other tabs, and stops listening.
     pub(crate) fn leave(&self) {
         self.listener.borrow_mut().take();
         self.post(BYE, None);
@@ -226,10 +226,10 @@ impl Tabs {
             let mut linked = self.linked.borrow_mut();
             if kind == HELLO {
                 if !linked.insert(from.clone(), ()) {
-                    // It has lost its side of the link.
+                    // A second `HELLO` means that the sender has lost its end of the link, so the link restarts.
                     events.push(Event::Left(from.clone()));
                 }
-                // It must know of the link before our first message on it arrives.
+                // Send `WELCOME` first: the new tab must create its end of the link before any data arrives on it.
                 self.post(WELCOME, Some(&from));
                 events.push(Event::Joined(from));
             } else if kind == WELCOME {

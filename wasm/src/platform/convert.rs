@@ -8,17 +8,17 @@ use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 
-/// The largest whole number that JavaScript's numbers hold exactly, with all below it.
+/// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const SAFE: i64 = (1 << 53) - 1;
 
-/// A string, which must not contain half of a surrogate pair.
+/// Converts a JavaScript string, which must not contain a lone surrogate.
 ///
 /// # Errors
 /// `SPLIT_SURROGATE`.
 pub(crate) fn string(js: &JsString) -> Result<String, Failure> {
     let text = String::from(js);
-    // Conversion turns a lone surrogate into U+FFFD. Asking JavaScript is slow, so ask only then. (Not by `contains`: its
-    // search is 1 KB more to load.)
+    // The conversion turns a lone surrogate into U+FFFD. The validity check in JavaScript is slow, so it runs only if that
+    // character occurs. `str::contains` is avoided because it adds 1 KB of WebAssembly.
     let replaced = text.chars().any(|c| c == char::REPLACEMENT_CHARACTER);
     if replaced && !js.is_valid_utf16() {
         return Err(Failure::new(
@@ -32,17 +32,17 @@ pub(crate) fn string(js: &JsString) -> Result<String, Failure> {
 /// Converts a JavaScript value to a document value.
 ///
 /// # Errors
-/// `INVALID_VALUE` for functions, symbols, class instances, `undefined`, and for what a getter or a proxy in it
-/// throws; `LIMIT_DEPTH` for what is nested too deep (a cycle is endlessly deep); `SPLIT_SURROGATE`.
+/// `INVALID_VALUE` for functions, symbols, class instances and `undefined`, and if a getter or proxy throws. `LIMIT_DEPTH` if the
+/// value is nested too deeply or is cyclic. `SPLIT_SURROGATE` for a lone surrogate.
 pub(crate) fn value(js: &JsValue) -> Result<Value, Failure> {
     nested(js, 0)
 }
 
-/// A number: a whole one, if it is.
+/// Converts a JavaScript number: a safe integer becomes `Value::Int`, and any other number `Value::Float`.
 pub(crate) fn number(number: f64) -> Value {
     let whole = number as i64;
     let exact = number.fract() == 0.0 && number.abs() <= SAFE as f64;
-    // -0 is no whole number: it would come back as 0.
+    // -0 must stay a float, because as an integer it would be read back as 0.
     let negative_zero = whole == 0 && number.is_sign_negative();
     if exact && !negative_zero {
         Value::Int(whole)
@@ -70,7 +70,7 @@ fn nested(js: &JsValue, depth: usize) -> Result<Value, Failure> {
     if js.is_null() {
         return Ok(Value::Null);
     }
-    // Asked for first: a proxy that was revoked throws whatever is done with it.
+    // Read the prototype first, because this call catches exceptions. A revoked proxy throws on every operation.
     let prototype = js.is_object().then(|| prototype_of(js)).transpose()?;
     if let Some(array) = js.dyn_ref::<Array>() {
         let items = array.iter().enumerate();
@@ -94,7 +94,7 @@ fn nested(js: &JsValue, depth: usize) -> Result<Value, Failure> {
             for entry in entries.iter() {
                 let entry: Array = entry.unchecked_into();
                 let item = entry.get(1);
-                // As JSON does.
+                // Properties whose value is `undefined` are skipped, as in `JSON.stringify`.
                 if !item.is_undefined() {
                     let key = string(&entry.get(0).unchecked_into())?;
                     let value = part(&item, depth, &|| key.clone())?;
@@ -122,7 +122,10 @@ fn part(js: &JsValue, depth: usize, name: &dyn Fn() -> String) -> Result<Value, 
 }
 
 /// Exceptions must be caught at the call. One that unwinds through WebAssembly leaks shadow stack space.
-#[allow(clippy::needless_pass_by_value, reason = "so `map_err` gives it")]
+#[allow(
+    clippy::needless_pass_by_value,
+    reason = "`map_err` passes the error by value"
+)]
 fn thrown(error: JsValue) -> Failure {
     Failure::thrown("INVALID_VALUE", &error)
 }
@@ -131,13 +134,13 @@ fn prototype_of(object: &JsValue) -> Result<Object, Failure> {
     Reflect::get_prototype_of(object).map_err(thrown)
 }
 
-/// Whether an object with this prototype was written as `{…}`: instances of classes would lose what makes them one.
+/// Whether an object with this prototype is a plain object. A class instance is refused, because storing it would lose its class.
 fn is_plain(prototype: &Object) -> Result<bool, Failure> {
-    // An object of another realm (a frame) has another `Object.prototype`; that one has no parent.
+    // An object from another realm, such as an iframe, has a different `Object.prototype`. Recognise it by its null prototype.
     Ok(prototype.is_null() || prototype_of(prototype)?.is_null())
 }
 
-/// A number that JavaScript's numbers hold exactly.
+/// Returns a value as a JavaScript number, if it is a float or a safe integer.
 pub(crate) fn to_number(value: &Value) -> Option<f64> {
     match *value {
         Value::Int(number) => (number.unsigned_abs() <= SAFE as u64).then_some(number as f64),
@@ -146,7 +149,7 @@ pub(crate) fn to_number(value: &Value) -> Option<f64> {
     }
 }
 
-/// A value as plain, deeply frozen JavaScript (but for bytes, which cannot be frozen).
+/// Converts a document value to a deeply frozen JavaScript value. Byte arrays are not frozen, because typed arrays cannot be.
 pub(crate) fn to_js(value: &Value) -> JsValue {
     match value {
         Value::Null => JsValue::NULL,
@@ -166,9 +169,10 @@ pub(crate) fn to_js(value: &Value) -> JsValue {
                 .iter()
                 .map(|(key, value)| Array::of2(&key.as_str().into(), &to_js(value)))
                 .collect();
-            // Setting properties one by one would make "__proto__" special.
+            // Assigning to the key `__proto__` would set the prototype. `Object.fromEntries` creates an ordinary property
+            // instead.
             let Ok(object) = Object::from_entries(&entries) else {
-                unreachable!("these are pairs")
+                unreachable!("every entry is a key-value pair")
             };
             Object::freeze(&object).into()
         }
@@ -186,12 +190,12 @@ pub(crate) fn deserialize<T: serde::de::DeserializeOwned>(value: JsValue) -> Res
         .map_err(|error| Failure::thrown("INVALID_ARGUMENT", &error.into()))
 }
 
-/// A dot as JavaScript has it.
+/// Formats a dot as the string `replica:seq`, which is the ID that JavaScript sees.
 pub(crate) fn format_dot(dot: Dot) -> String {
     format!("{}:{}", dot.replica, dot.seq)
 }
 
-/// A dot from JavaScript.
+/// Parses an ID that [`format_dot`] produced.
 pub(crate) fn parse_dot(id: &str) -> Result<Dot, Failure> {
     let parts = id.split_once(':').and_then(|(replica, seq)| {
         let replica = u64::from_str_radix(replica, 16).ok()?;

@@ -55,13 +55,13 @@ impl Failure {
         Self::new(known.unwrap_or("INTERNAL"), message.unwrap_or_default())
     }
 
-    /// A failure that JavaScript threw, under a code of ours.
+    /// Wraps a JavaScript exception in a failure with the given code.
     pub(crate) fn thrown(code: &'static str, error: &JsValue) -> Self {
         Self::new(code, describe(error))
     }
 }
 
-/// The `message` of whatever was thrown, with its `name`.
+/// Formats a JavaScript exception from its `name` and `message`.
 pub(crate) fn describe(error: &JsValue) -> String {
     let part = |name: &str| {
         crate::platform::host::member(error, name)

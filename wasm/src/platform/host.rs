@@ -28,8 +28,7 @@ extern "C" {
     pub(crate) fn warn(message: &str);
 }
 
-/// A member of the global object, or `undefined`. Some hosts throw where they forbid one: that is
-/// `undefined` as well.
+/// Returns a property of the global object. Returns `undefined` if it is missing, or if the host throws to forbid access.
 pub(crate) fn global(name: &str) -> JsValue {
     Reflect::get(&js_sys::global(), &name.into()).unwrap_or(JsValue::UNDEFINED)
 }
@@ -44,7 +43,7 @@ pub(crate) fn member(of: &JsValue, name: &str) -> JsValue {
 }
 
 /// Milliseconds since the Unix epoch. Not monotonic.
-#[allow(clippy::cast_sign_loss, reason = "before 1970 it is 1970")]
+#[allow(clippy::cast_sign_loss, reason = "a time before 1970 saturates to 0")]
 pub(crate) fn now_ms() -> u64 {
     js_sys::Date::now() as u64
 }
@@ -60,7 +59,7 @@ pub(crate) fn random_u64() -> u64 {
 
 /// The 64-bit FNV-1a hash of some strings. It is stored, so it must not change.
 pub(crate) fn fingerprint(parts: &[&str]) -> String {
-    // 0xff does not occur in UTF-8.
+    // 0xff separates the strings, because it does not occur in UTF-8.
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
     let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
@@ -103,7 +102,7 @@ pub(crate) struct Timer {
 }
 
 impl Timer {
-    /// A timer that is not set.
+    /// Creates a timer. It does not run until [`Self::set`] is called.
     pub(crate) fn new(callback: impl FnMut() + 'static) -> Self {
         Self {
             callback: Closure::wrap(Box::new(callback)),
@@ -114,7 +113,7 @@ impl Timer {
     /// Schedules the callback in `ms` milliseconds, replacing any earlier schedule.
     pub(crate) fn set(&self, ms: f64) {
         self.cancel();
-        // Beyond 2^31 ms hosts fire at once.
+        // `setTimeout` fires at once for delays above 2^31 ms, so the delay is capped.
         let handle = set_timeout(self.callback.as_ref().unchecked_ref(), ms.clamp(0.0, 2e9));
         *self.handle.borrow_mut() = Some(handle);
     }
@@ -156,13 +155,13 @@ impl Listener {
         }
     }
 
-    /// Listens to an event of the page or worker itself, where there is such a thing.
+    /// Listens to an event on the global object of a page or worker. Returns `None` if the host has no such events.
     pub(crate) fn global(
         event: &'static str,
         callback: impl FnMut(JsValue) + 'static,
     ) -> Option<Self> {
         let global = js_sys::global();
-        // Node's global object is no event target.
+        // Node's global object is not an `EventTarget`.
         member(&global, "addEventListener")
             .is_function()
             .then(|| Self::new(global.unchecked_ref(), event, callback))

@@ -106,7 +106,7 @@ pub(crate) async fn try_lock_with(manager: JsValue, name: &str) -> LockResult {
     let options = Object::new();
     let _ = Reflect::set(&options, &"ifAvailable".into(), &JsValue::TRUE);
 
-    // The promise that we await gets: the function that releases the lock, or null when it is taken.
+    // This promise resolves to a function that releases the lock, or to null if another holder has the lock.
     let answer = Promise::new(&mut |resolve, reject| {
         let granted: Closure<dyn FnMut(JsValue) -> JsValue> = {
             let resolve = resolve.clone();
@@ -127,7 +127,7 @@ pub(crate) async fn try_lock_with(manager: JsValue, name: &str) -> LockResult {
                 let refused = host::once(move |error| {
                     let _ = reject.call1(&JsValue::UNDEFINED, &error);
                 });
-                // The request itself resolves only after the lock is released.
+                // The request's promise resolves only after the lock is released, so only its rejection is handled.
                 on_rejection(&request, &refused);
             }
             Err(error) => {

@@ -3,7 +3,7 @@
 use std::arch::wasm32::memory_size;
 use std::cell::Cell;
 
-/// The estimated memory per encoded byte, and the largest reservation.
+/// The estimated memory that decoding needs per encoded byte. `MOST` caps a reservation.
 const FACTOR: usize = 64;
 const MOST: usize = 16 << 20;
 

@@ -8,14 +8,14 @@ use std::cell::RefCell;
 use driftwood_crdt::Value;
 use wasm_bindgen::prelude::*;
 
-/// The size of each half in bytes. It must match `ts/hatch.ts`.
+/// The size in bytes of each of the buffer's two halves: the argument area and the patch. It must match `ts/hatch.ts`.
 const BYTES: usize = 512;
-/// The bytes that a patch uses for its numbers.
+/// The size in bytes of the position and lengths at the start of a `Patch`.
 const NUMBERS: usize = 16;
-/// How many code units the rest has.
+/// The number of UTF-16 code units that fit in a `Patch` after its position and lengths.
 const UNITS: usize = (BYTES - NUMBERS) / 2;
 
-/// Arguments and results, followed by a patch.
+/// The memory that JavaScript accesses directly: an area for arguments and results, followed by the patch of one remote change.
 #[repr(C, align(8))]
 struct SharedBuffer([u8; BYTES], Patch);
 
@@ -27,19 +27,19 @@ pub(crate) struct Patch {
 }
 
 impl Patch {
-    /// Puts the numbers.
+    /// Writes the position, the deleted length and the inserted length of a change.
     pub(crate) fn put(&mut self, [at, deleted, inserted]: [usize; 3]) {
-        // No text or list is longer than memory.
+        // The casts cannot truncate, because WebAssembly memory has 32-bit addresses.
         self.numbers = [at as u32, deleted as u32, inserted as u32, 0];
     }
 
-    /// Puts a string, and its length as the last number; whether it fits.
+    /// Writes a change that deletes `deleted` units at `at` and inserts `text`. Returns `false` if the text does not fit.
     pub(crate) fn put_str(&mut self, at: usize, deleted: usize, text: &str) -> bool {
         let mut len = 0;
         match *text.as_bytes() {
             [] => {}
             [letter] => (self.units[0], len) = (letter.into(), 1),
-            // Of UTF-8 no byte is more than one code unit.
+            // A string never has more UTF-16 code units than UTF-8 bytes, so its byte length is a safe bound.
             _ if text.len() > UNITS => return false,
             _ => {
                 for unit in text.encode_utf16() {
@@ -58,7 +58,7 @@ thread_local! {
         let (numbers, units) = ([0; NUMBERS / 4], [0; UNITS]);
         RefCell::new(SharedBuffer([0; BYTES], Patch { numbers, units }))
     };
-    /// A reused allocation.
+    /// A buffer that is reused for copies of arguments and results, to avoid an allocation per call.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     /// The last result that was too long for the buffer.
     static OVERFLOW: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
@@ -76,7 +76,7 @@ pub fn take_overflow() -> Vec<u8> {
     OVERFLOW.take()
 }
 
-/// Calls `take` with a copy of the first `len` bytes, so that it may use the buffer itself.
+/// Calls `take` with a copy of the buffer's first `len` bytes. Because it is a copy, `take` may use the shared buffer too.
 pub(crate) fn with_bytes<R>(len: usize, take: impl FnOnce(&[u8]) -> R) -> R {
     let mut scratch = SCRATCH.take();
     scratch.clear();
@@ -91,8 +91,8 @@ pub(crate) fn with_buffer<R>(len: usize, take: impl FnOnce(&[u8], &mut Patch) ->
     BUFFER.with_borrow_mut(|SharedBuffer(bytes, patch)| take(&bytes[..len.min(BYTES)], patch))
 }
 
-/// Returns the bytes that `put` writes to JavaScript, and their length. JavaScript fetches a long result with
-/// [`take_overflow`].
+/// Passes the bytes that `put` writes to JavaScript, and returns their length. If they do not fit in the shared buffer,
+/// JavaScript fetches them with [`take_overflow`].
 pub(crate) fn write_result(put: impl FnOnce(&mut Vec<u8>)) -> usize {
     SCRATCH.with_borrow_mut(|scratch| {
         scratch.clear();
@@ -107,13 +107,13 @@ pub(crate) fn write_result(put: impl FnOnce(&mut Vec<u8>)) -> usize {
     })
 }
 
-/// The code units from `start` on.
+/// Iterates over `len` UTF-16 code units of the buffer, starting at code unit `start`.
 fn units(buffer: &SharedBuffer, start: usize, len: usize) -> impl Iterator<Item = u16> + '_ {
     let pairs = buffer.0.chunks_exact(2).skip(start).take(len);
     pairs.map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
 }
 
-/// The string of `len` code units from `start` on; `None` if it has half a surrogate pair.
+/// Decodes `len` UTF-16 code units of the buffer, starting at code unit `start`. Returns `None` for a lone surrogate.
 pub(crate) fn string(start: usize, len: usize) -> Option<String> {
     BUFFER.with_borrow(|buffer| {
         char::decode_utf16(units(buffer, start, len))
@@ -122,7 +122,7 @@ pub(crate) fn string(start: usize, len: usize) -> Option<String> {
     })
 }
 
-/// As [`string`] of the first code units; a single character takes no memory.
+/// Like [`string`], for the start of the buffer, and passes the result to `take`. A single character needs no allocation.
 #[inline(always)]
 pub(crate) fn with_str<R>(len: usize, take: impl FnOnce(&str) -> R) -> Option<R> {
     let (mut short, long) = ([0; 4], (len > 1).then(|| string(0, len)));
@@ -139,7 +139,10 @@ pub(crate) fn with_str<R>(len: usize, take: impl FnOnce(&str) -> R) -> Option<R>
 }
 
 /// Reads a scalar that `putValue` in `ts/hatch.ts` wrote. A string starts at code unit `start`.
-#[allow(clippy::cast_sign_loss, reason = "the wrapper gives a length")]
+#[allow(
+    clippy::cast_sign_loss,
+    reason = "the TypeScript wrapper passes a non-negative length"
+)]
 pub(crate) fn value(start: usize, tag: u8, number: f64) -> Option<Value> {
     Some(match tag {
         0 => Value::Null,

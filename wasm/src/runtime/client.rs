@@ -45,13 +45,13 @@ thread_local! {
 /// The other end of a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Endpoint {
-    /// The relay of this index.
+    /// A relay, identified by its index in the client's list of relay addresses.
     Relay(usize),
     /// A sibling tab.
     Tab(String),
 }
 
-/// See the [module](self).
+/// The sync state, storage and connections that all documents opened with the same options share.
 pub(crate) struct Client {
     pub(crate) setup: RefCell<Setup>,
     pub(crate) core: RefCell<Core>,
@@ -73,25 +73,25 @@ pub(crate) struct Client {
     pub(crate) store_failure: RefCell<Option<Failure>>,
     pub(crate) lease: RefCell<Option<Lease>>,
     pub(crate) guards: RefCell<Vec<Rc<Guard>>>,
-    /// Whether the page is put away; see [`crate::runtime::client::page_lifecycle`].
+    /// Whether the page is suspended after a `pagehide` event; see [`crate::runtime::client::page_lifecycle`].
     pub(crate) suspended: Cell<bool>,
     /// The connection state that the documents last reported.
     pub(crate) reported: Cell<Option<(State, usize)>>,
-    /// How many documents are open, or being opened.
+    /// The number of holds on the client, such as documents that are open or being opened. At 0 the client shuts down.
     holders: Cell<usize>,
-    /// Whether the last document was closed.
+    /// Whether the client has shut down, because its last hold was released.
     pub(crate) ended: Cell<bool>,
-    /// Stores relay acknowledgements in batches.
+    /// The timer that stores relay acknowledgements in batches.
     pub(crate) acks: Timer,
-    /// Whether the core's background work holds the client.
+    /// Whether the client is being kept running for background uploads or downloads.
     works_in_background: Cell<bool>,
     /// The JavaScript object through which attachments are stored and uploaded.
     pub(crate) js_handle: OnceCell<JsValue>,
     pub(crate) workspaces: Workspaces,
-    /// Returns a promise of a `Login`.
+    /// The app's function that supplies a new token. It returns a promise of a `Login`.
     pub(crate) token_provider: RefCell<Option<Function>>,
     pub(crate) recovery: Recovery,
-    /// To be called after the next event of the store or the node.
+    /// The `resolve` functions of the promises that wait for the next storage or protocol event.
     pub(crate) waiting: RefCell<Vec<Function>>,
     pub(crate) listeners: RefCell<Vec<Listener>>,
     ready: RefCell<Option<Promise>>,
@@ -145,7 +145,7 @@ impl Client {
             .as_ref()
             .map(|login| login.token.clone().into_bytes());
         config.agent = String::from(concat!("driftwood-sync/", env!("CARGO_PKG_VERSION")));
-        // Only sibling tabs open documents here, and they are the same app.
+        // Lift the limit on documents per connection: only this app's other tabs can open documents on this client.
         config.limits.documents = usize::MAX;
         Rc::new_cyclic(|me: &Weak<Self>| {
             let callback = |run: fn(Rc<Self>)| {
@@ -199,7 +199,7 @@ impl Client {
     }
 
     async fn start(self: &Rc<Self>) -> Result<(), Failure> {
-        // The relay's handshake overlaps with the storage requests.
+        // Connect first, so that the relay's handshake runs while storage is being opened.
         self.make_sockets();
         self.dial();
         let memory = self.setup.borrow().memory;
@@ -249,7 +249,7 @@ impl Client {
             return;
         }
         let weak = self.me.clone();
-        // A new name each time, so that messages of an earlier link are ignored.
+        // The tab takes a new random name on each join, so that messages addressed to its earlier links are ignored.
         let me = host::random_u64().to_string();
         *self.tabs.borrow_mut() = Tabs::join(
             &setup.database(),
@@ -315,7 +315,7 @@ impl Client {
         self.documents.borrow().values().cloned().collect()
     }
 
-    /// The store, where there is one.
+    /// The persistent store, or `None` if storage is disabled or not available yet.
     pub(crate) fn store(&self) -> Option<Rc<Store>> {
         self.store.borrow().clone()
     }
@@ -334,7 +334,7 @@ impl Client {
         self.shared()
     }
 
-    /// Waits for the next event of the store or the node, at most `ms` milliseconds.
+    /// Waits for the next storage or protocol event, for at most `ms` milliseconds.
     pub(crate) async fn activity(&self, ms: f64) {
         let client = self.shared();
         let timeout = Timer::new(move || client.wake());
@@ -371,7 +371,7 @@ impl Client {
         self.acks.cancel();
         self.recovery.timer.cancel();
         if let Some((name, _)) = retained::unsent_for(&self.setup.borrow()).first() {
-            // No document is left to emit an event.
+            // All documents are closed, so this warning cannot be an event and goes to the console.
             host::warn(&format!(
                 "driftwood-sync: \"{}\" was closed with unsent changes that exist only in memory; open it again and wait until it is saved",
                 name.as_str()

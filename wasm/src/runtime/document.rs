@@ -36,7 +36,8 @@ use crate::setup::Owner;
 use crate::storage::loading::Loaded;
 use crate::util::sorted_map::SortedMap;
 
-/// A receipt holds a sequence number in its low 42 bits, and an index into the document's replica IDs above them.
+/// Each edit returns a *receipt*, a number with which JavaScript can ask whether the edit is saved. It holds the sequence number
+/// in its low 42 bits, and an index into the document's replica IDs above them.
 const RECEIPT_SEQ: f64 = (1u64 << 42) as f64;
 /// Added to the receipt of an edit that changed nothing.
 const RECEIPT_UNCHANGED: f64 = 0.5;
@@ -59,15 +60,15 @@ thread_local! {
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
     pub(crate) records: SortedMap<Rc<str>, usize>,
-    /// The revision marker that this tab last read or wrote.
+    /// The random value that this tab last read or wrote as the stored copy's revision. Every write replaces it.
     pub(crate) revision: String,
     /// Records that could not be read.
     pub(crate) damaged: Vec<Rc<str>>,
-    /// Whether a relay has given us everything it had since.
+    /// Whether the document has fully synced with a relay since the damaged records were found.
     pub(crate) repaired: bool,
-    /// Whether the document is in the list of documents.
+    /// Whether the document's metadata record is stored, which makes it appear in the list of stored documents.
     pub(crate) listed: bool,
-    /// Whether something was erased that records may still have.
+    /// Whether the stored records may still contain content that was erased.
     pub(crate) has_erased: bool,
     /// The record count at the last compaction if it failed, otherwise 0.
     pub(crate) refused_at: usize,
@@ -80,41 +81,41 @@ pub(crate) struct Document {
     pub(crate) doc: RefCell<Doc>,
     pub(crate) handles: RefCell<Handles>,
     pub(crate) stored: RefCell<Stored>,
-    /// The progress that the core had when the document was closed.
+    /// A copy of the storage and sync progress, taken from the client core when the document was closed.
     pub(crate) last_progress: RefCell<Option<Progress>>,
-    /// Whether it is stored on this device, or lives in memory only.
+    /// Whether the document is stored on this device, rather than only in memory.
     pub(crate) persistent: Cell<bool>,
     pub(crate) ids: RefCell<Identity>,
     pub(crate) owner: RefCell<Owner>,
-    /// The keys of the stored outbox entries whose changes this document holds.
+    /// The keys of the stored outbox entries (markers of unsent changes) whose changes this document contains.
     pub(crate) outbox: RefCell<Vec<Rc<str>>>,
-    /// The status that JavaScript has.
+    /// The status that was last reported to JavaScript.
     pub(crate) reported: RefCell<Option<Status>>,
     /// The relay's state, while `discardUnsent` is removing the stored copy.
     pub(crate) replacement: Cell<Option<Vec<u8>>>,
     commit_due: Cell<bool>,
-    /// When the present task wrote first; 0 if it did not.
+    /// The time of the first edit in the current JavaScript task, or 0 if there was none.
     edited_at: Cell<u64>,
     /// Whether there are unsubmitted changes besides `imported` and the uncommitted edits.
     behind: Cell<bool>,
-    /// A delta imported before the uncommitted edits.
+    /// A delta that the app imported before the uncommitted edits. The next commit stores and sends it first.
     imported: RefCell<Option<Arc<[u8]>>>,
     /// Whether the wrapper listens for local deltas.
     emits_deltas: Cell<bool>,
     pub(crate) undo: RefCell<UndoManagers>,
-    /// Its past, if it is kept; see [`crate::runtime::document::journal`].
+    /// The document's history, if the app has enabled the journal.
     pub(crate) journal: RefCell<Option<Journal>>,
-    /// Whether what is edited is a seed's empty document and not this one.
+    /// Whether a seed callback is running. `doc` is then a temporary empty document that receives the initial content.
     seeding: Cell<bool>,
-    /// See [`crate::runtime::document::gc`].
+    /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
-    /// Whether acknowledgements of relays came that are not stored.
+    /// Whether there are relay acknowledgements that are not stored yet.
     pub(crate) acks_due: Cell<bool>,
-    /// See [`crate::runtime::document::compaction`].
+    /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].
     pub(crate) compaction: Timer,
     pub(crate) compacting: Cell<bool>,
     weak: Weak<Document>,
-    /// `None` if the document is open only for a background upload.
+    /// The receiver of the document's events in TypeScript. `None` if the document is open only for background sync.
     pub(crate) sink: Option<Sink>,
 }
 
@@ -122,7 +123,7 @@ pub(crate) struct Document {
 type AnyEdit<'a> = &'a mut dyn FnMut(&mut Edit<'_>, &Path) -> Result<(), Failure>;
 
 impl Document {
-    /// A document as it was loaded.
+    /// Creates an open document from the result of loading its records.
     pub(crate) fn new(
         name: DocumentName,
         client: Rc<Client>,
@@ -181,7 +182,7 @@ impl Document {
         })
     }
 
-    /// Opens the document in the core, or adds a copy that was merged into it.
+    /// Registers the document with the client core. If it is registered already, reports a stored copy that was merged into it.
     pub(crate) fn open_in_core(&self, copy: &LocalCopy) {
         self.client
             .core
@@ -199,12 +200,13 @@ impl Document {
         })
     }
 
-    /// The id that it writes under now.
+    /// The replica ID of the next edit.
     pub(crate) fn replica(&self) -> ReplicaId {
         self.doc.borrow().replica()
     }
 
-    /// Edits a container in memory. The task's edits are committed together. Returns the edit's result and its receipt.
+    /// Edits a container in memory. All edits of one JavaScript task are committed together. Returns the closure's result, and a
+    /// receipt for [`Self::is_saved`].
     pub(crate) fn edit<R, E: Into<Failure>>(
         &self,
         handle: Handle,
@@ -214,7 +216,8 @@ impl Document {
         self.edit_at(handle, Some(kind), |edits, path| edit(edits.at(path)))
     }
 
-    /// As [`Self::edit`], for what is done to a container from outside, of whatever kind if none is named.
+    /// Like [`Self::edit`], but the closure gets the whole edit and the container's path, for example to erase the container. If
+    /// `kind` is `None`, the container may be of any kind.
     pub(crate) fn edit_at<R, E: Into<Failure>>(
         &self,
         handle: Handle,
@@ -223,11 +226,14 @@ impl Document {
     ) -> Result<(R, f64), Failure> {
         let (mut edit, mut result) = (Some(edit), None);
         let receipt = self.edit_any(handle, kind, &mut |edits, path| {
-            let edit = edit.take().expect("it is called once");
+            let edit = edit.take().expect("the edit closure is called only once");
             result = Some(edit(edits, path).map_err(Into::into)?);
             Ok(())
         })?;
-        Ok((result.expect("the edit gave it"), receipt))
+        Ok((
+            result.expect("a successful edit has set the result"),
+            receipt,
+        ))
     }
 
     /// The non-generic body of [`Self::edit_at`], which keeps the module small.
@@ -240,7 +246,7 @@ impl Document {
         self.edit_inline(handle, kind, edit)
     }
 
-    /// Inlined for the keystroke fast path.
+    /// Applies an edit and returns its receipt. It is inlined so that a keystroke needs no dynamic call.
     #[inline(always)]
     pub(crate) fn edit_inline(
         &self,
@@ -260,7 +266,7 @@ impl Document {
         };
         let before = doc.version().get(doc.replica());
         let result = {
-            // A seed has timestamp 0, so every other write outranks it.
+            // Initial content from a seed callback has timestamp 0, so every other write wins against it.
             let now_ms = if seeding { 0 } else { self.task_ms() };
             let mut undo = self.undo.borrow_mut();
             let manager = if seeding {
@@ -358,7 +364,7 @@ impl Document {
         if self.journal.borrow().is_none() {
             doc.commit_into(out);
         } else {
-            // Nothing is written: it makes no difference when.
+            // This edit writes nothing and only commits, so its time does not matter.
             let delta = doc.edit(0).commit();
             drop(doc);
             self.record_in_journal(&delta);
@@ -367,7 +373,8 @@ impl Document {
         true
     }
 
-    /// Records, emits and submits a local delta that is already applied.
+    /// Takes a local delta that is already applied, records it in the journal, emits it to the app, and queues it to be stored
+    /// and sent.
     pub(crate) fn submit(&self, delta: &Delta) {
         self.record_in_journal(delta);
         self.emit_delta(delta);
@@ -394,7 +401,7 @@ impl Document {
     /// exists.
     ///
     /// # Errors
-    /// As [`Doc::seed`], and what `fill` fails with.
+    /// As for [`Doc::seed`], or the error that `fill` returns.
     pub(crate) fn seed(
         &self,
         name: &str,
@@ -445,7 +452,7 @@ impl Document {
         true
     }
 
-    /// Whether the edit with this receipt is saved at a level.
+    /// Whether the edit that returned the number `receipt` is saved at a durability level.
     pub(crate) fn is_saved(&self, level: Level, receipt: f64) -> bool {
         let Some((index, seq)) = parse_receipt(receipt) else {
             return false;
@@ -470,8 +477,11 @@ impl Document {
     }
 }
 
-/// The replica index and sequence number in a receipt.
-#[allow(clippy::cast_sign_loss, reason = "checked first")]
+/// Splits an edit's receipt into an index into the document's replica IDs and a sequence number.
+#[allow(
+    clippy::cast_sign_loss,
+    reason = "a negative receipt is rejected first"
+)]
 fn parse_receipt(receipt: f64) -> Option<(usize, u64)> {
     (receipt >= 0.0).then(|| {
         (

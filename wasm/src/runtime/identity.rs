@@ -29,7 +29,7 @@ fn key(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> String {
     ])
 }
 
-/// Takes the IDs that this tab used when a copy was last open.
+/// Removes and returns the replica IDs that this tab used when it last had the document open.
 pub(crate) fn take_previous(
     setup: &Setup,
     owner: Option<&str>,
@@ -42,12 +42,12 @@ fn lease(client: &Client) -> Option<ReplicaId> {
     client.lease.borrow().as_ref().map(|lease| lease.replica)
 }
 
-/// The ID under which a document with this salt is most likely to be written.
+/// The client's leased replica ID as it appears in a document with this salt, or a random ID if there is no lease.
 pub(crate) fn leased(client: &Client, salt: u64) -> ReplicaId {
     lease(client).map_or_else(random_id, |lease| salted(lease, salt))
 }
 
-/// Chooses the first ID of a document that was just read.
+/// Chooses the first replica ID of a document that was just read from storage.
 pub(crate) fn open(
     client: &Client,
     loaded: &mut Loaded,
@@ -55,7 +55,7 @@ pub(crate) fn open(
     persistent: bool,
     previous: &PreviousIds,
 ) -> Identity {
-    // No ID can have been used before the salt is stored.
+    // Without stored metadata the document gets a new random salt, so its salted replica ID cannot have been used before.
     let is_unique =
         metadata.acks.is_none() || client.lease.borrow().as_ref().is_none_or(Lease::is_unique);
     let trust = if is_unique || client.setup.borrow().relays.is_empty() {
@@ -81,7 +81,7 @@ pub(crate) fn open(
 }
 
 impl Document {
-    /// Converts between a pool ID and this document's ID, in either direction.
+    /// Applies this document's salt, which converts a replica ID from the pool to the ID used in the document, or back.
     pub(crate) fn salted(&self, replica: ReplicaId) -> ReplicaId {
         salted(replica, self.ids.borrow().salt())
     }
@@ -123,7 +123,7 @@ impl Document {
         }
     }
 
-    /// Makes sure that no ID of the pool, and no earlier private ID, continues in this copy.
+    /// Gives the document a new random replica ID and salt, so that none of its earlier IDs can write in this copy again.
     pub(crate) fn restart_ids(&self) {
         self.ids.borrow_mut().restart(&random_id);
         self.apply_id();

@@ -50,7 +50,7 @@ impl Retained {
     }
 }
 
-/// Keeps a document that is being closed, if it needs keeping.
+/// Keeps a closing document in memory if it has unsent changes, or if reopening it would otherwise add a replica ID.
 pub(crate) fn keep(document: &Document) {
     let setup = document.client.setup.borrow().clone();
     let (is_unsent, is_cached) = if setup.relays.is_empty() {
@@ -108,7 +108,7 @@ pub(crate) fn restore(document: &Document) {
     RETAINED.set(all);
 }
 
-/// Drops the kept state that a background document has taken over.
+/// Drops the in-memory state of a closed document, after a copy that was opened for background sync has merged it.
 pub(crate) fn forget(document: &Document) {
     let setup = document.client.setup.borrow();
     RETAINED.with_borrow_mut(|all| all.retain(|it| it.name != document.name || !it.is_for(&setup)));
@@ -126,7 +126,7 @@ pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.is_for(setup))
 }
 
-/// The kept documents of a database with unsent changes, of the owners that `is_visible` accepts.
+/// The closed documents of a database that are kept in memory with unsent changes. `is_visible` filters them by owner.
 pub(crate) fn unsent_in(
     database: &str,
     is_visible: &dyn Fn(Option<&str>) -> bool,

@@ -11,7 +11,7 @@ use crate::runtime::client::Client;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 
-/// See `Status.state` in `ts/types.ts`.
+/// The state of the relay connection; see `Status.state` in `ts/types.ts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum State {
@@ -35,7 +35,7 @@ struct Progress {
     total: f64,
 }
 
-/// See `Status` in `ts/types.ts`.
+/// A document's connection and sync status, for JavaScript; see `Status` in `ts/types.ts`.
 #[derive(PartialEq, Serialize)]
 pub(crate) struct Status {
     pub(crate) state: State,

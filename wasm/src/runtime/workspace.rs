@@ -47,23 +47,23 @@ extern "C" {
     fn error(this: &WorkspaceSink, error: JsValue, is_fatal: bool);
 }
 
-/// One `workspace()` call. Calls with the same client and prefix share the node's listing.
+/// The state of one `workspace()` call. Calls with the same client and prefix share one list of documents.
 pub(crate) struct Workspace {
     pub(crate) client: Rc<Client>,
     pub(crate) prefix: String,
     sink: WorkspaceSink,
-    /// The user whose copies are listed together with the guest's.
+    /// The user whose stored copies the workspace lists, in addition to the guest copies.
     user: RefCell<Owner>,
     persistent: Cell<bool>,
     is_evicted: Cell<bool>,
-    /// The listing that is being assembled from storage, until [`Self::start`] passes it to the node.
+    /// The list of documents while it is being read from storage. [`Self::start`] passes it to the protocol.
     staged: RefCell<Option<Listing>>,
-    /// The documents that this tab downloads. `None` unless it leads.
+    /// Which documents this tab downloads. `None` unless this tab was elected to download for the workspace.
     leads: Cell<Option<Keep>>,
 }
 
 impl Workspace {
-    /// Registers a workspace, which takes over the caller's hold on `client`.
+    /// Registers a workspace. Closing the workspace releases `client`, so the caller must not.
     pub(crate) fn new(client: Rc<Client>, prefix: String, sink: WorkspaceSink) -> Rc<Self> {
         let user = RefCell::new(client.setup.borrow().owner());
         let workspace = Rc::new(Self {
@@ -105,7 +105,8 @@ impl Workspace {
                 .clone()
                 .map_or(Ok(false), Err);
         };
-        // The first read replays the removal log, whose past entries must not evict this workspace.
+        // The first read applies all logged deletions of stored copies. Do it before the workspace counts as stored, so that old
+        // deletions do not close it.
         let users = store.read_rows(vec![layout::users_range()?]).await?;
         self.persistent.set(true);
         let setup = self.client.setup.borrow().clone();
@@ -131,7 +132,7 @@ impl Workspace {
         )
     }
 
-    /// The key and value that store the current listing.
+    /// The database key and value that store the workspace's current list of documents.
     pub(crate) fn listing_record(&self) -> (JsValue, Vec<u8>) {
         (
             self.listing_key(),
@@ -194,7 +195,7 @@ impl Workspace {
         all
     }
 
-    /// Opens, updates or closes the node's listing to suit the workspaces that share it.
+    /// Opens, updates or closes the protocol's subscription to this prefix, to suit all workspaces that share it.
     fn configure(&self, entries: Vec<WorkspaceEntry>) {
         let sharing = self.sharing_listing();
         let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
@@ -234,7 +235,7 @@ impl Workspace {
 /// The workspaces of a client.
 pub(crate) struct Workspaces {
     open: RefCell<Vec<Rc<Workspace>>>,
-    /// The encoded closed documents of workspaces that have no store.
+    /// The encoded content of closed documents, for workspaces that have no persistent storage.
     memory_copies: RefCell<SortedMap<DocumentName, Box<layout::StoredCopy>>>,
     /// The names for the next [`Notice::Written`].
     written: RefCell<SortedMap<DocumentName, ()>>,
@@ -242,7 +243,7 @@ pub(crate) struct Workspaces {
 }
 
 impl Workspaces {
-    /// `notice` must call [`Client::announce_written`].
+    /// Creates an empty set of workspaces. The timer `notice` must call [`Client::announce_written`].
     pub(crate) fn new(notice: Timer) -> Self {
         Self {
             open: RefCell::default(),
@@ -260,7 +261,7 @@ impl Workspaces {
         self.open.borrow().is_empty()
     }
 
-    /// A workspace that lists a document, preferably a leading one.
+    /// Returns a workspace whose prefix covers a document, preferably one for which this tab downloads.
     fn worker_for(&self, name: &DocumentName) -> Option<Rc<Workspace>> {
         self.all()
             .into_iter()

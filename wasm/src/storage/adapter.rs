@@ -11,7 +11,7 @@ use crate::platform::error::Failure;
 use crate::storage::database::{Operation, Rows};
 
 thread_local! {
-    /// Takes a database name and returns a promise of a [`Bridge`].
+    /// The function that opens an adapter's database. It takes a database name and returns a promise of a [`Bridge`].
     pub(crate) static OPENER: RefCell<Option<Function>> = const { RefCell::new(None) };
 }
 

@@ -13,7 +13,8 @@ use crate::setup::{Setup, ADAPTER_PREFIX};
 use crate::storage::adapter::{self, Adapter};
 use crate::storage::indexeddb::{self, IndexedDb, Transaction};
 
-/// The code of a write that its fence stopped; see [`super::removal`]. Apps never see it.
+/// The error code of a write that was aborted because another tab had deleted stored copies; see [`super::removal`]. Apps never
+/// see it.
 pub(crate) const FENCED: &str = "FENCED";
 
 /// A key and its new value. `None` deletes the key, which may then be a range.
@@ -165,7 +166,7 @@ pub(crate) fn prefix(parts: &[&str]) -> Result<IdbKeyRange, Failure> {
 
 /// As [`prefix`], for parts in a JavaScript array.
 pub(crate) fn starting_with(lower: &Array) -> Result<IdbKeyRange, Failure> {
-    // Arrays sort after numbers and strings.
+    // In IndexedDB keys, an array sorts after all numbers and strings, so appending one gives an upper bound for the prefix.
     let upper = lower.slice(0, lower.length());
     upper.push(&Array::new());
     between(lower, &upper)

@@ -19,9 +19,10 @@ thread_local! {
 }
 
 pub(crate) enum Fence {
-    /// The request that adds the key. The caller commits the transaction.
+    /// A request that adds the key, and so fails if the key exists. The caller commits the transaction.
     Added(IdbRequest),
-    /// Whether the key was found. The fence commits the transaction.
+    /// A request that reads the key. The cell is set if the key was found. The request's callback commits or aborts the
+    /// transaction.
     Read(Rc<Cell<bool>>),
 }
 

@@ -30,7 +30,7 @@ const TURNS: u32 = 4;
 
 #[wasm_bindgen]
 extern "C" {
-    // web-sys has the options of `transaction` only behind its switch for unstable interfaces.
+    // Declared here because web-sys offers the options argument of `transaction` only with its unstable APIs enabled.
     #[wasm_bindgen(js_name = IDBDatabase, extends = IdbDatabase)]
     type DurableDatabase;
     #[wasm_bindgen(method, catch)]
@@ -46,7 +46,7 @@ extern "C" {
 pub(crate) struct IndexedDb {
     db: IdbDatabase,
     open: Rc<Cell<bool>>,
-    /// How many transactions were committed.
+    /// The number of transactions that this connection has committed. Timeouts restart whenever it grows.
     committed: Rc<Cell<u32>>,
     _listeners: [Listener; 2],
 }
@@ -56,7 +56,7 @@ pub(crate) struct Transaction {
     raw: IdbTransaction,
     done: Promise,
     committed: Rc<Cell<u32>>,
-    /// The requests that check for required records.
+    /// The requests that check whether the records on which this write depends still exist.
     required: Vec<IdbRequest>,
     fence: Option<Fence>,
 }
@@ -107,7 +107,7 @@ impl IndexedDb {
         let db = opened(&request, OPEN_MS + extra_ms).await?;
 
         let open = Rc::new(Cell::new(true));
-        // Another tab wants to delete the database: holding on would block it.
+        // Another tab wants to delete or upgrade the database. Close this connection, or it would block that tab.
         let on_version = Listener::new(&db, "versionchange", {
             let (db, open) = (db.clone(), open.clone());
             move |_| {
@@ -128,7 +128,7 @@ impl IndexedDb {
         })
     }
 
-    /// Whether the connection still works, as far as the browser has said.
+    /// Whether the connection is open, as far as the browser has reported.
     pub(crate) fn is_open(&self) -> bool {
         self.open.get()
     }
@@ -148,7 +148,7 @@ impl IndexedDb {
     }
 
     fn thrown(&self, error: &JsValue) -> Failure {
-        // "The database connection is closing": the events above may come later or never.
+        // The browser throws if the connection is closing. Its `close` event may arrive later or never, so mark it as closed now.
         self.open.set(false);
         failure(error)
     }
@@ -319,7 +319,7 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
         let request = request.clone();
         move |_| {
             if let Some(db) = result(&request) {
-                // It can fail only if the store is there already.
+                // This can fail only if the object store exists already.
                 let _ = db.create_object_store(STORE);
             }
         }
@@ -356,7 +356,7 @@ async fn opened(request: &IdbOpenDbRequest, ms: f64) -> Result<IdbDatabase, Fail
     }
 }
 
-/// As [`within`], but the timeout restarts whenever `count` has changed.
+/// Waits for a promise with a timeout, like [`within`], but restarts the timeout whenever `count` has changed.
 pub(crate) async fn while_busy(
     ms: f64,
     promise: &Promise,

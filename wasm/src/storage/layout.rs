@@ -65,7 +65,7 @@ pub(crate) enum Key {
     Document(DocumentName),
     /// A snapshot or a delta.
     Record(DocumentName, Rc<str>),
-    /// The marker that validates the document's index rows.
+    /// A random value that every write replaces. A workspace's index entry is current only if it has the same value.
     Revision(DocumentName),
     /// The journal.
     Journal(DocumentName),
@@ -206,7 +206,7 @@ pub(crate) fn adopt(
             let kind = part(&key, 0);
             let target = section(&kind, Some(&user));
             if kind == DOCUMENTS {
-                // A guest tab may still write under the old salt.
+                // The user's copy gets a new salt for its replica IDs, because a guest tab may still write under the old one.
                 let acks = Metadata::decode(bytes_of(&value).as_deref()).acks;
                 let metadata = Metadata::encode(&acks.unwrap_or_default(), host::random_u64());
                 value = Uint8Array::from(&*metadata).into();
@@ -219,7 +219,8 @@ pub(crate) fn adopt(
             operations.push((key, None));
         }
         if !operations.is_empty() {
-            // Neither copy's index rows describe the merged document.
+            // A new revision marker invalidates the workspace index entries of both copies, since neither describes the merged
+            // document.
             let marker = host::random_u64().to_string();
             operations.push((revision, Some(Uint8Array::from(marker.as_bytes()).into())));
         }
@@ -245,7 +246,8 @@ pub(crate) fn index_key(owner: Option<&str>, name: &DocumentName, prefix: &str) 
     .into()
 }
 
-/// The key ranges of the revision markers, and then of the index rows, for the names in `[first, last]*`.
+/// The key ranges of the revision markers, and then of the workspace index entries, for some documents. The documents are given
+/// as pairs of a first and a last name.
 pub(crate) fn index_ranges(
     user: Option<&str>,
     prefix: &str,
@@ -270,7 +272,7 @@ pub(crate) fn users_range() -> Result<IdbKeyRange, Failure> {
     prefix(&[USERS])
 }
 
-/// The user who last signed in to these relays, or else to any.
+/// The user who last signed in to these relays or, if there is none, the last user of any relay.
 pub(crate) fn last_user(rows: &[(JsValue, JsValue)], relays: &[String]) -> Owner {
     let of = |relays: &str| {
         let mut rows = rows.iter();

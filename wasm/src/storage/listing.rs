@@ -23,7 +23,8 @@ pub(crate) fn encode<'a>(entries: impl Iterator<Item = &'a WorkspaceEntry>) -> V
     record::encode(Kind::Listing, &out.into_vec())
 }
 
-/// Reads a listing, unless it is missing or damaged. No entry counts as stored, since its copy may have been removed.
+/// Reads a workspace's stored list of documents, unless it is missing or damaged. No document is marked as having a local copy,
+/// because that copy may have been deleted since.
 pub(crate) async fn read(store: &Store, key: &JsValue) -> Result<Option<Listing>, Failure> {
     let rows = store.connection()?.read(&[between(key, key)?]).await?;
     Ok(rows

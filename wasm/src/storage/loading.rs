@@ -14,14 +14,16 @@ use crate::util::sorted_map::SortedMap;
 
 /// A stored document's metadata.
 pub(crate) struct Metadata {
-    /// `None` if the record is missing or damaged. The document then gets a new salt.
+    /// The versions that relays have acknowledged. `None` if the metadata record is missing or damaged, and the document then
+    /// gets a new salt.
     pub(crate) acks: Option<Acks>,
-    /// See [`salted`](driftwood_client_core::identity::salted).
+    /// The value that makes this document's replica IDs differ from those in other documents; see
+    /// [`salted`](driftwood_client_core::identity::salted).
     pub(crate) salt: u64,
 }
 
 impl Metadata {
-    /// The record of a document.
+    /// Encodes a document's metadata record.
     pub(crate) fn encode(acks: &Acks, salt: u64) -> Vec<u8> {
         let mut out = Writer::new();
         acks.relay.write(&mut out);
@@ -52,7 +54,7 @@ impl Metadata {
     }
 }
 
-/// Records as they are stored: their keys, and their bytes.
+/// The stored records of a document, as pairs of key and bytes.
 pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
 
 /// The result of loading a document's records.
@@ -60,27 +62,27 @@ pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
 pub(crate) struct Loaded {
     /// The document.
     pub(crate) doc: Doc,
-    /// The records that are in it, and their sizes.
+    /// The keys and sizes of the records that were merged into `doc`.
     pub(crate) merged: SortedMap<Rc<str>, usize>,
-    /// Records that are damaged, or wait for one that is.
+    /// The keys of the records that are damaged, or that depend on a damaged record.
     pub(crate) damaged: Vec<Rc<str>>,
-    /// Whether one of them erases what others may have.
+    /// Whether the records may still contain content that one of them erases.
     pub(crate) has_erased: bool,
     pub(crate) backups: Backups,
 }
 
-/// What loading found out about a document's backups.
+/// The backups that loading found. A backup is the snapshot from before a garbage collection.
 #[derive(Debug)]
 pub(crate) struct Backups {
     pub(crate) keys: Vec<Rc<str>>,
-    /// Whether the loaded document includes them, or has a record that references missing tombstones.
+    /// Whether the backups were merged into the document, or a record references tombstones that the other records lack.
     pub(crate) are_needed: bool,
 }
 
-/// Builds a document from its records, in whatever order they are.
+/// Builds a document from its records, which may be in any order.
 ///
 /// # Errors
-/// `FORMAT_TOO_NEW` when one of them was written by a later version: nothing may be changed then.
+/// `FORMAT_TOO_NEW` if a later version wrote one of the records. The stored document must then not be changed.
 pub(crate) fn load(replica: ReplicaId, records: &Records) -> Result<Loaded, Failure> {
     let loaded = load_records(replica, records, false)?;
     // The compaction that follows an erasure deletes the backups, so it must take over their tombstones.
@@ -151,7 +153,7 @@ fn load_records(
         }
     }
     doc.keep_tombstones(false);
-    // Of two snapshots one may be from before an erasure.
+    // If there are several snapshots, an older one may still contain content that was erased.
     let snapshots = records
         .iter()
         .filter(|(key, _)| key.starts_with(record::SNAPSHOT));
@@ -172,7 +174,7 @@ fn load_records(
 /// Merges deltas in causal order, with all of their tombstones. Returns whether a delta references tombstones that none provides.
 fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
     let mut ready: Vec<usize> = (0..deltas.len()).rev().collect();
-    // Deltas that wait for a change, and deltas that wait for tombstones.
+    // `waiting` holds the deltas that depend on a change which is not merged yet, and `blocked` those that lack tombstones.
     let mut waiting: Vec<(ReplicaId, u64, usize)> = Vec::new();
     let mut blocked = Vec::new();
     loop {
@@ -188,7 +190,8 @@ fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
                 waiting.push((replica, seq, index));
                 continue;
             }
-            // Merging skips the changes that it has seen, even if their tombstones were collected.
+            // A merge skips changes that the document already has, even if it has collected their tombstones. Those must be
+            // restored separately.
             let overlaps = delta
                 .to()
                 .iter()

@@ -3,7 +3,7 @@
 use driftwood_client_core::account::Destination;
 use wasm_bindgen::JsValue;
 
-/// The storage layout that introduced this encoding.
+/// The format version of an entry. It is 2 because the outbox was introduced with the second storage layout.
 const FORMAT: &str = "2";
 
 pub(crate) fn encode(entry: &Destination) -> Vec<u8> {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use driftwood_crdt::checksum::crc32;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-/// The newest format that can be read here, and the one that is written.
+/// The format version that is written. It is also the newest one that can be read.
 const FORMAT: u8 = 1;
 const HEADER: usize = 6;
 /// The key prefix of snapshots. They sort before deltas, so they are loaded first.
@@ -42,13 +42,13 @@ pub(crate) enum Kind {
 /// Why a record cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Unreadable {
-    /// The checksum does not match, or it says something impossible.
+    /// The checksum does not match, or the header is invalid.
     Damaged,
-    /// A later version of this package wrote it.
+    /// A later version of this package wrote the record.
     TooNew,
 }
 
-/// The bytes of a record.
+/// Encodes a record: a header with the format, kind and checksum, followed by the payload.
 pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     let mut record = Vec::with_capacity(HEADER + payload.len());
     record.extend([FORMAT, kind as u8, 0, 0, 0, 0]);
@@ -58,9 +58,10 @@ pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
     record
 }
 
-/// The kind and payload of a record that is whole.
+/// Verifies a record's checksum and format, and returns its kind and payload.
 pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
-    // Every format there will be keeps this header: a flipped bit must not pass for a later format.
+    // Every future format must keep this header. The checksum is verified first, so that a flipped bit is not mistaken for a
+    // newer format.
     let (&format, rest) = record.split_first().ok_or(Unreadable::Damaged)?;
     if record.len() < HEADER || record[2..HEADER] != checksum(record).to_le_bytes() {
         return Err(Unreadable::Damaged);
@@ -81,8 +82,8 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     Ok((kind, &record[HEADER..]))
 }
 
-/// The key of a record within its document: first what it is about, so that the records of one
-/// replica are read in order, then what tells it from all others.
+/// The key of a record within its document. It starts with a replica ID and sequence number, so that one replica's records are
+/// read in order. It ends with hashes of the versions and the payload, which make it unique.
 pub(crate) fn key(kind: Kind, from: &VersionVector, to: &VersionVector, payload: &[u8]) -> String {
     let (replica, seq) = to
         .iter()
@@ -113,18 +114,18 @@ pub(crate) fn backup_expiry_ms(key: &str) -> Option<u64> {
     u64::from_str_radix(key.strip_prefix(BACKUP)?.get(..16)?, 16).ok()
 }
 
-/// The last change of a replica that the record with this key holds, if the key says so.
+/// Extracts from a record's key a replica ID, and the last sequence number of that replica in the record.
 pub(crate) fn last_of(key: &str) -> Option<(ReplicaId, u64)> {
     let replica = u64::from_str_radix(key.get(1..17)?, 16).ok()?;
     let seq = u64::from_str_radix(key.get(17..31)?, 16).ok()?;
     Some((ReplicaId::new(replica), seq))
 }
 
-/// `digits` lower-case hexadecimal digits of `number`.
+/// Appends the lowest `digits` hexadecimal digits of `number`, in lower case.
 pub(crate) fn push_hex(to: &mut String, number: u64, digits: u32) {
     for place in (0..digits).rev() {
         let digit = number.checked_shr(place * 4).unwrap_or(0) as u32 & 15;
-        to.push(char::from_digit(digit, 16).expect("four bits are one digit"));
+        to.push(char::from_digit(digit, 16).expect("four bits are a hexadecimal digit"));
     }
 }
 

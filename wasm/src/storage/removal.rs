@@ -18,7 +18,7 @@ use crate::storage::layout;
 
 const SECTION: &str = "removed";
 
-/// One entry of the log.
+/// One entry of the removal log: the stored copies that were deleted together.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Removal {
     /// Whether the whole namespace was wiped.
@@ -82,7 +82,7 @@ impl Removal {
         let deletes: Vec<Operation> = ranges.into_iter().map(|it| (it.into(), None)).collect();
         match self.append(database, deletes.clone()).await {
             Err(failure) if failure.code == "STORAGE_FULL" => {
-                // Deleting alone needs no quota, and makes room for the entry.
+                // The disk is full. Deleting the records needs no quota, so do that first to make room for the log entry.
                 database.write(&deletes, &[])?.complete().await?;
                 self.append(database, deletes).await
             }

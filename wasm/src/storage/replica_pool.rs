@@ -103,7 +103,8 @@ fn retired_key(replica: ReplicaId) -> String {
     format!("driftwood-retired:{replica}")
 }
 
-/// Each epoch has its own pool, so a copied or restored database starts with an empty one.
+/// The key prefix of the pool. It includes the database's epoch, which changes when the data is copied or restored, so a copy
+/// starts with an empty pool.
 fn section(database: &Database) -> String {
     match database.epoch() {
         Some(epoch) => format!("id:{epoch}"),
@@ -141,7 +142,7 @@ async fn lease_pooled(
     for replica in pool {
         match database.try_lock(&lock_name(replica)).await {
             LockResult::Held(lock) => {
-                // It may have been retired between the reading and the lock.
+                // Check the pool again: the ID may have been retired between reading the pool and taking the lock.
                 if ids(database).await?.contains(&replica) {
                     return Ok(Some(Lease {
                         replica,

@@ -39,7 +39,7 @@ pub(crate) enum StoreEvent {
     /// Stored documents may be missing, because the browser cleared the database or a user adopted a guest copy.
     /// Everything must be written again.
     Emptied,
-    /// The removal log has a new entry. Queued records that it covers were dropped.
+    /// A tab has deleted stored copies. Any queued records of those copies were dropped.
     Removed(Removal),
 }
 
@@ -49,11 +49,11 @@ struct Batch {
     records: SortedMap<(Key, Owner), Option<Rc<[u8]>>>,
     /// The versions that are durable once this batch and all earlier ones are.
     versions: SortedMap<DocumentName, VersionVector>,
-    /// The documents that this batch stores in full. The others depend on earlier records.
+    /// The documents that this batch stores in full. The records of all other documents depend on earlier records.
     whole: SortedMap<DocumentName, ()>,
-    /// How many records had been queued when it began.
+    /// The total number of records that had been queued when this batch's transaction began.
     count: u64,
-    /// How many entries of the removal log were known when it began.
+    /// The number of logged deletions of stored copies that this tab had applied when this batch's transaction began.
     removals_seen: usize,
 }
 
@@ -62,7 +62,7 @@ impl Batch {
         self.records.is_empty() && self.versions.is_empty()
     }
 
-    /// Puts an earlier batch under this one.
+    /// Merges an earlier batch into this one. If both write the same key, this batch's value wins.
     fn put_before(&mut self, earlier: Batch) {
         for (key, bytes) in earlier.records {
             self.records.or_insert_with(key, || bytes);
@@ -77,7 +77,8 @@ impl Batch {
         }
     }
 
-    /// The records that must be there before this is written: a document is in the list for as long as it is stored.
+    /// The metadata keys of the documents to which this batch only adds records. If such a key is missing, the document's earlier
+    /// records were lost.
     fn required(&self) -> Vec<JsValue> {
         let mut copies = SortedMap::new();
         for ((key, owner), bytes) in self.records.iter() {
@@ -101,28 +102,30 @@ impl Batch {
     }
 }
 
-/// The writing side of a database that may fail, vanish and return.
+/// Queues and retries the writes to a database, and reconnects if the database is closed or cleared.
 pub(crate) struct Store {
     name: String,
     database: RefCell<Option<Rc<Database>>>,
     next: RefCell<Batch>,
-    /// Copies of the running batches that a closing page would lose; see [`Fence::delays_commit`].
+    /// Copies of the batches whose transactions have not been told to commit yet. A closing page writes them again; see
+    /// [`Fence::delays_commit`].
     uncommitted: RefCell<Vec<Batch>>,
     is_page_closing: Cell<bool>,
     /// Whose copy of each document this store reads and writes.
     owners: RefCell<SortedMap<DocumentName, Owner>>,
     /// Documents that were removed since they were opened. Their late writes are ignored.
     removed: RefCell<SortedMap<DocumentName, ()>>,
-    /// The removal log, as far as it was applied.
+    /// The entries that this store has applied from the log of deleted copies.
     removals: RefCell<Vec<Removal>>,
-    /// How many records were ever queued, and how many of the first of them are durable.
+    /// `queued` is the number of records that were ever queued. The first `written` of them are durable.
     queued: Cell<u64>,
     written: Cell<u64>,
-    /// Transactions that run now.
+    /// The number of transactions in progress.
     running: Cell<u32>,
-    /// Why a write failed that has not been made up for.
+    /// The error of the last failed write, until a retry succeeds.
     last_failure: RefCell<Option<Failure>>,
-    /// The number of failed writes. A transaction that started before the last failure cannot vouch for its versions.
+    /// The number of failed writes. A transaction that started before the last failure must not report its versions as durable,
+    /// because records that they depend on may be missing.
     failures: Cell<u32>,
     delay_ms: Cell<f64>,
     retry: Timer,
@@ -172,7 +175,7 @@ impl Store {
             .cloned()
     }
 
-    /// Queues a record. [`Self::commit`] sends it off.
+    /// Queues a record. [`Self::commit`] starts writing it.
     pub(crate) fn put(&self, key: Key, bytes: Vec<u8>) {
         self.queue(key, Some(bytes.into()));
     }
@@ -214,17 +217,17 @@ impl Store {
         removal::key(self.removals.borrow().len())
     }
 
-    /// Says that what is queued of a document needs nothing that was stored before.
+    /// Records that the queued records contain the whole document, so they do not depend on any stored record.
     pub(crate) fn note_whole(&self, document: &DocumentName) {
         self.next.borrow_mut().whole.insert(document.clone(), ());
     }
 
-    /// How many records were queued so far: for [`Self::has_written`].
+    /// The number of records that were queued so far. Pass it to [`Self::has_written`].
     pub(crate) fn queued(&self) -> u64 {
         self.queued.get()
     }
 
-    /// Whether so many of the first records are durable.
+    /// Whether the first `count` queued records are durable.
     pub(crate) fn has_written(&self, count: u64) -> bool {
         self.written.get() >= count
     }
@@ -252,7 +255,8 @@ impl Store {
         queued.complete().await.map(drop)
     }
 
-    /// Writes outside the queue, without retrying. Fails with [`FENCED`] if a copy was removed since `fence` was taken.
+    /// Writes directly, without the queue and without retries. Fails with [`FENCED`] if a tab has deleted a stored copy since the
+    /// caller obtained `fence`.
     pub(crate) async fn write_unqueued(
         self: &Rc<Self>,
         operations: &[Operation],
@@ -278,14 +282,14 @@ impl Store {
             .merge(version);
     }
 
-    /// What will be durable of a document when all that is queued is.
+    /// The version of a document that will be durable once the queue is written.
     #[cfg(test)]
     pub(crate) fn queued_version(&self, document: &DocumentName) -> Option<VersionVector> {
         self.next.borrow().versions.get(document).cloned()
     }
 
-    /// Begins a transaction with what is queued, unless one is running or a retry is due: then it
-    /// goes along with that.
+    /// Starts a transaction with the queued records. If one is running or a retry is scheduled, the records go into the next
+    /// transaction instead.
     pub(crate) fn commit(self: &Rc<Self>) {
         if self.running.get() == 0 && self.last_failure.borrow().is_none() {
             self.start();
@@ -297,8 +301,8 @@ impl Store {
         self.start();
     }
 
-    /// A closing page cannot wait for a fence that delays the commit. It writes without one, and repeats the running
-    /// batches, so that its last edits are kept.
+    /// Sets whether the page is closing. A closing page cannot wait for the check that no other tab has deleted a document. It
+    /// skips that check where it would delay the commit, and repeats the uncommitted batches, so that its last edits are kept.
     pub(crate) fn set_page_closing(&self, is_closing: bool) {
         self.is_page_closing.set(is_closing);
         for batch in self.uncommitted.take().into_iter().rev() {
@@ -306,7 +310,7 @@ impl Store {
         }
     }
 
-    /// Begins the next try at once, where a write has failed. Returns how many have, before it.
+    /// Retries a failed write at once. Returns the number of failures before this retry, for [`Self::failure_since`].
     pub(crate) fn try_again(self: &Rc<Self>) -> u32 {
         let failures = self.failures.get();
         if self.last_failure.borrow().is_some() {
@@ -320,7 +324,7 @@ impl Store {
         self.last_failure.borrow().clone()
     }
 
-    /// The same, unless no more writes have failed than there were at [`Self::try_again`].
+    /// The error of the last failed write, if it occurred after [`Self::try_again`] returned `failures`.
     pub(crate) fn failure_since(&self, failures: u32) -> Option<Failure> {
         self.failure().filter(|_| self.failures.get() > failures)
     }
@@ -331,7 +335,7 @@ impl Store {
     }
 
     fn start(self: &Rc<Self>) {
-        // What failed may have been to connect, with nothing to write.
+        // After a failure, continue even with an empty queue: the failure may have been in connecting, which must be retried.
         if self.next.borrow().is_empty() && self.last_failure.borrow().is_none() {
             return;
         }
@@ -396,7 +400,7 @@ impl Store {
                 };
                 self.next.borrow_mut().put_before(versions);
                 if self.last_failure.borrow().is_some() {
-                    // The last try may have come to nothing, as this was still running.
+                    // The last retry may have done nothing because this transaction was still running, so schedule another.
                     self.retry.set(self.delay_ms.get());
                 }
             }
@@ -421,7 +425,7 @@ impl Store {
             match read {
                 Ok(_) => {
                     store.start();
-                    // There may be nothing left to write.
+                    // Wake the callers that wait for a flush: if all queued records were dropped, no transaction will do so.
                     (store.emit)(StoreEvent::Flushed(SortedMap::new()));
                 }
                 Err(failure) => store.fail(failure),
@@ -438,10 +442,10 @@ impl Store {
         (self.emit)(StoreEvent::Failed(failure));
     }
 
-    /// Gets a new connection, then has everything written again: the database may be another one.
+    /// Reconnects to the database, and asks the client to store every document again, because the database may have been cleared.
     pub(crate) fn reopen(self: &Rc<Self>) {
         if self.running.get() > 0 {
-            // Transactions of the old connection still run; what follows them comes back here.
+            // Transactions on the old connection are still running. When they finish, the next write calls this method again.
             return;
         }
         self.running.set(1);
@@ -452,7 +456,8 @@ impl Store {
             match opened {
                 Ok((database, log)) => {
                     *store.database.borrow_mut() = Some(Rc::new(database));
-                    // A database that the browser cleared has a shorter log.
+                    // If the browser has cleared the database, its log of deleted copies is shorter than the part that was
+                    // applied.
                     store.removals.borrow_mut().truncate(log.len());
                     store.apply_removals(&log);
                     (store.emit)(StoreEvent::Emptied);
@@ -487,7 +492,8 @@ impl Store {
         Ok(rows)
     }
 
-    /// Applies the new entries of the removal log. If it cannot be read, the fence still stops stale writes.
+    /// Applies the deletions of stored copies that other tabs have logged. A failure to read them is harmless, because every
+    /// write also checks for them.
     pub(crate) async fn check_removals(&self) {
         let _ = self.read_rows(Vec::new()).await;
     }

@@ -6,11 +6,11 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use crate::platform::convert::{string, to_js, value};
 
 fn js(source: &str) -> JsValue {
-    eval(&format!("({source})")).expect("the source is fine")
+    eval(&format!("({source})")).expect("the JavaScript source is valid")
 }
 
 #[wasm_bindgen_test]
-fn values_survive_the_way_there_and_back() {
+fn values_round_trip_through_javascript() {
     let values = [
         Value::Null,
         Value::Bool(true),
@@ -44,7 +44,7 @@ fn values_survive_the_way_there_and_back() {
 }
 
 #[wasm_bindgen_test]
-fn what_cannot_be_stored_is_refused_with_a_code() {
+fn unsupported_values_are_rejected_with_an_error_code() {
     let cases = [
         ("undefined", "INVALID_VALUE"),
         ("() => 1", "INVALID_VALUE"),
@@ -66,7 +66,7 @@ fn what_cannot_be_stored_is_refused_with_a_code() {
 }
 
 #[wasm_bindgen_test]
-fn objects_without_a_prototype_and_of_other_realms_are_plain() {
+fn an_object_without_a_prototype_converts_to_a_map() {
     let expected = Value::Map([("a".to_owned(), Value::Int(1))].into_iter().collect());
     assert_eq!(
         value(&js(
@@ -77,7 +77,7 @@ fn objects_without_a_prototype_and_of_other_realms_are_plain() {
 }
 
 #[wasm_bindgen_test]
-fn a_replacement_character_is_no_lone_surrogate() {
+fn a_replacement_character_is_not_rejected_as_a_lone_surrogate() {
     let text = JsString::from("\u{FFFD}");
     assert_eq!(string(&text), Ok("\u{FFFD}".to_owned()));
 }

@@ -8,7 +8,7 @@ use super::*;
 use crate::storage::record;
 
 #[wasm_bindgen_test]
-async fn an_edit_is_there_at_once_and_still_after_a_reload() {
+async fn an_edit_is_visible_immediately_and_survives_a_reload() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     let mark = write(&document, "Hello");
@@ -17,7 +17,10 @@ async fn an_edit_is_there_at_once_and_still_after_a_reload() {
         !document.is_saved(Level::Local, mark),
         "nothing is reported before it is durable"
     );
-    until("it is stored", || document.is_saved(Level::Local, mark)).await;
+    until("the journal is stored", || {
+        document.is_saved(Level::Local, mark)
+    })
+    .await;
     assert!(!document.is_saved(Level::Relay, mark));
     let replica = document.replica();
     close(&document).await;
@@ -25,19 +28,23 @@ async fn an_edit_is_there_at_once_and_still_after_a_reload() {
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "Hello");
     assert_eq!(again.unsaved(Level::Local), 0);
-    assert_eq!(again.replica(), replica, "the id came back from the pool");
+    assert_eq!(
+        again.replica(),
+        replica,
+        "the replica ID is reused from the pool"
+    );
     write(&again, "Oh. ");
     stored(&again).await;
     assert_eq!(again.doc.borrow().version().len(), 1);
     close(&again).await;
     let listed = crate::storage::layout::list(&database().await, None)
         .await
-        .expect("listed");
+        .expect("the documents can be listed");
     assert!(listed.contains(&name));
 }
 
 #[wasm_bindgen_test]
-async fn many_edits_of_a_task_are_one_record() {
+async fn edits_in_one_javascript_task_are_stored_as_one_record() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     for _ in 0..1_000 {
@@ -49,7 +56,7 @@ async fn many_edits_of_a_task_are_one_record() {
 }
 
 #[wasm_bindgen_test]
-async fn records_become_one_and_hold_the_same() {
+async fn compaction_leaves_one_record_with_the_same_content() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     for i in 0..20 {
@@ -76,7 +83,7 @@ async fn records_become_one_and_hold_the_same() {
 }
 
 #[wasm_bindgen_test]
-async fn what_no_relay_has_can_be_sent_by_itself_after_a_reload() {
+async fn unsent_changes_stay_a_small_delta_after_compaction_and_reload() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, &"What the relay has. ".repeat(40));
@@ -97,9 +104,9 @@ async fn what_no_relay_has_can_be_sent_by_itself_after_a_reload() {
 }
 
 #[wasm_bindgen_test]
-async fn many_records_become_one_also_while_somebody_writes() {
+async fn continuous_edits_do_not_postpone_compaction_of_many_records() {
     let document = open_plain(&unique("doc")).await;
-    // As if they had been written.
+    // Pretend that 5,000 records are stored.
     for i in 0..5_000 {
         let key = format!("d{i}").into();
         document.stored.borrow_mut().records.insert(key, 1);
@@ -113,7 +120,7 @@ async fn many_records_become_one_also_while_somebody_writes() {
 }
 
 #[wasm_bindgen_test]
-async fn a_large_document_is_written_anew_less_often() {
+async fn a_large_document_is_compacted_less_often() {
     let document = open_plain(&unique("doc")).await;
     let put = |key: String, size| {
         let mut stored = document.stored.borrow_mut();
@@ -133,38 +140,42 @@ async fn a_large_document_is_written_anew_less_often() {
 }
 
 #[wasm_bindgen_test]
-async fn what_a_keystroke_stores_names_nobody_but_its_author() {
+async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
     let document = open_plain(&unique("doc")).await;
     for id in 1..=20 {
         let mut other = driftwood_crdt::Doc::new(ReplicaId::new(id));
         let mut edit = other.edit(1);
-        edit.counter("likes").add(1).expect("it is small");
+        edit.counter("likes")
+            .add(1)
+            .expect("the counter stays within its limit");
         let delta = edit.commit().encode();
-        document.import(&delta).expect("it fits");
+        document.import(&delta).expect("the delta merges");
     }
     stored(&document).await;
     write(&document, "a");
     document.commit();
-    // The first is on its way to the disk, and this one waits for it.
+    // The first edit's transaction is still running, so this edit stays in the queue.
     write(&document, "b");
     document.commit();
-    let store = document.client.store().expect("there is IndexedDB");
-    let marked = store.queued_version(&document.name).expect("it is queued");
+    let store = document.client.store().expect("IndexedDB is available");
+    let marked = store
+        .queued_version(&document.name)
+        .expect("the edit is queued");
     assert_eq!(marked.len(), 1);
     stored(&document).await;
     close(&document).await;
 }
 
 #[wasm_bindgen_test]
-async fn a_document_opened_while_the_last_one_is_closed_is_stored() {
+async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
     let (first, name) = (open_plain(&unique("doc")).await, unique("doc"));
     write(&first, "a");
-    // As `open` does it: the client is there, and what is stored is yet to be read.
-    let client = Client::get(setup(&[])).await.expect("it begins");
+    // Follow the steps of `open`: get the client first, and read the stored document later.
+    let client = Client::get(setup(&[])).await.expect("the client starts");
     close(&first).await;
-    let opened = DocumentName::new(&name).expect("a good name");
+    let opened = DocumentName::new(&name).expect("the name is valid");
     let second = client.open(opened, Heard::default().sink()).await;
-    let second = second.expect("it opens");
+    let second = second.expect("opening succeeds");
     write(&second, "b");
     stored(&second).await;
     close(&second).await;
@@ -174,7 +185,7 @@ async fn a_document_opened_while_the_last_one_is_closed_is_stored() {
 }
 
 #[wasm_bindgen_test]
-async fn a_document_that_was_closed_is_not_written_again() {
+async fn closing_a_document_cancels_its_scheduled_compaction() {
     let document = open_plain(&unique("doc")).await;
     write(&document, "to be destroyed");
     stored(&document).await;
@@ -190,10 +201,10 @@ async fn overwrite(name: &str, key: &str, bytes: &[u8]) {
     let value = Uint8Array::from(bytes).into();
     let db = database().await;
     db.write(&[(key, Some(value))], &[])
-        .expect("queued")
+        .expect("the write can be queued")
         .complete()
         .await
-        .expect("written");
+        .expect("the write succeeds");
 }
 
 #[wasm_bindgen_test]
@@ -210,15 +221,21 @@ async fn a_damaged_record_is_reported_and_the_rest_is_loaded() {
     overwrite(&name, &keys[1], &[1, 1, 0, 0, 0, 0, 9]).await;
 
     let heard = Heard::default();
-    let again = open(&name, setup(&[]), &heard).await.expect("it opens");
+    let again = open(&name, setup(&[]), &heard)
+        .await
+        .expect("opening succeeds");
     assert!(heard.has(3, "STORE_CORRUPT"));
-    assert_eq!(body(&again), "a", "the last waits for the damaged one");
+    assert_eq!(
+        body(&again),
+        "a",
+        "the last record depends on the damaged one"
+    );
     assert_ne!(
         again.replica(),
         replica,
-        "the id may have been used by what could not be read"
+        "the damaged record may hold changes under the old replica ID"
     );
-    // A change from here on is stored, and nothing was lost that could be read.
+    // New changes are still stored, and all earlier records are kept.
     write(&again, "d");
     stored(&again).await;
     close(&again).await;
@@ -226,7 +243,7 @@ async fn a_damaged_record_is_reported_and_the_rest_is_loaded() {
 }
 
 #[wasm_bindgen_test]
-async fn every_flipped_bit_of_a_record_is_noticed() {
+async fn every_bit_flip_or_truncation_of_a_record_is_detected() {
     let whole = record::encode(record::Kind::Delta, b"some delta");
     assert!(record::decode(&whole).is_ok());
     for bit in 0..whole.len() * 8 {
@@ -247,7 +264,7 @@ async fn every_flipped_bit_of_a_record_is_noticed() {
 }
 
 #[wasm_bindgen_test]
-async fn a_record_of_a_later_format_keeps_the_document_closed() {
+async fn opening_fails_if_a_record_has_a_newer_format() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -262,18 +279,18 @@ async fn a_record_of_a_later_format_keeps_the_document_closed() {
     let refused = open(&name, setup(&[]), &Heard::default())
         .await
         .err()
-        .expect("it is refused");
+        .expect("opening fails");
     assert_eq!(refused.code, "FORMAT_TOO_NEW");
     assert_eq!(records(&name).await.len(), 2, "nothing was changed");
 }
 
 #[wasm_bindgen_test]
-async fn a_document_in_memory_is_not_stored_and_never_said_to_be() {
+async fn an_in_memory_document_is_neither_stored_nor_reported_as_saved() {
     let name = unique("doc");
     let memory = in_memory(&[]);
     let document = open(&name, memory, &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let mark = write(&document, "a");
     sleep(100.0).await;
     assert!(!document.is_saved(Level::Local, mark));
@@ -283,31 +300,31 @@ async fn a_document_in_memory_is_not_stored_and_never_said_to_be() {
 }
 
 #[wasm_bindgen_test]
-async fn a_destroyed_document_is_gone() {
+async fn a_destroyed_document_reopens_empty() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     stored(&document).await;
     close(&document).await;
-    let id = DocumentName::new(&name).expect("a name");
+    let id = DocumentName::new(&name).expect("the name is valid");
     crate::bindings::device::destroy(&id, &setup(&[]))
         .await
-        .expect("destroyed");
+        .expect("the document can be deleted");
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "");
     close(&again).await;
 }
 
 #[wasm_bindgen_test]
-async fn a_page_can_merge_one_document_into_another() {
+async fn two_documents_edited_in_one_tab_can_import_each_other() {
     let names = [unique("doc"), unique("doc")];
     let here = open_plain(&names[0]).await;
     let there = open_plain(&names[1]).await;
     write(&here, "a");
     write(&there, "b");
     let [one, other] = [&here, &there].map(|document| document.doc.borrow().encode_whole());
-    here.import(&other).expect("it can be merged");
-    there.import(&one).expect("it can be merged");
+    here.import(&other).expect("the import succeeds");
+    there.import(&one).expect("the import succeeds");
     assert_eq!(body(&here).len(), 2);
     assert_eq!(body(&here), body(&there));
     close(&here).await;
@@ -315,56 +332,57 @@ async fn a_page_can_merge_one_document_into_another() {
 }
 
 #[wasm_bindgen_test]
-async fn what_was_exported_can_be_merged_into_a_document_begun_anew() {
+async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "old");
     let backup = document.doc.borrow().encode_whole();
     close(&document).await;
-    let id = DocumentName::new(&name).expect("a name");
+    let id = DocumentName::new(&name).expect("the name is valid");
     crate::bindings::device::destroy(&id, &setup(&[]))
         .await
-        .expect("destroyed");
-    // As a page that comes later, and remembers nothing.
+        .expect("the document can be deleted");
+    // Simulate a later page load, which does not know the replica IDs that this page used.
     let _forgotten = crate::runtime::identity::take_previous(&setup(&[]), None, &id);
     let again = open_plain(&name).await;
     write(&again, "new");
-    again.import(&backup).expect("it can be merged");
+    again.import(&backup).expect("the import succeeds");
     assert!(["oldnew", "newold"].contains(&&*body(&again)));
     close(&again).await;
 }
 
 #[wasm_bindgen_test]
-async fn records_that_vanish_are_stored_again_with_the_next_change() {
+async fn externally_deleted_records_are_stored_again_with_the_next_change() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     stored(&document).await;
     delete_records(&database().await, &document.name)
         .await
-        .expect("destroyed");
+        .expect("the document can be deleted");
     assert!(records(&name).await.is_empty());
     write(&document, "b");
     stored(&document).await;
     let listed = crate::storage::layout::list(&database().await, None)
         .await
-        .expect("listed");
+        .expect("the documents can be listed");
     assert!(listed.contains(&name));
-    // As it is for who opens it when this tab has gone without a word.
+    // Load the stored records directly, as another tab would if this one crashed now.
     let (_, found) = document
         .client
         .store()
-        .expect("there is one")
+        .expect("the client has a store")
         .read(&document.name)
         .await
-        .expect("read");
-    let loaded = crate::storage::loading::load(document.replica(), &found).expect("it can be read");
+        .expect("the read succeeds");
+    let loaded =
+        crate::storage::loading::load(document.replica(), &found).expect("the records load");
     assert_eq!(loaded.doc.text("body").to_string(), "ba");
     close(&document).await;
 }
 
 #[wasm_bindgen_test]
-async fn an_emptied_database_gets_everything_again() {
+async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "kept");
@@ -372,9 +390,12 @@ async fn an_emptied_database_gets_everything_again() {
     let factory: web_sys::IdbFactory = crate::platform::host::global("indexedDB").unchecked_into();
     factory
         .delete_database(DATABASE)
-        .expect("deleting can be asked for");
-    let store = document.client.store().expect("there is one");
-    until("the connection is gone", || store.database().is_none()).await;
+        .expect("IndexedDB accepts the request");
+    let store = document.client.store().expect("the client has a store");
+    until("the database connection is closed", || {
+        store.database().is_none()
+    })
+    .await;
     sleep(50.0).await;
     write(&document, "still ");
     stored(&document).await;

@@ -12,7 +12,7 @@ fn edit(document: &Document, edit: impl FnOnce(&mut TextEdit<'_>)) {
         edit(&mut TextEdit::from(node));
         Ok::<_, Failure>(())
     });
-    written.expect("the edit is fine");
+    written.expect("the edit is valid");
     document.commit();
 }
 
@@ -26,28 +26,38 @@ fn collect_garbage(document: &Document, grace_ms: u64) -> u64 {
 }
 
 #[wasm_bindgen_test]
-async fn who_hangs_on_what_was_let_go_of_is_asked_for_it() {
+async fn collected_tombstones_are_fetched_from_a_tab_whose_edit_needs_them() {
     let name = unique("doc");
     let opened = |relays| {
         let name = name.clone();
         async move { open(&name, in_memory(relays), &Heard::default()).await }
     };
-    let here = opened(&[]).await.expect("it opens");
-    let away = opened(&[NOWHERE]).await.expect("it opens");
-    edit(&here, |text| text.insert(0, "abc").expect("at the start"));
-    until("the other tab has it", || body(&away) == "abc").await;
+    let here = opened(&[]).await.expect("opening succeeds");
+    let away = opened(&[NOWHERE]).await.expect("opening succeeds");
+    edit(&here, |text| {
+        text.insert(0, "abc").expect("offset 0 is valid");
+    });
+    until("the other tab has the text", || body(&away) == "abc").await;
 
     away.client.suspend();
-    edit(&away, |text| text.insert(2, "X").expect("between b and c"));
-    edit(&here, |text| text.delete(0..3).expect("it is there"));
-    assert_eq!(collect_garbage(&here, 0), 3, "nobody here needs them");
+    edit(&away, |text| {
+        text.insert(2, "X").expect("the offset is within the text");
+    });
+    edit(&here, |text| {
+        text.delete(0..3).expect("the range is within the text");
+    });
+    assert_eq!(
+        collect_garbage(&here, 0),
+        3,
+        "this tab no longer references the tombstones"
+    );
     let news = away.doc.borrow().delta_since(here.doc.borrow().version());
-    let news = Delta::decode(&news.encode()).expect("it was just encoded");
+    let news = Delta::decode(&news.encode()).expect("an encoded delta decodes");
     let refused = here.doc.borrow_mut().merge(&news);
     assert!(matches!(refused, Err(MergeError::MissingAnchors { .. })));
 
     away.client.resume();
-    until("both have both", || {
+    until("both tabs have both edits", || {
         body(&here) == "X" && body(&away) == "X"
     })
     .await;
@@ -58,25 +68,25 @@ async fn who_hangs_on_what_was_let_go_of_is_asked_for_it() {
 }
 
 #[wasm_bindgen_test]
-async fn what_was_let_go_of_is_not_stored() {
+async fn collected_tombstones_are_absent_after_a_reload() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     edit(&document, |text| {
         text.insert(0, &"gone ".repeat(1_000))
-            .expect("at the start");
-        text.insert(0, "left ").expect("at the start");
+            .expect("offset 0 is valid");
+        text.insert(0, "left ").expect("offset 0 is valid");
     });
     edit(&document, |text| {
-        text.delete(5..5_005).expect("it is there");
+        text.delete(5..5_005).expect("the range is within the text");
     });
     let before = document.doc.borrow().save();
-    // What is left was typed before the first of them, and hangs on it.
+    // One tombstone is kept: the remaining text was inserted before the first deleted character, and is anchored to it.
     assert_eq!(collect_garbage(&document, 0), 4_999);
     assert_ne!(document.doc.borrow().save(), before);
     document.put_snapshot();
     stored(&document).await;
     document.compact();
-    until("it is compacted", || !document.compacting.get()).await;
+    until("compaction ends", || !document.compacting.get()).await;
     let saved = document.doc.borrow().save();
     close(&document).await;
     let again = open_plain(&name).await;
@@ -86,29 +96,29 @@ async fn what_was_let_go_of_is_not_stored() {
 }
 
 #[wasm_bindgen_test]
-async fn nobody_walks_over_a_document_that_was_just_opened() {
+async fn the_tombstone_scan_is_delayed_after_a_document_is_opened() {
     let document = open(&unique("doc"), in_memory(&[]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let write = |letter: &str| {
         edit(&document, |text| {
-            text.insert(0, letter).expect("at the start");
+            text.insert(0, letter).expect("offset 0 is valid");
         });
     };
     write("a");
     let first = document.collector.due_ms.get();
-    assert!(first > host::now_ms(), "not now");
+    assert!(first > host::now_ms(), "the first scan is delayed");
     write("b");
     assert_eq!(
         document.collector.due_ms.get(),
         first,
-        "nor with what follows"
+        "a further edit does not reschedule the scan"
     );
     document.collector.due_ms.set(1);
     write("c");
     assert!(
         document.collector.due_ms.get() >= first,
-        "but in its time, and then not again"
+        "a scan that is due runs, and the next one is scheduled later"
     );
     close(&document).await;
 }

@@ -6,7 +6,7 @@ use super::*;
 
 const MESSAGES: usize = 100;
 
-/// A face that takes five milliseconds over every change, and counts them.
+/// Creates a stand-in for the TypeScript wrapper that blocks for five milliseconds on each change event, and counts those events.
 fn slow_face(told: &Rc<Cell<usize>>) -> Sink {
     let told = told.clone();
     let sink = Closure::<dyn FnMut(f64)>::new(move |event: f64| {
@@ -20,24 +20,26 @@ fn slow_face(told: &Rc<Cell<usize>>) -> Sink {
 }
 
 #[wasm_bindgen_test]
-async fn a_flood_of_messages_leaves_the_page_its_turns() {
+async fn a_flood_of_messages_does_not_block_the_event_loop() {
     let name = unique("doc");
     let writer = open(&name, in_memory(&[]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let told = Rc::new(Cell::new(0));
-    let reader = Client::get(in_memory(&[NOWHERE])).await.expect("a client");
+    let reader = Client::get(in_memory(&[NOWHERE]))
+        .await
+        .expect("the client starts");
     let reader = reader
         .open(
-            DocumentName::new(&name).expect("a good name"),
+            DocumentName::new(&name).expect("the name is valid"),
             slow_face(&told),
         )
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     write(&writer, "first ");
-    until("it arrives", || body(&reader) == body(&writer)).await;
+    until("the change arrives", || body(&reader) == body(&writer)).await;
 
-    // Nothing is waited for here: each is a message, and all of them are under way at once.
+    // Each commit is a separate message. The loop never yields, so all messages are in flight at once.
     for i in 0..MESSAGES {
         write(&writer, &format!("{i} "));
         writer.commit();
@@ -50,7 +52,7 @@ async fn a_flood_of_messages_leaves_the_page_its_turns() {
     }
     assert!(
         told.get() > MESSAGES / 2,
-        "they came one by one: {}",
+        "expected a separate event for most messages, got {}",
         told.get()
     );
     assert!(most <= 10, "the page had to wait for {most} messages");

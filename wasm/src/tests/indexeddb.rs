@@ -27,13 +27,13 @@ fn delete_database(name: &str) {
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     factory
         .delete_database(name)
-        .expect("deleting can be asked for");
+        .expect("IndexedDB accepts the request");
 }
 
 #[wasm_bindgen_test]
 async fn records_are_written_together_and_read_by_prefix() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("it opens");
+    let db = Database::open(&name).await.expect("opening succeeds");
     let put = |parts: &[&str], value: &str| (key(parts), Some(JsValue::from_str(value)));
     let batch = [
         put(&["rec", "b", "2"], "b2"),
@@ -43,36 +43,40 @@ async fn records_are_written_together_and_read_by_prefix() {
         put(&["doc", "b"], "no"),
     ];
     db.write(&batch, &[])
-        .expect("queued")
+        .expect("the write can be queued")
         .complete()
         .await
-        .expect("written");
-    let range = prefix(&["rec", "b"]).expect("a range");
+        .expect("the write succeeds");
+    let range = prefix(&["rec", "b"]).expect("the key range is valid");
     let values: Vec<_> = db
         .read(std::slice::from_ref(&range))
         .await
-        .expect("read")
+        .expect("the read succeeds")
         .into_iter()
         .map(|(_, v)| v)
         .collect();
     assert_eq!(values, [JsValue::from("b1"), JsValue::from("b2")]);
 
     db.write(&[(key(&["rec", "b", "1"]), None)], &[])
-        .expect("queued")
+        .expect("the write can be queued")
         .complete()
         .await
-        .expect("written");
-    assert_eq!(db.keys(&range).await.expect("read").len(), 1);
+        .expect("the write succeeds");
+    assert_eq!(db.keys(&range).await.expect("the read succeeds").len(), 1);
     let all = [(range.clone().into(), None)];
-    let deleted = db.write(&all, &[]).expect("queued").complete().await;
-    deleted.expect("deleted");
-    assert!(db.keys(&range).await.expect("read").is_empty());
+    let deleted = db
+        .write(&all, &[])
+        .expect("the write can be queued")
+        .complete()
+        .await;
+    deleted.expect("the deletion succeeds");
+    assert!(db.keys(&range).await.expect("the read succeeds").is_empty());
     delete_database(&name);
 }
 
-/// Hundreds of documents that are opened at once wait for each other.
+/// If hundreds of documents are opened at once, each read waits for the others. That wait must not cause a timeout.
 #[wasm_bindgen_test]
-async fn a_read_is_not_given_up_while_others_are_done() {
+async fn a_read_does_not_time_out_while_other_transactions_complete() {
     let count = Rc::new(Cell::new(0));
     let others = count.clone();
     let last = host::promise(async move {
@@ -89,9 +93,9 @@ async fn a_read_is_not_given_up_while_others_are_done() {
 }
 
 #[wasm_bindgen_test]
-async fn a_connection_gives_way_to_a_deletion() {
+async fn deleting_the_database_closes_an_open_connection() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("it opens");
+    let db = Database::open(&name).await.expect("opening succeeds");
     delete_database(&name);
     until("the connection is closed", || !db.is_open()).await;
     assert!(db
@@ -100,30 +104,33 @@ async fn a_connection_gives_way_to_a_deletion() {
 }
 
 #[wasm_bindgen_test]
-async fn a_later_version_of_the_database_is_left_alone() {
+async fn opening_a_database_with_a_newer_schema_fails() {
     let name = unique("db");
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     let request = factory
         .open_with_u32(&name, 2)
-        .expect("it can be asked for");
+        .expect("IndexedDB accepts the request");
     let opened = Rc::new(RefCell::new(false));
     let done = Closure::once_into_js({
         let opened = opened.clone();
         move || *opened.borrow_mut() = true
     });
     request.set_onsuccess(Some(done.unchecked_ref()));
-    until("version 2 is there", || *opened.borrow()).await;
-    let refused = Database::open(&name).await.err().expect("it is refused");
+    until("schema version 2 is created", || *opened.borrow()).await;
+    let refused = Database::open(&name).await.err().expect("opening fails");
     assert_eq!(refused.code, "FORMAT_TOO_NEW");
-    let db: web_sys::IdbDatabase = request.result().expect("it is open").unchecked_into();
+    let db: web_sys::IdbDatabase = request
+        .result()
+        .expect("the request has succeeded")
+        .unchecked_into();
     db.close();
     delete_database(&name);
 }
 
-/// A store, and what it told.
+/// Returns a new store, and a list that collects its events as strings.
 async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
     let told = Rc::new(RefCell::new(Vec::new()));
-    let database = Database::open(name).await.expect("it opens");
+    let database = Database::open(name).await.expect("opening succeeds");
     let store = Store::new(name, database, {
         let told = told.clone();
         move |news| {
@@ -157,18 +164,18 @@ fn put(store: &Rc<Store>, document: &DocumentName, seq: u64) {
 }
 
 #[wasm_bindgen_test]
-async fn what_comes_while_a_transaction_runs_goes_into_the_next() {
+async fn writes_queued_during_a_transaction_share_the_next_transaction() {
     let name = unique("db");
     let (store, told) = new_store(&name).await;
-    let document = DocumentName::new("d").expect("a name");
+    let document = DocumentName::new("d").expect("the name is valid");
     for seq in 1..=100 {
         put(&store, &document, seq);
         store.commit();
     }
     assert!(told.borrow().is_empty(), "nothing is durable yet");
-    until("all is written", || store.is_idle()).await;
+    until("all records are written", || store.is_idle()).await;
     assert_eq!(*told.borrow(), ["flushed 1", "flushed 100"]);
-    let (_, records) = store.read(&document).await.expect("read");
+    let (_, records) = store.read(&document).await.expect("the read succeeds");
     assert_eq!(records.len(), 100);
     assert_eq!(
         records
@@ -182,21 +189,32 @@ async fn what_comes_while_a_transaction_runs_goes_into_the_next() {
 }
 
 #[wasm_bindgen_test]
-async fn a_lost_connection_is_made_again_and_everything_written_again() {
+async fn the_store_reconnects_and_reports_a_deleted_database_as_emptied() {
     let name = unique("db");
     let (store, told) = new_store(&name).await;
-    let document = DocumentName::new("d").expect("a name");
+    let document = DocumentName::new("d").expect("the name is valid");
     put(&store, &document, 1);
     store.commit();
-    until("it is written", || store.is_idle()).await;
+    until("the write succeeds", || store.is_idle()).await;
     delete_database(&name);
-    until("the connection is gone", || store.database().is_none()).await;
+    until("the database connection is closed", || {
+        store.database().is_none()
+    })
+    .await;
     sleep(20.0).await;
     put(&store, &document, 2);
     store.commit();
-    until("it is written", || store.is_idle()).await;
+    until("the write succeeds", || store.is_idle()).await;
     assert_eq!(*told.borrow(), ["flushed 1", "emptied", "flushed 2"]);
-    assert_eq!(store.read(&document).await.expect("read").1.len(), 1);
+    assert_eq!(
+        store
+            .read(&document)
+            .await
+            .expect("the read succeeds")
+            .1
+            .len(),
+        1
+    );
     delete_database(&name);
 }
 
@@ -205,27 +223,30 @@ async fn documents_are_listed_and_destroyed() {
     let name = unique("db");
     let (store, _) = new_store(&name).await;
     for document in ["b", "a", "ab"] {
-        let document = DocumentName::new(document).expect("a name");
+        let document = DocumentName::new(document).expect("the name is valid");
         store.put(Key::Document(document.clone()), vec![1]);
         put(&store, &document, 1);
     }
     store.commit();
-    until("it is written", || store.is_idle()).await;
-    let database = store.database().expect("it is open");
+    until("the write succeeds", || store.is_idle()).await;
+    let database = store.database().expect("the connection is open");
     let names = crate::storage::layout::list(&database, None)
         .await
-        .expect("listed");
+        .expect("the documents can be listed");
     assert_eq!(names, ["a", "ab", "b"]);
-    super::delete_records(&database, &DocumentName::new("a").expect("a name"))
-        .await
-        .expect("destroyed");
+    super::delete_records(
+        &database,
+        &DocumentName::new("a").expect("the name is valid"),
+    )
+    .await
+    .expect("the document can be deleted");
     let names = crate::storage::layout::list(&database, None)
         .await
-        .expect("listed");
+        .expect("the documents can be listed");
     assert_eq!(names, ["ab", "b"]);
     assert_eq!(
         database
-            .keys(&prefix(&["rec", "a"]).expect("a range"))
+            .keys(&prefix(&["rec", "a"]).expect("the key range is valid"))
             .await,
         Ok(Vec::new())
     );

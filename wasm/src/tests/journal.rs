@@ -7,27 +7,29 @@ use crate::storage::record;
 
 async fn with_journal(name: &str) -> Rc<Document> {
     let document = open_plain(name).await;
-    document.open_journal().await.expect("it opens");
+    document.open_journal().await.expect("opening succeeds");
     document
 }
 
 fn at(document: &Rc<Document>, version: &[u8]) -> String {
     let past = RawDocument(document.clone()).journal_at(version);
-    let past = past.map_err(|failure| failure.code).expect("it is known");
+    let past = past
+        .map_err(|failure| failure.code)
+        .expect("the journal has the version");
     host::member(&past, "body").as_string().unwrap_or_default()
 }
 
 #[wasm_bindgen_test]
-async fn a_journal_is_there_after_a_reload_and_catches_up() {
+async fn a_journal_survives_a_reload_and_records_missed_changes() {
     let name = unique("doc");
     let document = with_journal(&name).await;
     write(&document, "first");
     let raw = RawDocument(document.clone());
     let first = raw.journal_name("draft").map_err(|failure| failure.code);
-    let first = first.expect("it is named");
+    let first = first.expect("the version can be named");
     close(&document).await;
 
-    // Without a journal for a while.
+    // Make an edit while the journal is disabled.
     let between = open_plain(&name).await;
     write(&between, "unseen ");
     stored(&between).await;
@@ -40,7 +42,7 @@ async fn a_journal_is_there_after_a_reload_and_catches_up() {
     let raw = RawDocument(again.clone());
     raw.revert(&first)
         .map_err(|failure| failure.code)
-        .expect("it is known");
+        .expect("the journal has the version");
     assert_eq!(body(&again), "first");
     let canonical = again.doc.borrow().canonical();
     close(&again).await;
@@ -50,19 +52,19 @@ async fn a_journal_is_there_after_a_reload_and_catches_up() {
 }
 
 #[wasm_bindgen_test]
-async fn what_is_erased_goes_from_the_stored_journal() {
+async fn erased_content_is_removed_from_the_stored_journal() {
     let name = unique("doc");
     let document = with_journal(&name).await;
     write(&document, "TOPSECRET");
     let raw = RawDocument(document.clone());
     raw.journal_name("a")
         .map_err(|failure| failure.code)
-        .expect("it is named");
-    let key = Key::Journal(DocumentName::new(&name).expect("a good name"));
-    let store = document.client.store().expect("there is one");
+        .expect("the version can be named");
+    let key = Key::Journal(DocumentName::new(&name).expect("the name is valid"));
+    let store = document.client.store().expect("the client has a store");
     let holds = || async {
-        let bytes = store.get(&key).await.expect("it is read");
-        let bytes = bytes.expect("it is stored");
+        let bytes = store.get(&key).await.expect("the read succeeds");
+        let bytes = bytes.expect("the journal is stored");
         assert!(matches!(
             record::decode(&bytes),
             Ok((record::Kind::Journal, _))
@@ -77,17 +79,17 @@ async fn what_is_erased_goes_from_the_stored_journal() {
         .of(&Path::root("body", Kind::Text));
     raw.text_erase(handle, 0, 9)
         .map_err(|failure| failure.code)
-        .expect("it is there");
+        .expect("the range is within the text");
     stored(&document).await;
     assert!(!holds().await);
     close(&document).await;
     delete_records(&database().await, &document.name)
         .await
-        .expect("it goes");
+        .expect("the records can be deleted");
     assert!(database()
         .await
-        .keys(&crate::storage::database::prefix(&["log", &name]).expect("a range"))
+        .keys(&crate::storage::database::prefix(&["log", &name]).expect("the key range is valid"))
         .await
-        .expect("read")
+        .expect("the read succeeds")
         .is_empty());
 }

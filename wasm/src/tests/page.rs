@@ -3,24 +3,24 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use super::*;
 
 #[wasm_bindgen_test]
-async fn a_page_that_returns_takes_its_id_again() {
+async fn a_resumed_page_leases_its_previous_replica_id_again() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     let replica = document.replica();
     write(&document, "a");
     document.client.suspend();
-    until("the id is let go of", || {
+    until("the replica ID is released", || {
         document.client.lease.borrow().is_none()
     })
     .await;
     assert_eq!(
         document.unsaved(driftwood_sync::Level::Local),
         0,
-        "it was stored first"
+        "changes are stored before the replica ID is released"
     );
     sleep(50.0).await;
     document.client.resume();
-    until("there is an id", || {
+    until("a replica ID is leased", || {
         document.client.lease.borrow().is_some()
     })
     .await;
@@ -31,12 +31,12 @@ async fn a_page_that_returns_takes_its_id_again() {
 }
 
 #[wasm_bindgen_test]
-async fn what_was_written_under_its_id_meanwhile_is_read_first() {
+async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     document.client.suspend();
-    until("the id is let go of", || {
+    until("the replica ID is released", || {
         document.client.lease.borrow().is_none()
     })
     .await;
@@ -44,7 +44,7 @@ async fn what_was_written_under_its_id_meanwhile_is_read_first() {
 
     let other = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let shared = other.replica() == document.replica();
     write(&other, "b");
     stored(&other).await;
@@ -52,11 +52,11 @@ async fn what_was_written_under_its_id_meanwhile_is_read_first() {
     sleep(50.0).await;
 
     document.client.resume();
-    until("there is an id", || {
+    until("a replica ID is leased", || {
         document.client.lease.borrow().is_some()
     })
     .await;
-    assert!(shared, "the other page took the free id");
+    assert!(shared, "the other page leases the released replica ID");
     assert_eq!(body(&document), "ba");
     write(&document, "c");
     stored(&document).await;
@@ -69,29 +69,32 @@ async fn what_was_written_under_its_id_meanwhile_is_read_first() {
 }
 
 #[wasm_bindgen_test]
-async fn an_edit_that_does_not_wait_gets_an_id_of_its_own() {
+async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     let replica = document.replica();
     document.client.suspend();
-    until("the id is let go of", || {
+    until("the replica ID is released", || {
         document.client.lease.borrow().is_none()
     })
     .await;
     document.client.resume();
     let mark = write(&document, "b");
     assert_ne!(document.replica(), replica);
-    until("there is an id", || {
+    until("a replica ID is leased", || {
         document.client.lease.borrow().is_some()
     })
     .await;
-    until("it is taken", || document.replica() == replica).await;
+    until("the document uses the leased ID", || {
+        document.replica() == replica
+    })
+    .await;
     write(&document, "c");
     stored(&document).await;
     assert!(
         document.is_saved(driftwood_sync::Level::Local, mark),
-        "marks outlive their id"
+        "an edit's receipt stays valid after the replica ID changes"
     );
     assert_eq!(body(&document), "cba");
     close(&document).await;
@@ -101,13 +104,15 @@ async fn an_edit_that_does_not_wait_gets_an_id_of_its_own() {
 }
 
 #[wasm_bindgen_test]
-async fn a_page_that_goes_while_the_disk_is_full_says_so_and_no_more_and_stores_when_it_returns() {
+async fn a_page_suspended_on_a_full_disk_reports_few_errors_and_stores_on_resume() {
     let (name, heard) = (unique("doc"), Heard::default());
-    let document = open(&name, setup(&[]), &heard).await.expect("it opens");
-    // So there is another tab to tell.
+    let document = open(&name, setup(&[]), &heard)
+        .await
+        .expect("opening succeeds");
+    // Open a second client, so that the suspended page has another tab to send its changes to.
     let other = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     write(&document, "a");
     stored(&document).await;
     let full = FullDisk::new();
@@ -122,19 +127,24 @@ async fn a_page_that_goes_while_the_disk_is_full_says_so_and_no_more_and_stores_
     stored(&document).await;
     close(&other).await;
     close(&document).await;
-    // When it was written, when the page went, and perhaps once more after a while.
+    // The error is reported for the edit, again for the suspension, and possibly for one retry.
     let told = told.iter().filter(|(_, code)| code == "STORAGE_FULL");
     assert!((1..4).contains(&told.count()));
 }
 
 #[wasm_bindgen_test]
-async fn a_document_closed_when_there_is_room_again_is_stored() {
+async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     let full = FullDisk::new();
     document.commit();
-    assert!(document.client.store().expect("one").failure().is_some());
+    assert!(document
+        .client
+        .store()
+        .expect("the client has a store")
+        .failure()
+        .is_some());
     drop(full);
     close(&document).await;
     let again = open_plain(&name).await;
@@ -143,13 +153,13 @@ async fn a_document_closed_when_there_is_room_again_is_stored() {
 }
 
 #[wasm_bindgen_test]
-async fn a_page_that_no_relay_has_answered_makes_one_id_for_a_document() {
+async fn reopening_a_document_offline_reuses_its_temporary_replica_id() {
     let name = unique("doc");
     let elsewhere = setup(&[NOWHERE]);
     let mut last = None;
     for turn in 0..4 {
         let opened = open(&name, elsewhere.clone(), &Heard::default()).await;
-        let document = opened.expect("it opens");
+        let document = opened.expect("opening succeeds");
         if turn != 2 {
             write(&document, "a");
         }
@@ -157,7 +167,7 @@ async fn a_page_that_no_relay_has_answered_makes_one_id_for_a_document() {
         let ids = document.doc.borrow().version().len();
         assert!(
             ids <= 2,
-            "the leased one may be new, and may have been used before"
+            "only the leased ID and one temporary ID may write"
         );
         if turn == 3 {
             assert_eq!(last, Some(document.replica()));
@@ -169,17 +179,17 @@ async fn a_page_that_no_relay_has_answered_makes_one_id_for_a_document() {
 }
 
 #[wasm_bindgen_test]
-async fn a_document_that_was_destroyed_begins_under_another_id() {
+async fn a_destroyed_document_is_recreated_under_a_new_replica_id() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
     stored(&document).await;
     let before = document.replica();
     close(&document).await;
-    let of = DocumentName::new(&name).expect("a good name");
+    let of = DocumentName::new(&name).expect("the name is valid");
     let destroyed = delete_records(&database().await, &of).await;
-    destroyed.expect("it can be");
-    // Others may still have it, with what was written before.
+    destroyed.expect("the records can be deleted");
+    // Other devices may still have the changes under the old replica ID, so the new document must not reuse it.
     let again = open_plain(&name).await;
     write(&again, "b");
     assert_ne!(again.replica(), before);
@@ -188,16 +198,16 @@ async fn a_document_that_was_destroyed_begins_under_another_id() {
 }
 
 #[wasm_bindgen_test]
-async fn an_id_that_was_trusted_for_want_of_a_relay_is_not_once_there_is_one() {
+async fn a_pooled_replica_id_needs_confirmation_once_a_relay_is_configured() {
     let name = unique("doc");
-    // Twice, so that the id is one that was in the pool before.
+    // Open the document twice, so that its replica ID is reused from the pool instead of being new.
     for _ in 0..2 {
         let document = open_plain(&name).await;
         write(&document, "a");
         close(&document).await;
     }
     let opened = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
-    let document = opened.expect("it opens");
+    let document = opened.expect("opening succeeds");
     write(&document, "b");
     assert!(document.ids.borrow().is_private());
     close(&document).await;

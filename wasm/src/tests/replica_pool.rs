@@ -6,10 +6,10 @@ use crate::storage::database::Database;
 use crate::storage::replica_pool::{ids, lease, retire};
 
 #[wasm_bindgen_test]
-async fn a_lock_has_one_holder() {
+async fn a_web_lock_is_busy_until_its_holder_drops_it() {
     let name = unique("lock");
     let LockResult::Held(lock) = try_lock(&name).await else {
-        panic!("nobody holds it")
+        panic!("a new lock must be free")
     };
     assert!(matches!(try_lock(&name).await, LockResult::Busy));
     drop(lock);
@@ -19,16 +19,16 @@ async fn a_lock_has_one_holder() {
         }
         sleep(5.0).await;
     }
-    panic!("it was let go of");
+    panic!("the lock was not released");
 }
 
 #[wasm_bindgen_test]
-async fn ids_are_used_by_one_at_a_time_and_return_to_the_pool() {
+async fn replica_ids_are_leased_exclusively_and_return_to_the_pool() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("it opens");
+    let db = Database::open(&name).await.expect("opening succeeds");
     let (first, second) = (lease(&db, None).await, lease(&db, None).await);
     assert_ne!(first.replica, second.replica);
-    let pool = ids(&db).await.expect("read");
+    let pool = ids(&db).await.expect("the read succeeds");
     assert_eq!(pool.len(), 2);
     assert!(pool.contains(&first.replica) && pool.contains(&second.replica));
 
@@ -36,7 +36,7 @@ async fn ids_are_used_by_one_at_a_time_and_return_to_the_pool() {
     drop(first);
     drop(second);
     sleep(50.0).await;
-    // Twenty sessions one after the other need no third id, and get the one they ask for.
+    // Twenty consecutive sessions each get the ID that they ask for, so the pool does not grow.
     for _ in 0..10 {
         for wanted in [one, two] {
             let again = lease(&db, Some(wanted)).await;
@@ -45,19 +45,19 @@ async fn ids_are_used_by_one_at_a_time_and_return_to_the_pool() {
             sleep(10.0).await;
         }
     }
-    assert_eq!(ids(&db).await.expect("read"), pool);
+    assert_eq!(ids(&db).await.expect("the read succeeds"), pool);
 }
 
 #[wasm_bindgen_test]
 async fn a_retired_id_is_never_leased_again() {
     let name = unique("db");
-    let db = Database::open(&name).await.expect("it opens");
+    let db = Database::open(&name).await.expect("opening succeeds");
     let first = lease(&db, None).await;
     let bad = first.replica;
-    retire(&db, bad).await.expect("written");
+    retire(&db, bad).await.expect("the write succeeds");
     drop(first);
     sleep(50.0).await;
     let next = lease(&db, Some(bad)).await;
     assert_ne!(next.replica, bad);
-    assert_eq!(ids(&db).await.expect("read"), [next.replica]);
+    assert_eq!(ids(&db).await.expect("the read succeeds"), [next.replica]);
 }

@@ -14,11 +14,14 @@ fn root(document: &Document, name: &str, kind: Kind) -> Handle {
 fn tree_node(document: &Document, under: Option<Dot>) -> Dot {
     let tree = root(document, "outline", Kind::Tree);
     let edit = |node: NodeEdit<'_>| TreeEdit::from(node).create(under, 0);
-    document.edit(tree, Kind::Tree, edit).expect("it is made").0
+    document
+        .edit(tree, Kind::Tree, edit)
+        .expect("the container can be created")
+        .0
 }
 
 #[wasm_bindgen_test]
-async fn marks_trees_and_moves_are_there_after_a_reload() {
+async fn formatting_trees_and_list_moves_survive_a_reload() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     let bold = Marks::from([("bold".to_owned(), Value::Bool(true))]);
@@ -29,7 +32,7 @@ async fn marks_trees_and_moves_are_there_after_a_reload() {
     let edit = |node: NodeEdit<'_>| TextEdit::from(node).apply_delta(Unit::Utf16, &ops);
     document
         .edit(root(&document, "body", Kind::Text), Kind::Text, edit)
-        .expect("it is written");
+        .expect("the write succeeds");
     let top = tree_node(&document, None);
     tree_node(&document, Some(top));
     let list = root(&document, "list", Kind::List);
@@ -37,10 +40,12 @@ async fn marks_trees_and_moves_are_there_after_a_reload() {
         let edit = |node: NodeEdit<'_>| ListEdit::from(node).insert(0, value);
         document
             .edit(list, Kind::List, edit)
-            .expect("it is inserted");
+            .expect("the insertion succeeds");
     }
     let edit = |node: NodeEdit<'_>| ListEdit::from(node).move_to(0, 2);
-    document.edit(list, Kind::List, edit).expect("it is moved");
+    document
+        .edit(list, Kind::List, edit)
+        .expect("the move succeeds");
     stored(&document).await;
     let (saved, segments) = {
         let doc = document.doc.borrow();
@@ -61,7 +66,7 @@ async fn marks_trees_and_moves_are_there_after_a_reload() {
 }
 
 #[wasm_bindgen_test]
-async fn a_seed_is_stored_and_known_after_a_reload() {
+async fn seeded_initial_content_is_stored_and_not_applied_again_after_a_reload() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "mine ");
@@ -72,7 +77,7 @@ async fn a_seed_is_stored_and_known_after_a_reload() {
             .map(drop)
     };
     let seed = |document: &Document| document.seed("welcome", || fill(document));
-    let changes: Option<Array> = seed(&document).expect("it is written");
+    let changes: Option<Array> = seed(&document).expect("the write succeeds");
     let known = changes.map(|changes| Array::from(&changes.get(0)).length());
     assert_eq!(known, Some(2));
     write(&document, "more ");
@@ -83,7 +88,7 @@ async fn a_seed_is_stored_and_known_after_a_reload() {
 
     let again = open_plain(&name).await;
     assert_eq!(body(&again), text);
-    assert!(seed(&again).expect("it is there").is_none());
+    assert!(seed(&again).expect("seeding again succeeds").is_none());
     assert_eq!(again.unsaved(Level::Local), 0);
     close(&again).await;
 }

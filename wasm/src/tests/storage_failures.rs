@@ -9,16 +9,16 @@ use super::*;
 use crate::bindings::document::RawDocument;
 
 async fn assert_is_stored(document: &Document, text: &str) {
-    let store = document.client.store().expect("there is one");
-    let (_, records) = store.read(&document.name).await.expect("it is read");
+    let store = document.client.store().expect("the client has a store");
+    let (_, records) = store.read(&document.name).await.expect("the read succeeds");
     let loaded =
-        crate::storage::loading::load(document.replica(), &records).expect("it can be read");
+        crate::storage::loading::load(document.replica(), &records).expect("the records load");
     assert_eq!(loaded.doc.text("body").to_string(), text);
     assert!(loaded.damaged.is_empty());
 }
 
 #[wasm_bindgen_test]
-async fn records_stay_where_there_is_no_room_to_make_them_one() {
+async fn compaction_on_a_full_disk_keeps_the_existing_records() {
     let document = open_plain(&unique("doc")).await;
     for text in ["a", "b"] {
         write(&document, text);
@@ -27,10 +27,10 @@ async fn records_stay_where_there_is_no_room_to_make_them_one() {
     let full = FullDisk::new();
     document.replace_records().await;
     drop(full);
-    let store = document.client.store().expect("there is one");
+    let store = document.client.store().expect("the client has a store");
     assert!(
         store.failure().is_none() && store.is_idle(),
-        "nothing waits for it"
+        "a failed compaction leaves no write queued"
     );
     assert_is_stored(&document, "ba").await;
     document.replace_records().await;
@@ -40,11 +40,16 @@ async fn records_stay_where_there_is_no_room_to_make_them_one() {
 }
 
 #[wasm_bindgen_test]
-async fn what_is_erased_goes_from_the_records() {
+async fn erased_content_is_removed_from_the_stored_records() {
     let name = unique("doc");
     let holds = || async {
-        let range = crate::storage::database::prefix(&["rec", &name]).expect("a range");
-        let all = database().await.read(&[range]).await.expect("it is read");
+        let range =
+            crate::storage::database::prefix(&["rec", &name]).expect("the key range is valid");
+        let all = database()
+            .await
+            .read(&[range])
+            .await
+            .expect("the read succeeds");
         let mut all = all.iter().map(|(_, bytes)| Uint8Array::new(bytes).to_vec());
         all.any(|bytes| bytes.windows(9).any(|part| part == b"TOPSECRET"))
     };
@@ -62,7 +67,7 @@ async fn what_is_erased_goes_from_the_records() {
             close(&document).await;
         } else {
             stored(&document).await;
-            until("it is written anew", || {
+            until("compaction ends", || {
                 document.stored.borrow().records.len() == 1
             })
             .await;
@@ -72,19 +77,19 @@ async fn what_is_erased_goes_from_the_records() {
 }
 
 #[wasm_bindgen_test]
-async fn what_another_tab_wrote_in_what_is_erased_here_is_kept() {
+async fn another_tabs_concurrent_edit_in_an_erased_text_is_kept() {
     let name = unique("doc");
     let here = open_plain(&name).await;
     write(&here, "old");
     stored(&here).await;
     let there = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
-    let there = there.expect("it opens");
-    // It tells nobody.
+    let there = there.expect("opening succeeds");
+    // Disconnect the second tab, so that its edit reaches the first tab only through storage.
     there
         .client
         .tabs
         .take()
-        .expect("there are siblings")
+        .expect("BroadcastChannel is available")
         .leave();
     write(&there, "new");
     close(&there).await;
@@ -98,19 +103,23 @@ async fn what_another_tab_wrote_in_what_is_erased_here_is_kept() {
     here.replace_records().await;
     drop(full);
     close(&here).await;
-    assert_eq!(records(&name).await.len(), 1, "it was tried again");
+    assert_eq!(
+        records(&name).await.len(),
+        1,
+        "closing retries the compaction"
+    );
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "new");
     close(&again).await;
 }
 
 #[wasm_bindgen_test]
-async fn a_document_that_is_never_at_rest_is_sent_and_closed() {
+async fn a_continuously_edited_document_still_syncs_and_closes() {
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "first");
     document.commit();
-    // One change is always queued behind the transaction that runs.
+    // Keep editing, so that a change is always queued behind the running transaction.
     let goes_on = Rc::new(Cell::new(true));
     host::spawn({
         let (document, goes_on) = (document.clone(), goes_on.clone());
@@ -123,8 +132,8 @@ async fn a_document_that_is_never_at_rest_is_sent_and_closed() {
         }
     });
     let other = open(&name, in_memory(&[]), &Heard::default()).await;
-    let other = other.expect("it opens");
-    until("it arrives", || body(&other).ends_with("first")).await;
+    let other = other.expect("opening succeeds");
+    until("the change arrives", || body(&other).ends_with("first")).await;
     host::spawn({
         let (document, goes_on) = (document.clone(), goes_on.clone());
         async move {
@@ -132,17 +141,17 @@ async fn a_document_that_is_never_at_rest_is_sent_and_closed() {
             goes_on.set(false);
         }
     });
-    until("it is closed", || !goes_on.get()).await;
+    until("the document is closed", || !goes_on.get()).await;
     close(&other).await;
 }
 
 #[wasm_bindgen_test]
-async fn an_acknowledgement_does_not_hide_that_a_document_was_destroyed() {
+async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_first() {
     let document = open_plain(&unique("doc")).await;
     write(&document, "a");
     stored(&document).await;
     let destroyed = delete_records(&database().await, &document.name).await;
-    destroyed.expect("it can be");
+    destroyed.expect("the records can be deleted");
     document.acks_due.set(true);
     document.client.put_acks();
     write(&document, "b");
@@ -157,9 +166,12 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     factory
         .delete_database(DATABASE)
-        .expect("it can be asked for");
-    let store = first.client.store().expect("there is one");
-    until("the connection is gone", || store.database().is_none()).await;
+        .expect("IndexedDB accepts the request");
+    let store = first.client.store().expect("the client has a store");
+    until("the database connection is closed", || {
+        store.database().is_none()
+    })
+    .await;
     let second = open_plain(&unique("doc")).await;
     assert!(second.persistent.get());
     write(&second, "a");
@@ -170,7 +182,7 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
 }
 
 #[wasm_bindgen_test]
-async fn what_is_stored_after_a_document_was_opened_again_comes_into_it() {
+async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
     let (name, other) = (unique("doc"), open_plain(&unique("doc")).await);
     let document = open_plain(&name).await;
     write(&document, "a");
@@ -181,20 +193,24 @@ async fn what_is_stored_after_a_document_was_opened_again_comes_into_it() {
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "a");
     drop(full);
-    other.client.store().expect("there is one").try_again();
-    until("it is there", || body(&again) == "ba").await;
+    other
+        .client
+        .store()
+        .expect("the client has a store")
+        .try_again();
+    until("the retried edit is merged", || body(&again) == "ba").await;
     assert_eq!(again.unsaved(Level::Local), 0);
     close(&again).await;
     close(&other).await;
 }
 
 #[wasm_bindgen_test]
-async fn a_busy_page_does_not_take_the_database_for_silent() {
+async fn a_blocked_event_loop_does_not_time_out_opening_the_database() {
     let opening = host::promise(async { Database::open(DATABASE).await.map(|_| JsValue::TRUE) });
-    // It has asked by then.
+    // After one microtask, the request to open the database has been made.
     JsFuture::from(Promise::resolve(&JsValue::NULL))
         .await
-        .expect("it is there");
+        .expect("the promise is already resolved");
     let begun = host::monotonic_ms();
     while host::monotonic_ms() < begun + 4_100.0 {}
     assert_eq!(JsFuture::from(opening).await, Ok(JsValue::TRUE));

@@ -8,26 +8,26 @@ use super::*;
 use crate::net::tabs::Tabs;
 use crate::platform::host::Listener;
 
-/// Two clients of one page are as two tabs: each has its own channel, its own id, its own store.
+/// Opens a document in two clients. They act as two tabs, because each has its own channel, replica ID and store.
 async fn two_tabs(name: &str) -> [Rc<Document>; 2] {
     let here = open(name, setup(&[]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let there = open(name, setup(&[NOWHERE]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     [here, there]
 }
 
 #[wasm_bindgen_test]
-async fn siblings_see_each_other_without_a_relay() {
+async fn tabs_sync_with_each_other_without_a_relay() {
     let name = unique("doc");
     let [here, there] = two_tabs(&name).await;
     assert_ne!(here.replica(), there.replica());
     write(&here, "one ");
-    until("it arrives", || body(&there) == "one ").await;
+    until("the change arrives", || body(&there) == "one ").await;
     write(&there, "two ");
-    until("it arrives", || body(&here) == "two one ").await;
+    until("the change arrives", || body(&here) == "two one ").await;
     assert_eq!(
         here.client.connectivity(),
         (crate::runtime::status::State::Local, 1)
@@ -37,10 +37,13 @@ async fn siblings_see_each_other_without_a_relay() {
     assert_eq!(
         records(&name).await.len(),
         2,
-        "what both store is stored once"
+        "a delta that both tabs store is one record"
     );
     close(&here).await;
-    until("the other is told", || there.client.connectivity().1 == 0).await;
+    until("the other tab drops the link", || {
+        there.client.connectivity().1 == 0
+    })
+    .await;
     close(&there).await;
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "two one ");
@@ -48,20 +51,20 @@ async fn siblings_see_each_other_without_a_relay() {
 }
 
 #[wasm_bindgen_test]
-async fn a_late_sibling_gets_what_is_only_in_memory_elsewhere() {
+async fn a_new_tab_receives_changes_that_another_tab_holds_only_in_memory() {
     let name = unique("doc");
     let memory = in_memory(&[]);
     let first = open(&name, memory, &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     write(&first, "stored");
     first.commit();
     write(&first, "not ");
     first.commit();
     let second = open_plain(&name).await;
-    until("it arrives", || body(&second) == "not stored").await;
+    until("the change arrives", || body(&second) == "not stored").await;
     write(&first, "as yet ");
-    until("what comes now too", || {
+    until("the later change arrives", || {
         body(&second) == "as yet not stored"
     })
     .await;
@@ -71,58 +74,60 @@ async fn a_late_sibling_gets_what_is_only_in_memory_elsewhere() {
 }
 
 #[wasm_bindgen_test]
-async fn what_a_page_writes_as_it_goes_reaches_its_sibling() {
+async fn edits_made_as_a_page_is_suspended_reach_another_tab() {
     let [here, there] = two_tabs(&unique("doc")).await;
     write(&here, "before ");
     here.client.suspend();
-    until("it arrives", || body(&there) == "before ").await;
+    until("the change arrives", || body(&there) == "before ").await;
     write(&here, "after ");
-    until("it arrives", || body(&there) == "after before ").await;
+    until("the change arrives", || body(&there) == "after before ").await;
     close(&here).await;
     close(&there).await;
 }
 
 #[wasm_bindgen_test]
-async fn siblings_share_more_documents_than_a_relay_would_take() {
+async fn tabs_can_share_more_documents_than_a_relay_connection_allows() {
     let (name, heard) = (unique("doc"), Heard::default());
     let mut many = Vec::new();
     for number in 0..300 {
         let opened = open(&format!("{name}-{number}"), in_memory(&[]), &heard).await;
-        many.push(opened.expect("it opens"));
+        many.push(opened.expect("opening succeeds"));
     }
     write(&many[299], "last");
     let last = open_plain(&format!("{name}-299")).await;
-    until("it arrives", || body(&last) == "last").await;
+    until("the change arrives", || body(&last) == "last").await;
     for document in many.iter().chain([&last]) {
         close(document).await;
     }
 }
 
 #[wasm_bindgen_test]
-async fn presence_comes_and_goes() {
+async fn a_tab_is_notified_when_another_tab_sets_presence_and_closes() {
     use driftwood_sync::Input;
     let name = unique("doc");
     let heard = Heard::default();
-    let here = open(&name, setup(&[]), &heard).await.expect("it opens");
+    let here = open(&name, setup(&[]), &heard)
+        .await
+        .expect("opening succeeds");
     let there = open(&name, setup(&[NOWHERE]), &Heard::default())
         .await
-        .expect("it opens");
+        .expect("opening succeeds");
     let state = Some(br#"{"name":"Ada"}"#.as_slice().into());
     let document = there.name.clone();
     there.client.input(Input::Presence { document, state });
     let peer = there.client.node().config().node.to_string();
-    until("it is heard", || heard.has(2, &peer)).await;
+    until("the presence event arrives", || heard.has(2, &peer)).await;
     heard.0.borrow_mut().clear();
     close(&there).await;
-    until("it is heard", || heard.has(2, &peer)).await;
+    until("the presence event arrives", || heard.has(2, &peer)).await;
     close(&here).await;
 }
 
 #[wasm_bindgen_test]
-async fn what_an_earlier_link_still_says_does_not_begin_another() {
+async fn data_from_an_earlier_tab_link_does_not_start_a_new_handshake() {
     let channel = unique("channel");
     let heard = Rc::new(RefCell::new(Vec::new()));
-    let sibling = BroadcastChannel::new(&channel).expect("there are siblings");
+    let sibling = BroadcastChannel::new(&channel).expect("BroadcastChannel is available");
     let _listener = Listener::new(&sibling, "message", {
         let heard = heard.clone();
         move |event| {
@@ -138,15 +143,22 @@ async fn what_an_earlier_link_still_says_does_not_begin_another() {
         let joined = joined.clone();
         move |_| joined.set(joined.get() + 1)
     });
-    // It was busy, and has heard neither that the other went nor that it is back.
+    // Simulate a busy tab that has missed this tab's `BYE` and `HELLO`: it sends `DATA` for the old link, and then `WELCOME`.
     for kind in [2.0, 1.0] {
         let (from, to) = ("busy".into(), "back again".into());
         let content = Array::of2(&to, &Uint8Array::new_with_length(1));
         let message = Array::of5(&2.0.into(), &kind.into(), &from, &to, &content);
-        sibling.post_message(&message).expect("it is open");
+        sibling.post_message(&message).expect("the channel is open");
     }
-    until("the link", || joined.get() == 1).await;
-    tabs.expect("there are siblings").leave();
-    until("its goodbye", || heard.borrow().last() == Some(&Some(3.0))).await;
-    assert_eq!(*heard.borrow(), [Some(0.0), Some(3.0)], "one hello");
+    until("the link is established", || joined.get() == 1).await;
+    tabs.expect("BroadcastChannel is available").leave();
+    until("the `BYE` message arrives", || {
+        heard.borrow().last() == Some(&Some(3.0))
+    })
+    .await;
+    assert_eq!(
+        *heard.borrow(),
+        [Some(0.0), Some(3.0)],
+        "only one `HELLO` and one `BYE` are sent"
+    );
 }

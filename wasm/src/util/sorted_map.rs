@@ -2,7 +2,7 @@
 //!
 //! It is a sorted vector, because each instantiation of `BTreeMap` adds about 9 KB of WebAssembly. Insertion is O(n).
 
-/// Pairs in the order of their keys, each key once.
+/// A map that is stored as a vector of key-value pairs, sorted by key.
 #[derive(Clone, Debug)]
 pub(crate) struct SortedMap<K, V>(Vec<(K, V)>);
 
@@ -33,7 +33,7 @@ impl<K, V> SortedMap<K, V> {
         self.0.iter().map(|(_, value)| value)
     }
 
-    /// Keeps what `keep` wants to.
+    /// Keeps only the entries for which `keep` returns `true`.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&K, &V) -> bool) {
         self.0.retain(|(key, value)| keep(key, value));
     }
@@ -52,7 +52,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         self.find(key).is_ok()
     }
 
-    /// Sets the value of a key; whether it had none.
+    /// Sets the value of a key. Returns whether the key is new.
     pub(crate) fn insert(&mut self, key: K, value: V) -> bool {
         match self.find(&key) {
             Ok(place) => {
@@ -66,7 +66,7 @@ impl<K: Ord, V> SortedMap<K, V> {
         }
     }
 
-    /// The value of a key, made where there is none.
+    /// Returns the value of a key. If the key is absent, first inserts the result of `make`.
     pub(crate) fn or_insert_with(&mut self, key: K, make: impl FnOnce() -> V) -> &mut V {
         let place = self.find(&key).unwrap_or_else(|place| {
             self.0.insert(place, (key, make()));

@@ -31,7 +31,8 @@ pub(crate) fn account_changed() -> Failure {
 }
 
 impl Client {
-    /// Takes the token that a further document was opened with, unless the present one is better.
+    /// Considers the token with which another document was opened. It replaces the current token if it expires later, or if the
+    /// connection is being refused.
     pub(crate) fn offer_login(&self, login: Login) {
         let expires = self
             .setup
@@ -84,7 +85,7 @@ impl Client {
         self.update(Core::retry_all);
     }
 
-    /// Has `provider` called for a token before each connection attempt and before the token expires.
+    /// Sets the function that supplies a token before each connection attempt, and before the current token expires.
     pub(crate) fn set_token_provider(&self, provider: Function) {
         self.token_provider.replace(Some(provider));
         self.schedule_renewal();
@@ -100,7 +101,7 @@ impl Client {
         let expires = expires.filter(|_| self.token_provider.borrow().is_some());
         #[allow(
             clippy::cast_sign_loss,
-            reason = "a negative time has passed, as has 0"
+            reason = "a negative time saturates to 0, which is also in the past"
         )]
         self.update(|core| core.renew_token_before(expires.map(|ms| Time::from_millis(ms as u64))));
     }
@@ -158,7 +159,7 @@ impl Client {
         });
     }
 
-    /// Reads the copy of a document that this client may use.
+    /// Reads the stored copy of a document that belongs to this client's user.
     ///
     /// If a guest copy cannot be adopted, its records are returned all the same, together with the failure.
     pub(crate) async fn read_copy(
@@ -216,7 +217,8 @@ impl Client {
         document.owner.replace(Some(user.clone()));
         let Some(store) = store else { return };
         if let Some(database) = store.database() {
-            // If this fails the guest copy stays for the next `open` to adopt. The snapshot below has its content.
+            // If moving the guest copy fails, the next `open` moves it. The snapshot below stores its content for the user either
+            // way.
             let _ = layout::adopt(&database, &document.name, user.clone());
         }
         store.set_owner(&document.name, Some(user));
@@ -227,8 +229,9 @@ impl Client {
         Self::spawn_merge_stored(document.clone());
     }
 
-    /// All tabs without a token are linked, but they may hold copies of different users. So each one declares the owner
-    /// of its copy before it syncs, and the others reconcile. A copy that was not read from storage asks instead.
+    /// Tells the other tabs which user owns this tab's copy of a document, before it syncs with them. Tabs without a token are
+    /// all linked, but may hold copies of different users, which must not merge. If the copy was not read from storage, this asks
+    /// the other tabs for its owner instead.
     pub(crate) fn declare_owner(&self, document: &Document) {
         let setup = self.setup.borrow();
         if setup.namespace.is_some() || setup.user().is_some() {

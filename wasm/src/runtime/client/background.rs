@@ -32,7 +32,8 @@ pub(super) fn read_outbox(client: &Client) {
             .collect();
         client.update(|core| core.outbox_read(entries));
         for document in open {
-            // An open document uploads by itself, but the entry may be that of a tab which has closed since.
+            // An open document uploads its own changes. But the outbox entry may be for changes that another tab stored before it
+            // closed, so merge the stored copy.
             if !document.has_outbox_entry() {
                 client.merge_stored(&document).await;
             }
@@ -71,7 +72,8 @@ pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
 
 pub(super) fn load(client: &Client, name: DocumentName, goal: Goal) {
     let client = client.retain();
-    // If the app opens and closes the document meanwhile, the core must not forget that it has to be closed again.
+    // Hold the document while it loads. Otherwise, if the app opens and closes it meanwhile, the core would forget to close the
+    // copy that is loaded here.
     client.core.borrow_mut().acquire(&name, goal);
     host::spawn(async move {
         match client.load_document(name.clone(), None).await {
@@ -100,7 +102,8 @@ pub(super) fn unload(client: &Client, name: &DocumentName, goal: Goal) {
             if let Err(failure) = result {
                 fail(&client, name, goal, &failure);
             }
-            // The copy may have been current already, if a tab stored it and crashed before its notice.
+            // Notify workspaces even if nothing was downloaded: another tab may have stored the changes and crashed before
+            // announcing them.
             client.note_written(name);
             close(&document);
         }
@@ -123,7 +126,7 @@ pub(crate) async fn finish_storing(document: &Rc<Document>) -> Result<(), Failur
     Ok(())
 }
 
-/// Closes a background document at once. What storage lacks is kept in memory.
+/// Closes a background document at once. Any changes that are not stored yet are kept in memory.
 pub(crate) fn close(document: &Document) {
     let client = &document.client;
     document.put_acks();

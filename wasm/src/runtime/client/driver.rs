@@ -18,16 +18,17 @@ use crate::runtime::status::State;
 use crate::storage::record::Kind;
 use crate::storage::replica_pool::{self, Lease};
 
-/// How long acknowledgements of relays wait to be stored together.
+/// How long relay acknowledgements are collected before they are stored in one batch.
 const ACKS_MS: f64 = 1_000.0;
 
-/// The last time given to the node, and the monotonic time at that moment.
+/// A clock that never runs backwards. It holds the last time that it returned, and the host's monotonic time at that moment.
 #[derive(Default)]
 pub(crate) struct Clock(Cell<(f64, f64)>);
 
 impl Clock {
-    /// The node's monotonic time. After the system clock is set back, this runs an eighth slower until the two agree.
-    #[allow(clippy::cast_sign_loss, reason = "it begins at 0")]
+    /// Returns the time for the protocol, which never decreases. After the system clock is set back, this clock runs an eighth
+    /// slower until the two agree.
+    #[allow(clippy::cast_sign_loss, reason = "the time is never negative")]
     pub(crate) fn now(&self) -> Time {
         let (last, before) = self.0.get();
         let moment = host::monotonic_ms();
@@ -102,7 +103,7 @@ impl Client {
         self.may_reach_relay() && self.link(&is_relay).is_some()
     }
 
-    /// Whether a relay was connected, or being dialled for the first time, when the documents were last told.
+    /// Whether, in the last state reported to the documents, a relay was connected or the first attempt was still in progress.
     pub(crate) fn may_reach_relay(&self) -> bool {
         matches!(
             self.reported.get(),
@@ -223,7 +224,7 @@ impl Client {
 
     fn notify(&self, notice: Notice) {
         match notice {
-            // The store has reported local durability already.
+            // Local durability needs no event here, because `flushed` has already reported it.
             Notice::Saved {
                 level: Level::Local,
                 ..
@@ -300,7 +301,8 @@ impl Client {
             .exported(name, link, doc.version().clone(), deltas);
     }
 
-    /// Whether no later session can use an ID under which this tab holds unstored changes.
+    /// Whether every replica ID under which this tab holds unstored changes is unavailable to later sessions. Those changes can
+    /// then be sent without being stored.
     fn has_retired_all(&self) -> bool {
         let lease = self.lease.borrow();
         lease.as_ref().is_some_and(Lease::is_for_session) && self.guarded_ids().is_empty()
@@ -330,15 +332,15 @@ impl Client {
         document.schedule_compaction();
     }
 
-    /// Removes a replica ID from the pool, because it forked or the store is failing. Its changes may then be sent
-    /// unstored.
+    /// Removes a replica ID from the pool, because another writer has used it or storage is failing. Changes under that ID may
+    /// then be sent without being stored.
     pub(crate) fn retire(&self, replica: ReplicaId) {
         let Some(database) = self.store().and_then(|store| store.database()) else {
             return;
         };
         let client = self.weak();
         host::spawn(async move {
-            // If the ID stays in the pool, its next holder finds the same problem.
+            // A failure can be ignored: if the ID stays in the pool, its next holder detects the same problem.
             let is_out = replica_pool::retire(&database, replica).await.is_ok();
             if let Some(client) = client.upgrade().filter(|_| is_out) {
                 client.retired(replica);

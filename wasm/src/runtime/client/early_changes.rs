@@ -23,7 +23,7 @@ use crate::platform::locks::{self, SharedLock};
 use crate::runtime::client::{Client, Endpoint};
 use crate::storage::replica_pool::{self, Lease};
 
-/// A larger delta waits for the disk, so that it is not copied and decoded twice.
+/// A larger delta is sent to other tabs only after it is stored, so that it is not copied and decoded twice.
 const DELTA_BYTES_MAX: usize = 4_096;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -33,12 +33,13 @@ enum Phase {
     Closed,
 }
 
-/// Keeps a sibling's replica ID from being leased again until its early changes are stored.
+/// Keeps another tab's replica ID from being leased again, until this tab has stored the changes that it received early under
+/// that ID.
 pub(crate) struct Guard {
     tab: String,
     challenge: Challenge,
     phase: Cell<Phase>,
-    /// The store's record count after the last early change.
+    /// The store's count of queued records after the last early change. The guard can end once that many records are written.
     records: Cell<u64>,
     is_retired: Cell<bool>,
     lock: RefCell<Option<SharedLock>>,
@@ -85,7 +86,7 @@ impl Client {
         if guard.phase.get() != Phase::Confirmed || self.pumping.get() {
             return;
         }
-        // The write can fail within the call, and must then count as unstored already.
+        // Mark the change as unstored before merging it, because its write can fail during the call below.
         guard.records.set(u64::MAX);
         self.update(|core| {
             core.receive_early(link, &document.name, Arc::from(change.delta.as_slice()));
@@ -124,7 +125,7 @@ impl Client {
         self.guards.borrow_mut().push(guard.clone());
         let client = self.shared();
         host::spawn(async move {
-            // Requests are handled in order, so this answer shows that the first one is queued.
+            // Lock requests are handled in order, so once this one is answered, the guard's request above is known to be queued.
             locks::try_lock(&name).await;
             if let Some(tabs) = &*client.tabs.borrow() {
                 tabs.challenge(&guard.tab, guard.challenge);
@@ -146,11 +147,11 @@ impl Client {
         }
     }
 
-    /// Stops accepting changes under the matching guards, and releases each one once its changes are stored.
+    /// Stops accepting unstored changes under the guards that `is` selects, and releases each guard once its changes are stored.
     pub(crate) fn close_guards(&self, is: &dyn Fn(&Guard) -> bool) {
         while let Some(guard) = self.open_guard(is) {
             guard.phase.set(Phase::Closed);
-            // The task keeps the store retrying, even after the last document is closed.
+            // The spawned task keeps the client and its storage retries alive, even after the last document is closed.
             let client = self.shared();
             host::spawn(async move {
                 while client.is_needed(&guard) {

@@ -26,7 +26,8 @@ impl Client {
         document.emit(Event::Evicted(reason));
     }
 
-    /// Applies a removal to the open documents that are stored, or to those that are in memory only.
+    /// Applies the deletion of stored copies to the open documents. `persistent` selects either the stored documents or those
+    /// that exist only in memory.
     pub(crate) fn apply_removal(&self, removal: &Removal, persistent: bool) {
         self.workspaces.on_removal(removal, persistent);
         let mut documents = self.documents_under(removal);
@@ -51,8 +52,8 @@ impl Client {
         documents
     }
 
-    /// Handles the broadcast of a removal. Stored documents follow the removal log instead, which is ordered with
-    /// their writes.
+    /// Handles another tab's announcement that it has deleted stored copies. The announcement is applied directly only to
+    /// documents in memory. Stored documents follow the log of deletions in the database, which is ordered with their writes.
     pub(crate) fn removal_announced(&self, removal: &Removal) {
         retained::remove(&self.setup.borrow().database(), removal);
         self.apply_removal(removal, false);
@@ -61,7 +62,8 @@ impl Client {
         }
     }
 
-    /// Leaves the sibling tabs until the removal log is applied, so that no removed change travels between tabs.
+    /// Disconnects from the other tabs until the logged deletions of stored copies are applied, so that no deleted change is sent
+    /// between tabs.
     pub(crate) fn rejoin_tabs(&self) {
         self.leave_tabs();
         self.inbox.forget_tabs();
@@ -184,7 +186,7 @@ impl Client {
     }
 }
 
-/// Tells every client of a database, in this tab and in others, about a removal.
+/// Tells every client of a database, in this tab and in others, that stored copies were deleted.
 pub(crate) fn announce(database: &str, removal: &Removal) {
     retained::remove(database, removal);
     tabs::broadcast(database, &Notice::Removed(removal.clone()));

@@ -21,7 +21,7 @@ pub(crate) enum Message {
     Early(EarlyChange),
 }
 
-/// See the [module](self).
+/// The queue of incoming messages, which are processed in short batches.
 pub(crate) struct Inbox {
     waiting: RefCell<VecDeque<(Endpoint, Message)>>,
     /// When the last batch started, unless the inbox is idle.
@@ -31,7 +31,7 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    /// An empty one; `turn` is to call [`Client::inbox_turn`].
+    /// Creates an empty inbox. The timer callback `turn` must call [`Client::inbox_turn`].
     pub(crate) fn new(turn: impl FnMut() + 'static) -> Self {
         Self {
             waiting: RefCell::default(),
@@ -50,7 +50,7 @@ impl Inbox {
 }
 
 impl Client {
-    /// A message came.
+    /// Queues an incoming message, and processes it at once if the inbox is idle.
     pub(crate) fn arrived(&self, from: Endpoint, message: Message) {
         self.inbox.waiting.borrow_mut().push_back((from, message));
         if self.inbox.working.get().is_none() || is_hidden() {
@@ -58,7 +58,8 @@ impl Client {
         }
     }
 
-    /// Runs after a batch and its subscribers, and pauses or starts the next batch.
+    /// Runs after a batch of messages and the app's change listeners. Starts the next batch, after a pause if this one took too
+    /// long.
     pub(crate) fn inbox_turn(&self) {
         let inbox = &self.inbox;
         let Some(since) = inbox.working.get() else {
@@ -80,9 +81,10 @@ impl Client {
         let since = host::now_ms();
         self.inbox.working.set(Some(since));
         self.inbox.resting.set(false);
-        // It is called after what follows from this: the subscribers, and messages that came meanwhile.
+        // A zero timer fires after the app's change listeners have run and further messages have arrived, so their time counts
+        // too.
         self.inbox.turn.set(0.0);
-        // Browsers delay the timers of hidden tabs by seconds.
+        // Browsers delay the timers of hidden tabs by seconds, so a hidden tab processes all messages without pausing.
         let patient = is_hidden();
         while self.process_next() {
             if !patient && host::now_ms().saturating_sub(since) > WORK_MS {

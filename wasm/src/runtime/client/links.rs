@@ -107,13 +107,13 @@ impl Client {
         }
     }
 
-    /// Something happened on the socket of this index.
+    /// Handles an event of the socket to the relay with this index.
     pub(crate) fn socket_event(&self, index: usize, event: socket::Event) {
         let endpoint = Endpoint::Relay(index);
         match event {
             socket::Event::Open => self.connected(endpoint),
             socket::Event::Closed => self.drop_links(&|other| *other == endpoint),
-            // It had not been connected: only the status may change.
+            // The failed attempt had no link to remove, so only the connection status may change.
             socket::Event::Failed => self.input(Input::Tick),
             socket::Event::Refused(failure) => {
                 self.emit_all(&|| Event::Error(failure.clone()));
@@ -136,7 +136,7 @@ impl Client {
         }
     }
 
-    /// Something happened between tabs.
+    /// Handles an event on the channel between tabs.
     pub(crate) fn tab_event(&self, event: tabs::Event) {
         match event {
             tabs::Event::Joined(tab) => self.connected(Endpoint::Tab(tab)),
@@ -192,7 +192,8 @@ impl Client {
             }
             (Message::Early(_), Endpoint::Relay(_)) => {}
         }
-        // Browsers delay the timers of hidden tabs by up to a minute, which would let presence expire.
+        // Run overdue protocol timers now. Browsers delay the timers of hidden tabs by up to a minute, which would let presence
+        // expire.
         if self
             .deadline
             .get()

@@ -24,7 +24,7 @@ use crate::storage::store::{Store, StoreEvent};
 const CLOSE_UPLOAD_MS: f64 = 5_000.0;
 
 impl Client {
-    /// Opens a document. It is not open yet.
+    /// Opens a document for the app. The document must not be open already.
     pub(crate) async fn open(
         self: &Rc<Self>,
         name: DocumentName,
@@ -131,7 +131,7 @@ impl Client {
         }
     }
 
-    /// As [`Self::read_copy`]; a connection that was lost is made again, once.
+    /// Like [`Self::read_copy`], but reconnects to the database once if the connection was lost.
     pub(crate) async fn read(
         &self,
         store: &Rc<Store>,
@@ -177,7 +177,7 @@ impl Client {
         is_taken
     }
 
-    /// Whether a document was not closed.
+    /// Whether this instance of a document is still open in the client.
     pub(crate) fn has_open(&self, document: &Document) -> bool {
         self.document(&document.name)
             .is_some_and(|open| std::ptr::eq(&raw const *open, document))
@@ -200,7 +200,8 @@ impl Client {
         document.commit();
         self.update(|core| core.release_deferred(&document.name));
         if document.unsaved(Level::Local) > 0 {
-            // This is the last chance to store it. A `storage` event has already reported the failure.
+            // Closing is the last chance to store the document. A failure is ignored here, because a `storage` event has already
+            // reported it.
             let _ = self.attach_storage(document).await;
         }
         let store = self.store().filter(|_| document.persistent.get());
@@ -213,7 +214,7 @@ impl Client {
             self.wait_for_upload(document).await;
         }
         self.put_acks();
-        // Remote changes may have arrived meanwhile, and another client may open the document next.
+        // Start writing the remote changes that arrived meanwhile, so that a client which opens the document next can read them.
         self.commit_before_reading();
         if self.has_open(document) {
             document.remember_ids();
@@ -274,7 +275,7 @@ impl Client {
             .borrow()
             .as_ref()
             .map_or(0, |_| store.queued());
-        // What failed before is tried again first: there may be room by now.
+        // Retry failed writes first, because space may have been freed since.
         let failures = store.try_again();
         while !(document.is_version_saved(Level::Local, &version) && store.has_written(journal)) {
             if !self.has_open(document) || !document.doc.borrow().version().includes(&version) {
@@ -305,7 +306,7 @@ impl Client {
 
     pub(crate) async fn next_activity(&self) {
         let news = Promise::new(&mut |resolve, _| self.waiting.borrow_mut().push(resolve));
-        // It is never rejected.
+        // The promise is never rejected.
         let _ = JsFuture::from(news).await;
     }
 
@@ -323,7 +324,8 @@ impl Client {
                 let is_blocked =
                     failure.code != "STORAGE_FULL" && !self.setup.borrow().relays.is_empty();
                 for replica in replicas {
-                    // Without links there is no reason to retire the ID yet.
+                    // The replica ID is retired only so that unstored changes can be sent. Without a link to a relay or tab, that
+                    // is not needed yet.
                     if !self.links.borrow().is_empty() {
                         self.retire(replica);
                     }
@@ -351,7 +353,7 @@ impl Client {
                     document.put_snapshot();
                     document.mark_all_unsent();
                 }
-                // This starts a transaction, so all snapshots must be queued first.
+                // Storing a journal starts a transaction, so all document snapshots must be queued before this loop.
                 for document in &documents {
                     document.put_journal();
                 }

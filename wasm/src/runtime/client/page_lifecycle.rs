@@ -17,7 +17,7 @@ use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool;
 
 impl Client {
-    /// Listens to what happens to the page.
+    /// Registers the listeners for page lifecycle and network events.
     pub(crate) fn watch_page(&self) {
         let listen = |event, handle: fn(&Rc<Client>, bool)| {
             let weak = self.weak();
@@ -62,7 +62,7 @@ impl Client {
         self.put_acks();
         if let Some(store) = self.store() {
             store.set_page_closing(true);
-            // The next holder of the replica ID reads after this transaction.
+            // Start the transaction now, so that the next tab to lease this replica ID reads the changes made under it.
             store.commit_now();
         }
         self.suspended.set(true);
@@ -102,11 +102,11 @@ impl Client {
         }
         if let Some(store) = self.store() {
             store.set_page_closing(false);
-            // There may be room again, and it is long until the next try.
+            // Retry failed writes now: space may have been freed, and the next scheduled retry may be far off.
             store.commit_now();
         }
         self.rejoin_tabs();
-        // It may not have come to letting go.
+        // The page still has its replica ID if it resumed before its changes were stored. Otherwise it must lease one again.
         if self.lease.borrow().is_none() {
             let client = self.clone();
             host::spawn(async move { client.renew_lease().await });
@@ -135,7 +135,7 @@ impl Client {
             let Ok(loaded) = loading::load(salted(lease.replica, salt), &records) else {
                 continue;
             };
-            // What could not be read may hold changes under this id.
+            // A damaged record may hold changes under the leased ID, so a document that has one must not use that ID.
             if loaded.damaged.is_empty() {
                 loads.push((document, salt, loaded));
             }

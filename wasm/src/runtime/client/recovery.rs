@@ -20,7 +20,7 @@ use crate::storage::store::Store;
 
 const RETRY_MIN_MS: f64 = 500.0;
 const RETRY_MAX_MS: f64 = 30_000.0;
-/// A background attempt blocks nothing, so it waits longer than `open` does.
+/// The extra time that a background attempt waits for the database. It blocks nothing, so it can wait longer than `open` does.
 const EXTRA_PATIENCE_MS: f64 = 11_000.0;
 
 /// The backoff state of the attempts to reach storage.

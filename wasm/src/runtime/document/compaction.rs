@@ -23,7 +23,7 @@ const RECORDS_MAX: usize = 256;
 const BYTES_PER_RECORD: usize = 512;
 /// Compaction also starts when the deltas exceed both this size and the snapshot's.
 const BYTES_MAX: usize = 128 << 10;
-/// Compaction waits for a quiet moment this long, after the document was opened or written.
+/// Compaction waits until the document has not been written for this long after opening or its last write.
 const DELAY_MS: f64 = 2_000.0;
 /// Above this record count, compaction does not wait for a pause in the edits.
 const RECORDS_PATIENT_MAX: usize = 4_096;
@@ -46,7 +46,7 @@ impl Document {
         if may_erase && Delta::is_erasing(payload) {
             self.note_erasure();
         }
-        // The first record brings the document into the list, in the same transaction.
+        // A document's first record is written together with its metadata, which adds it to the list of stored documents.
         if !self.stored.borrow().listed {
             self.acks_due.set(true);
             self.put_acks();
@@ -86,7 +86,7 @@ impl Document {
         );
     }
 
-    /// Queues what relays have acknowledged, if that is due.
+    /// Queues the versions that relays have acknowledged for storage, if they have changed.
     pub(crate) fn put_acks(&self) {
         if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
             store.put(Key::Document(self.name.clone()), self.metadata());
@@ -108,7 +108,7 @@ impl Document {
         (!doc.version().is_empty()).then(|| (save(), doc.version().clone()))
     }
 
-    /// Queues all of the document, for a store that may have lost it.
+    /// Queues a snapshot of the whole document, because the database may have lost its records.
     pub(crate) fn put_snapshot(&self) {
         let snapshot = self.snapshot();
         self.stored.borrow_mut().listed = false;
@@ -167,7 +167,7 @@ impl Document {
             let database = document.client.setup.borrow().database();
             let name = format!("dw-compact:{database}:{}", document.name);
             let lock = try_lock(&name).await;
-            // The other tab may not know of the erasure yet.
+            // After an erasure, compact even if another tab is compacting: that tab may not have the erasure yet.
             let is_due = !matches!(lock, LockResult::Busy) || document.stored.borrow().has_erased;
             if is_due && document.client.has_open(&document) {
                 document.replace_records().await;
@@ -184,7 +184,8 @@ impl Document {
         });
     }
 
-    /// Writes a snapshot in place of the records that are in it. That takes room for both at first; without it they stay.
+    /// Replaces the stored records with one snapshot that contains them. This briefly needs space for both. If there is not
+    /// enough, the records are kept.
     pub(crate) async fn replace_records(&self) {
         if self
             .client
@@ -200,7 +201,7 @@ impl Document {
             stored.refused_at = stored.records.len();
             return;
         }
-        // A backup holds erased content too.
+        // Backup snapshots from garbage collection also contain the erased content, so they are deleted too.
         let backups = if has_erased {
             self.collector.backups.take()
         } else {
@@ -231,7 +232,7 @@ impl Document {
         ];
         let whole = gone.records.iter().map(|(old, _)| old);
         for old in whole.chain(&gone.damaged) {
-            // Where nothing has changed since the last snapshot, this has the same key.
+            // If nothing has changed since the last snapshot, the new one has the same key and must not be deleted.
             if *old != key {
                 records.push((Key::Record(self.name.clone(), old.clone()), None));
             }

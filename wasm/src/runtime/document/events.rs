@@ -23,7 +23,7 @@ extern "C" {
 
 /// The result of merging a remote keystroke.
 pub(crate) enum KeystrokeChange {
-    /// This text changed, and the patch is in the shared buffer.
+    /// The text with this handle changed, and the patch is in the shared buffer.
     One(Handle),
     /// Changes that do not fit the shared buffer.
     Other(Changes),
@@ -31,17 +31,17 @@ pub(crate) enum KeystrokeChange {
 
 /// An event for the [`Sink`].
 pub(crate) enum Event {
-    /// Changes from elsewhere.
+    /// Changes that a peer made, or that the app imported.
     Changes(Array),
-    /// The status, or how far things are saved.
+    /// The connection state or the saved versions may have changed.
     Status,
-    /// Another's presence.
+    /// A peer's ID and its new presence state.
     Presence(String, JsValue),
-    /// Trouble with the storage, or its end.
+    /// Storage has failed, or has recovered from a failure.
     Storage(Failure),
-    /// Any other trouble.
+    /// An error that does not concern storage.
     Error(Failure),
-    /// A delta of changes that were made here.
+    /// The encoded delta of local changes.
     Delta(Vec<u8>),
     /// The document is close to a limit.
     Warning(Failure),
@@ -49,7 +49,7 @@ pub(crate) enum Event {
     Evicted(Failure),
     /// The document is about to be emptied.
     Resetting,
-    /// The connection has a token with this identity from now on.
+    /// The token was replaced. The value is the new token's `Login::identity`.
     Identity(String),
 }
 
@@ -134,7 +134,7 @@ impl Document {
         fits.then(|| self.changed(handle))
     }
 
-    /// `Changes` in `ts/core.d.ts`.
+    /// Converts change events to the JavaScript type `Changes` in `ts/core.d.ts`.
     pub(crate) fn changes_to_js(&self, changes: &Changes) -> Array {
         let (known, inside) = (Array::new(), Array::new());
         let listens = self.listens();
@@ -148,7 +148,8 @@ impl Document {
                 known.push(&detail(kind));
                 continue;
             };
-            // A document that comes whole may have thousands of them.
+            // A full download can change thousands of containers that have no handle. Report each run of them once, by their
+            // known ancestor.
             if listens > 0 && last.as_ref() != Some(&(around, step.clone())) {
                 inside.push(&around.into());
                 let key = handles.key_of(Some(around), step);
@@ -163,7 +164,7 @@ impl Document {
     }
 }
 
-/// Paths as users have them: names, keys, ids of nodes, and where elements are now.
+/// Converts container paths to the form that apps see: map keys, tree node IDs and current list indexes.
 struct Paths<'d> {
     doc: &'d Doc,
     /// The previous path. The next path reuses their common prefix.
@@ -213,7 +214,7 @@ impl<'d> Paths<'d> {
     }
 }
 
-/// The item of a collection with exactly one.
+/// Returns the only item of a collection, or `None` if it has none or several.
 fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
     let mut all = all.into_iter();
     all.next().filter(|_| all.next().is_none())

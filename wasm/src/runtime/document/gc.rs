@@ -33,7 +33,7 @@ const DAY_MS: u64 = 24 * HOUR_MS;
 const VERIFIED_MS: u64 = 7 * DAY_MS;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
 const UPGRADE_MS: u64 = 90 * DAY_MS;
-/// A scan walks the whole document, so it stays out of the page's startup.
+/// The delay before the first scan for tombstones. A scan walks the whole document, so it must not slow the page's startup.
 const START_DELAY_MS: f64 = 3_000.0;
 
 /// The collection state of an open document.
@@ -43,7 +43,7 @@ pub(crate) struct Collector {
     pub(crate) due_ms: Cell<u64>,
     /// When the store last held every tombstone that is in memory; 0 if unknown.
     pub(crate) verified_ms: Cell<u64>,
-    /// The keys of the stored backups.
+    /// The keys of the stored backups, which are the snapshots from before earlier collections.
     pub(crate) backups: RefCell<Vec<Rc<str>>>,
     /// Whether this tab creates the document and has yet to store its [`Progress`].
     is_new: Cell<bool>,
@@ -87,13 +87,14 @@ impl Collector {
         }
     }
 
-    /// Whether the next delta must be stored with a snapshot (rule 3).
+    /// Whether the next delta must be stored with a snapshot, because another tab may have collected tombstones that the delta
+    /// references.
     pub(crate) fn needs_snapshot(&self) -> bool {
         host::now_ms().abs_diff(self.verified_ms.get()) > VERIFIED_MS
     }
 }
 
-/// The state that outlives a page. Losing it only delays collection.
+/// The stored state of garbage collection, which survives a page load. Losing it only delays collection.
 #[derive(Default)]
 struct Progress {
     scan: Scan,
@@ -157,7 +158,7 @@ impl Document {
                     // A storage failure is reported by the next write, and a later check tries again.
                     document.scan().await;
                     document.collector.running.take();
-                    // A custom transport that was noted during the scan has yet to be stored.
+                    // If the app began to exchange deltas itself during the scan, run again to store that fact.
                     if document.collector.due_ms.get() == 0 {
                         document.collect_garbage_if_due();
                     }
@@ -182,7 +183,8 @@ impl Document {
         gc::collect(doc, host::now_ms(), &self.undo.borrow().gc_roots())
     }
 
-    /// Marks a new document as not created by version 0.1.0.
+    /// Stores the initial garbage collection state of a new document. Its presence shows that version 0.1.0 did not create the
+    /// document.
     pub(crate) fn put_initial_progress(&self, store: &Store) {
         if self.collector.is_new.take() {
             store.put(
@@ -192,7 +194,7 @@ impl Document {
         }
     }
 
-    /// Gives memory and store the same tombstones. The changes of `loaded` must be merged already.
+    /// Makes the document in memory and the stored copy hold the same tombstones. The changes of `loaded` must be merged already.
     pub(crate) fn reconcile_tombstones(&self, loaded: &mut Loaded) {
         let mut doc = self.doc.borrow_mut();
         // A whole state contains every ancestor, so this cannot fail.
@@ -228,12 +230,12 @@ impl Document {
             return None;
         }
         let key = Key::Tombstones(self.name.clone());
-        // The initial progress may still be queued.
+        // Start the queued writes first, because a new document's initial state may be among them.
         store.commit_now();
         let before = store.get(&key).await.ok()?.unwrap_or_default();
         let now_ms = host::now_ms();
         let mut progress = Progress::decode(&before).unwrap_or_else(|| Progress {
-            // Version 0.1.0 only writes to guest copies.
+            // Version 0.1.0 writes only to guest copies, so only those need to keep their backup for longer.
             keep_until_ms: if self.owner.borrow().is_none() {
                 now_ms + UPGRADE_MS
             } else {
@@ -300,7 +302,7 @@ impl Document {
             self.drop_tombstones(&mut self.doc.borrow_mut());
         }
         if !changes.is_empty() && !self.write_snapshot(changes).await {
-            // The old records remain, so rule 1 requires their tombstones.
+            // The write failed and the old records remain. Restore their tombstones, or a later compaction would drop them.
             self.collector.backups.replace(expired);
             let backup = Doc::load(self.replica(), &backup).ok()?;
             self.doc

@@ -17,7 +17,7 @@ pub(crate) struct Handles {
     roots: SortedMap<PathSegment, Handle>,
     /// The text that received the last remote keystroke.
     keystroke_target: Option<Handle>,
-    /// Whether the wrapper may hold anything that was in the document.
+    /// Whether the TypeScript wrapper has read any of the document, and may therefore have cached content.
     seen: bool,
 }
 
@@ -26,9 +26,9 @@ struct Known {
     path: Path,
     parent: Option<Handle>,
     children: SortedMap<PathSegment, Handle>,
-    /// Whether the wrapper has asked about it.
+    /// Whether the TypeScript wrapper has been given this container's handle and description.
     described: bool,
-    /// Whether the wrapper has taken a snapshot of it, with all that is in it.
+    /// Whether the TypeScript wrapper has taken a snapshot of this container, including its descendants.
     taken: bool,
 }
 
@@ -43,7 +43,7 @@ impl Handles {
         for step in steps {
             at = Some(self.below(at, step));
         }
-        at.expect("a container is at the top or in another")
+        at.expect("a container's path has at least one segment")
     }
 
     fn below(&mut self, parent: Option<Handle>, step: &PathSegment) -> Handle {
@@ -53,7 +53,8 @@ impl Handles {
         }
     }
 
-    /// The handle of a child of `parent`, which must be of this kind. The wrapper knows the child from now on.
+    /// Returns the handle of a child of `parent`, and records that the TypeScript wrapper has it. Fails unless `parent` is of the
+    /// given kind.
     pub(crate) fn inside(
         &mut self,
         parent: Handle,
@@ -95,25 +96,26 @@ impl Handles {
         !self.children(Some(handle)).is_empty()
     }
 
-    /// The container in another, if the wrapper knows it.
+    /// The handle of a child container, if the TypeScript wrapper has been given that handle.
     pub(crate) fn child(&self, parent: Handle, step: &PathSegment) -> Option<Handle> {
         let handle = *self.children(Some(parent)).get(step)?;
         self.known[handle as usize].described.then_some(handle)
     }
 
-    /// Notes that the wrapper takes a snapshot of a container; whether that is the first.
+    /// Records that the TypeScript wrapper takes a snapshot of a container. Returns whether it is the first snapshot of that
+    /// container.
     pub(crate) fn take_snapshot(&mut self, handle: Handle) -> bool {
         self.see();
         let known = self.known.get_mut(handle as usize);
         known.is_some_and(|known| !std::mem::replace(&mut known.taken, true))
     }
 
-    /// Notes that the wrapper looks at the document, and may remember what it sees.
+    /// Records that the TypeScript wrapper reads the document, and may cache what it reads.
     pub(crate) fn see(&mut self) {
         self.seen = true;
     }
 
-    /// Whether it ever did.
+    /// Whether the TypeScript wrapper has ever read the document.
     pub(crate) fn are_seen(&self) -> bool {
         self.seen
     }
@@ -127,13 +129,13 @@ impl Handles {
         })
     }
 
-    /// Whether the wrapper may have a snapshot in which this container is.
+    /// Whether the TypeScript wrapper may have a snapshot that includes the container at `path`.
     pub(crate) fn is_taken(&self, path: &Path) -> bool {
         self.ancestors(path).any(|known| known.taken)
     }
 
-    /// For a nested container that the wrapper has never seen: its nearest known ancestor or its root, and the next
-    /// path segment.
+    /// For a nested container of which the TypeScript wrapper has neither a handle nor a snapshot, returns the nearest ancestor
+    /// that the wrapper knows (or the root container), and the path segment below that ancestor.
     pub(crate) fn known_ancestor<'p>(
         &mut self,
         path: &'p Path,
@@ -149,7 +151,7 @@ impl Handles {
         Some((self.down(&path.segments()[..known.max(1)]), step))
     }
 
-    /// How the wrapper names a place in a container: by a key or the id of a node; elements have no names.
+    /// The key of a child of the container `around`, for JavaScript: a map key or a tree node's ID. A list element has no key.
     pub(crate) fn key_of(&self, around: Option<Handle>, step: &PathSegment) -> Option<JsValue> {
         match &step.key {
             Key::Name(name) => Some(JsValue::from_str(name)),
@@ -185,7 +187,7 @@ impl Handles {
             .ok_or_else(|| Failure::argument("the container has no parent"))
     }
 
-    /// The handle of a container that the wrapper knows.
+    /// The handle of the container at `path`, if the TypeScript wrapper has been given that handle.
     pub(crate) fn described(&self, path: &Path) -> Option<Handle> {
         let mut at = None;
         for step in path.segments() {
@@ -194,7 +196,7 @@ impl Handles {
         at.filter(|&handle| self.known[handle as usize].described)
     }
 
-    /// The handle of a keystroke's text, if the wrapper knows it.
+    /// The handle of the text that a remote keystroke changes, if the TypeScript wrapper has been given that handle.
     pub(crate) fn keystroke_target(&mut self, stroke: &TextDelta<'_>) -> Option<Handle> {
         let is_in = |last: &Handle| stroke.is_in(&self.known[*last as usize].path);
         if self
@@ -207,7 +209,7 @@ impl Handles {
         self.keystroke_target
     }
 
-    /// `[kind, parent or -1, key or undefined]`
+    /// Describes a container to the TypeScript wrapper: `[kind, parent's handle or -1, key or undefined]`.
     pub(crate) fn describe(&mut self, handle: Handle) -> Result<Array, Failure> {
         if let Some(known) = self.known.get_mut(handle as usize) {
             known.described = true;
@@ -224,7 +226,7 @@ impl Handles {
     }
 }
 
-/// A kind as JavaScript has it.
+/// The number that represents a container kind in JavaScript.
 pub(crate) fn number(kind: Kind) -> u8 {
     match kind {
         Kind::Map => 0,
@@ -236,7 +238,7 @@ pub(crate) fn number(kind: Kind) -> u8 {
     }
 }
 
-/// A kind from JavaScript.
+/// Converts a number from JavaScript to a container kind.
 pub(crate) fn kind(number: u8) -> Result<Kind, Failure> {
     Kind::ALL
         .into_iter()

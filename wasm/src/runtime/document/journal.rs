@@ -13,10 +13,11 @@ use crate::storage::layout::Key;
 use crate::storage::record::{self, Kind, Unreadable};
 
 impl Document {
-    /// Begins to keep a journal, with the one that is stored if there is one.
+    /// Enables the journal. If one is stored, it is continued.
     ///
     /// # Errors
-    /// `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE`, `STORAGE_FAILED`: an older one must not be written over.
+    /// `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`. The journal then stays disabled, so that it cannot overwrite
+    /// the stored one.
     pub(crate) async fn open_journal(&self) -> Result<(), Failure> {
         let stored = match self.client.store().filter(|_| self.persistent.get()) {
             Some(store) => store.get(&Key::Journal(self.name.clone())).await?,

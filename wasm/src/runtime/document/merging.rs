@@ -26,7 +26,8 @@ impl Document {
         self.apply(delta)?;
         self.queue_import(bytes, is_first);
         if self.behind.get() && delta.from().is_empty() {
-            // A whole state can restore collected tombstones, which the task's combined delta omits.
+            // An imported whole state can restore collected tombstones, but the combined delta that is stored for this JavaScript
+            // task omits them. Force a snapshot, so that they are stored too.
             self.collector.verified_ms.set(0);
         }
         Ok(())
@@ -43,7 +44,7 @@ impl Document {
         })
     }
 
-    /// Queues an imported delta to be submitted with the task's edits.
+    /// Queues an imported delta to be stored and sent with the edits of the current JavaScript task.
     fn queue_import(&self, bytes: &[u8], is_first: bool) {
         self.collector.note_custom_transport();
         let mut imported = self.imported.borrow_mut();
@@ -75,7 +76,7 @@ impl Document {
     /// Merges an encoded delta and emits its changes.
     ///
     /// # Errors
-    /// When they are none, or the document refuses it; nothing has changed then.
+    /// If the bytes are not a delta, or the delta cannot be merged. The document is then unchanged.
     pub(crate) fn merge_bytes(&self, bytes: &[u8]) -> Result<(), ImportError> {
         self.merge_initial(bytes).unwrap_or_else(|| {
             self.merge(&Delta::decode(bytes)?)?;
@@ -86,7 +87,7 @@ impl Document {
     /// Merges a delta and emits its changes.
     ///
     /// # Errors
-    /// When the document refuses it; nothing has changed then.
+    /// If the delta cannot be merged. The document is then unchanged.
     pub(super) fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
         self.apply(delta)?;
         self.collect_garbage_if_due();
@@ -104,7 +105,7 @@ impl Document {
     }
 
     fn apply_keystroke(&self, bytes: &[u8], patch: &mut Patch) -> Option<KeystrokeChange> {
-        // A journal wants to see each delta.
+        // This fast path never decodes a `Delta`, which a journal needs.
         if self.journal.borrow().is_some() {
             return None;
         }

@@ -14,7 +14,7 @@ use crate::storage::layout::Key;
 use crate::storage::outbox_entry;
 
 impl Document {
-    /// Queues an entry for changes that need uploading. Call it before the store commits their records.
+    /// Queues an outbox entry, which marks the document as having unsent changes. Call it before the store commits those changes.
     pub(crate) fn put_outbox_entry(&self) {
         let Some(store) = self.client.store().filter(|_| self.persistent.get()) else {
             return;
@@ -24,7 +24,8 @@ impl Document {
         if keys.last().is_some_and(|it| store.is_queued(key(it))) {
             return;
         }
-        // Another tab may have read the older entries, and deletes them when it has uploaded their changes.
+        // Replace the older entries with a new one. Another tab may have read them, and deletes them after uploading only the
+        // older changes.
         for old in keys.drain(..) {
             store.delete(key(&old));
         }
@@ -48,7 +49,8 @@ impl Document {
         }
     }
 
-    /// Takes over the entries that were read together with the records of `version`.
+    /// Takes responsibility for the outbox entries that were read with a stored copy at `version`, so that this tab deletes them
+    /// after the upload.
     pub(crate) fn inherit_outbox(
         &self,
         entries: Vec<(Rc<str>, Destination)>,
@@ -67,7 +69,8 @@ impl Document {
             .borrow_mut()
             .mark_unsent(&self.name, version);
         if is_unsent && !self.has_outbox_entry() {
-            // The changes were stored without a relay, or in layout 1.
+            // The unsent changes have no outbox entry, because they were stored without a relay or by a release that had no
+            // outbox.
             self.put_outbox_entry();
         }
     }
@@ -80,7 +83,7 @@ impl Document {
         self.progress().unsent() > 0
     }
 
-    /// Queues the deletion of the entries if a relay has acknowledged their changes.
+    /// Queues the deletion of the document's outbox entries, if a relay has acknowledged all of its changes.
     pub(crate) fn clear_sent(&self) {
         if let Some(store) = self.client.store().filter(|_| !self.has_unsent()) {
             for key in self.outbox.take() {

@@ -16,41 +16,41 @@ pub(crate) enum Tag {
     Null,
     False,
     True,
-    /// The number is in the word.
+    /// A small integer, which is stored in the word itself.
     Int,
-    /// 64 bits follow.
+    /// A 64-bit float, which follows the word.
     Float,
     BigInt,
-    /// The count is the length in UTF-16 code units.
+    /// A string. The word holds its length in UTF-16 code units.
     String,
-    /// The count is the length. The bytes follow.
+    /// A byte array. The word holds its length, and the bytes follow.
     Bytes,
     List,
-    /// Keys, which are strings, each with its value.
+    /// A map. Each entry follows as a string key and a value.
     Map,
-    /// Nodes, parents first: id, depth, data.
+    /// A tree. Its nodes follow in pre-order, each as an ID, a depth and the node's data.
     Tree,
-    /// A container whose snapshot the wrapper has.
+    /// The handle of a container whose snapshot the TypeScript wrapper has already taken. No content follows.
     Known,
-    /// A container that the wrapper knows, and its snapshot.
+    /// The handle of a container whose snapshot the TypeScript wrapper takes for the first time. Its content follows.
     First,
 }
 
-/// Bits of the tag.
+/// The number of bits in a word that hold the tag.
 const SHIFT: u32 = 4;
 
-/// A count from here on has a word of its own.
+/// A count of this size or more does not fit beside the tag, and is written as a separate word.
 const MANY: usize = (1 << (32 - SHIFT)) - 1;
 
 /// The chunk size in bytes, unless one string is longer. A JavaScript substring keeps its whole chunk alive.
 const PIECE: usize = 2_048;
 
-/// A snapshot in the making.
+/// Builds the encoded snapshot of a container.
 pub(crate) struct Snapshot<'h> {
     words: Vec<u8>,
     text: String,
     cuts: Vec<u8>,
-    /// Where the last piece of text ends.
+    /// The offset at which the last finished chunk of strings ends.
     cut: usize,
     pub(crate) handles: &'h mut Handles,
 }
@@ -133,7 +133,7 @@ impl Snapshot<'_> {
         match embed {
             None => self.string(text),
             Some(embed @ Value::Map(_)) => self.value(embed),
-            // Other values are wrapped, so that they cannot be mistaken for text.
+            // Other embedded values are wrapped in a map, so that they cannot be mistaken for text.
             Some(other) => {
                 self.word(Tag::Map, 1);
                 self.string("embed");
@@ -150,7 +150,8 @@ impl Snapshot<'_> {
         }
     }
 
-    /// Writes an item. `place` returns its parent and key, if it may have a handle.
+    /// Writes a value or a nested container. `place` returns the parent's handle and the item's key, or `None` if the item cannot
+    /// have a handle.
     pub(crate) fn item(&mut self, item: ItemRef<'_>, place: &dyn Fn() -> Option<(Handle, Key)>) {
         match item {
             ItemRef::Int(int) => self.int(int),

@@ -35,7 +35,8 @@ impl Workspace {
         result
     }
 
-    /// Returns `false` if another user of the document opened or closed it meanwhile.
+    /// Tries to apply the action once. Returns `false` if other code opened or closed the document meanwhile, so that the caller
+    /// retries.
     async fn attempt(
         &self,
         name: &DocumentName,
@@ -83,7 +84,7 @@ impl Workspace {
         Ok(true)
     }
 
-    /// Returns `false` if the document was closed meanwhile.
+    /// Waits until the action can be applied to the document. Returns `false` if the document was closed meanwhile.
     async fn wait_until_ready(&self, document: &Document, action: Action) -> Result<bool, Failure> {
         let (client, name) = (&self.client, &document.name);
         let deletion = Deletion::new(name.clone(), action, document.doc.borrow().version());

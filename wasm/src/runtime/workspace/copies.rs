@@ -40,7 +40,8 @@ impl Workspace {
         Ok(names)
     }
 
-    /// The revision markers and index rows in some ranges of names, given as `[first, last]*`.
+    /// Reads the stored index entries of some documents, and the revision markers that show whether those entries are current.
+    /// `bounds` holds pairs of a first and a last document name.
     pub(crate) async fn read_index(&self, bounds: &[String]) -> Result<Rows, Failure> {
         let Some(store) = self.store() else {
             return Ok(Rows::new());
@@ -70,7 +71,7 @@ impl Workspace {
                 &document.doc.borrow(),
                 with_content,
             );
-            // An index row must describe the stored copy.
+            // The workspace index describes only stored copies, so a document that exists only in memory gets no revision.
             if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
                 info.set(1, JsValue::UNDEFINED);
             }
@@ -170,7 +171,7 @@ impl Workspace {
         Some(info)
     }
 
-    /// Whether an edit is on its way to a working store.
+    /// Whether an edit is still being written, and storage is working.
     pub(crate) fn is_storing(&self) -> bool {
         self.store().is_some_and(|store| store.failure().is_none())
             && self.client.all_documents().iter().any(|it| {
