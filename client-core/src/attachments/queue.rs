@@ -1,0 +1,229 @@
+//! The interface that a shell drives.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_sync::{DocumentName, Level, Time};
+
+use super::tracker::Tracker;
+use super::uploads::Uploads;
+use super::{
+    Attempt, Command, Failure, FileId, FileState, OutboxEntry, RemoteState, Retry, StoredFile,
+    Summary,
+};
+
+/// The attachment queue of one client. `E` is the shell's error type.
+#[derive(Debug)]
+pub struct Queue<E> {
+    uploads: Uploads<E>,
+    open: BTreeMap<DocumentName, Tracker>,
+    commands: VecDeque<Command<E>>,
+    last_wait: u32,
+}
+
+impl<E: Clone> Default for Queue<E> {
+    fn default() -> Self {
+        Self {
+            uploads: Uploads::new(),
+            open: BTreeMap::new(),
+            commands: VecDeque::new(),
+            last_wait: 0,
+        }
+    }
+}
+
+impl<E: Clone> Queue<E> {
+    /// Returns the next command. Call it after each event, until there is none.
+    pub fn poll(&mut self, now: Time) -> Option<Command<E>> {
+        if self.commands.is_empty() {
+            self.uploads.advance(now, &mut self.commands);
+            for (document, tracker) in &mut self.open {
+                if let Some(sha256) = tracker.start_check(now) {
+                    let document = document.clone();
+                    self.commands
+                        .push_back(Command::Check(FileId { document, sha256 }));
+                }
+            }
+        }
+        self.commands.pop_front()
+    }
+
+    /// Returns when [`Self::poll`] must be called again if no event occurs.
+    pub fn next_deadline(&self) -> Option<Time> {
+        let checks = self.open.values().filter_map(Tracker::next_check);
+        let checks = checks.map(|(_, due)| due);
+        checks.chain(self.uploads.next_deadline()).min()
+    }
+
+    /// Sets whether requests can reach a relay. Uploads start only while they can.
+    pub fn set_reachable(&mut self, is_reachable: bool) {
+        self.uploads.is_reachable = is_reachable;
+    }
+
+    /// Gives every unsent file another turn, and ends the pauses before retries. Call it for each new connection and
+    /// token, and for each [`ReadOutbox`](crate::Command::ReadOutbox) of the core, which comes every 30 seconds.
+    pub fn retry_all(&mut self) {
+        self.uploads.retry_all();
+        self.commands.push_back(Command::ReadOutbox);
+    }
+
+    /// Reports the unsent files of all documents, and queues them.
+    pub fn outbox_read(&mut self, entries: Vec<OutboxEntry>) {
+        self.uploads
+            .unlist(&|file| !self.open.contains_key(&file.document));
+        for entry in entries {
+            self.uploads
+                .request(entry.file, entry.has_other_grants, &mut self.commands);
+        }
+        self.uploads.prune();
+    }
+
+    /// Reports all stored files of a document, and queues the unsent ones. The document is open from now on.
+    pub fn set_files(&mut self, document: &DocumentName, files: Vec<StoredFile>) {
+        let tracker = self.open.entry(document.clone()).or_default();
+        tracker.set_files(files, &mut self.commands);
+        self.uploads.unlist(&|file| file.document == *document);
+        self.request_unsent(document);
+        self.uploads.prune();
+    }
+
+    /// Reports whether an open document is connected, and whether all of its changes are replicated.
+    pub fn set_changes(&mut self, document: &DocumentName, is_online: bool, are_replicated: bool) {
+        if let Some(tracker) = self.open.get_mut(document) {
+            tracker.set_changes(is_online, are_replicated);
+        }
+    }
+
+    /// Ends a document's waits and its polling. Its uploads continue.
+    pub fn close(&mut self, document: &DocumentName) {
+        if let Some(mut tracker) = self.open.remove(document) {
+            tracker.close(&mut self.commands);
+        }
+    }
+
+    /// Reports how many bytes of a file the relay has.
+    pub fn progressed(&mut self, file: &FileId, sent: u64) {
+        self.uploads.progressed(file, sent);
+    }
+
+    /// Answers [`Command::Upload`].
+    pub fn attempted(&mut self, now: Time, file: &FileId, attempt: Attempt<E>) {
+        let (tracker, out) = (self.open.get_mut(&file.document), &mut self.commands);
+        let refusal = self
+            .uploads
+            .attempted(now, file, attempt, tracker.is_some(), out);
+        if let (Some(tracker), Some(error)) = (tracker, refusal) {
+            tracker.refuse(&file.sha256, &error, out);
+        }
+    }
+
+    /// Answers [`Command::Check`]. A file that the relay has lost becomes unsent again.
+    pub fn checked(&mut self, now: Time, file: &FileId, result: Result<RemoteState, Failure<E>>) {
+        let Some(tracker) = self.open.get_mut(&file.document) else {
+            return;
+        };
+        tracker.end_check(now, &file.sha256);
+        let state = match result {
+            Ok(remote) if !remote.is_stored => FileState::Unsent,
+            Ok(remote) if remote.is_replicated => FileState::Settled,
+            Err(failure) if failure.retry == Retry::Never => {
+                return tracker.refuse(&file.sha256, &failure.error, &mut self.commands);
+            }
+            _ => return,
+        };
+        self.commands
+            .push_back(Command::SetState(file.clone(), state));
+    }
+
+    /// Starts to wait for the files of an open document that are below `level` now. Refused uploads are tried once more.
+    ///
+    /// Returns the number that [`Command::Resolve`] will carry, or `None` if there is nothing to wait for.
+    pub fn wait(&mut self, document: &DocumentName, level: Level) -> Option<u32> {
+        let (tracker, number) = (self.open.get_mut(document)?, self.last_wait.wrapping_add(1));
+        if level == Level::Local || !tracker.wait(number, level == Level::Replicated) {
+            return None;
+        }
+        self.last_wait = number;
+        self.request_unsent(document);
+        Some(number)
+    }
+
+    /// Abandons a wait.
+    pub fn cancel(&mut self, number: u32) {
+        for tracker in self.open.values_mut() {
+            tracker.cancel(number);
+        }
+    }
+
+    /// Returns how far the files of a document are saved, or `None` if it is closed.
+    pub fn summary(&self, document: &DocumentName) -> Option<Summary> {
+        let mut summary = Summary::default();
+        for file in &self.open.get(document)?.files {
+            summary.unreplicated += u32::from(file.state == FileState::Unreplicated);
+            if file.state == FileState::Unsent {
+                let upload = self.uploads.all.get(&id_of(document, file));
+                summary.unsent += 1;
+                summary.total_bytes += file.size;
+                summary.sent_bytes += upload.map_or(0, |it| it.sent);
+            }
+        }
+        Some(summary)
+    }
+
+    /// Returns the unsent files of an open or closed document, each with its refusal if no retry is due.
+    pub fn unsent<'a>(
+        &'a self,
+        document: &'a DocumentName,
+    ) -> impl Iterator<Item = (&'a FileId, Option<&'a E>)> {
+        let first = FileId {
+            document: document.clone(),
+            sha256: "".into(),
+        };
+        let uploads = self.uploads.all.range(first..);
+        uploads
+            .take_while(move |(file, _)| file.document == *document)
+            .filter(|(_, upload)| upload.is_listed)
+            .map(|(file, upload)| (file, upload.refusal.as_ref()))
+    }
+
+    /// Returns the document of each unsent file, in order.
+    pub fn documents(&self) -> impl Iterator<Item = &DocumentName> {
+        let unsent = self.uploads.all.iter().filter(|(_, it)| it.is_listed);
+        unsent.map(|(file, _)| &file.document)
+    }
+
+    /// Returns whether relays have all files of the documents under a prefix. O(unsent files).
+    ///
+    /// # Errors
+    /// The first refusal, once all other files are uploaded. The files of a purged document are skipped.
+    pub fn is_sent(&self, prefix: &str) -> Result<bool, &E> {
+        let mut result = Ok(true);
+        for (file, upload) in &self.uploads.all {
+            if upload.is_listed && file.document.as_str().starts_with(prefix) {
+                match &upload.refusal {
+                    None => return Ok(false),
+                    Some(_) if upload.reported.as_deref() == Some("PURGED") => {}
+                    Some(error) => result = result.and(Err(error)),
+                }
+            }
+        }
+        result
+    }
+
+    fn request_unsent(&mut self, document: &DocumentName) {
+        for file in self.open.get(document).map_or(&[][..], |it| &it.files) {
+            if file.state == FileState::Unsent {
+                self.uploads
+                    .request(id_of(document, file), false, &mut self.commands);
+            }
+        }
+    }
+}
+
+fn id_of(document: &DocumentName, file: &StoredFile) -> FileId {
+    FileId {
+        document: document.clone(),
+        sha256: Arc::clone(&file.sha256),
+    }
+}
