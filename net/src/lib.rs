@@ -2,6 +2,7 @@
 
 pub mod connection;
 pub mod dialer;
+pub mod http;
 #[cfg(feature = "quic")]
 pub mod quic;
 #[cfg(not(feature = "quic"))]

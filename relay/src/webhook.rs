@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use crate::auth::{KeyError, Signer};
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
-use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
+use crate::util::http_client::{Endpoint, FetchError, Outbound};
 
 /// How long the names of changed documents are collected before they are sent in one request.
 const WINDOW: Duration = Duration::from_secs(1);
@@ -239,7 +239,7 @@ impl Webhook {
                 .map_err(FetchError::from);
             let wait = answer
                 .as_ref()
-                .map(http_client::retry_after)
+                .map(driftwood_net::http::retry_after)
                 .unwrap_or_default();
             let status = answer.as_ref().map_or(0, |it| it.status().as_u16());
             let timing = Timing::since(begun).failed(!(200..300).contains(&status));

@@ -5,19 +5,18 @@
 
 use std::error::Error;
 use std::path::Path;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use driftwood_net::is_loopback;
 use driftwood_net::tls::{self, TlsError};
 use reqwest::redirect::{Action, Attempt, Policy};
-use reqwest::{header, Client, Method, RequestBuilder, Response, Url};
+use reqwest::{Client, Method, RequestBuilder, Response, Url};
 use tokio_rustls::rustls::ClientConfig;
 
 /// The limit for a whole request, including the response body.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BODY_BYTES_MAX: usize = 1 << 20;
 const REDIRECTS_MAX: usize = 5;
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// Why a request failed, worded for the log.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -149,25 +148,6 @@ pub(crate) async fn body(mut response: Response) -> Result<Vec<u8>, FetchError> 
     Ok(body)
 }
 
-/// The wait that `Retry-After` asks for, up to an hour; zero without that header.
-pub(crate) fn retry_after(response: &Response) -> Duration {
-    let wait = response
-        .headers()
-        .get(header::RETRY_AFTER)
-        .and_then(|value| {
-            let text = value.to_str().ok()?;
-            text.parse().ok().map(Duration::from_secs).or_else(|| {
-                let now =
-                    UNIX_EPOCH + Duration::from_millis(driftwood_net::clock::system().as_millis());
-                httpdate::parse_http_date(text)
-                    .ok()?
-                    .duration_since(now)
-                    .ok()
-            })
-        });
-    wait.unwrap_or_default().min(RETRY_AFTER_MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -204,24 +184,6 @@ mod tests {
             "http://a:99999",
         ] {
             assert!(endpoint(url).is_none(), "{url}");
-        }
-    }
-
-    #[test]
-    fn retry_after_header_parses_as_seconds_or_a_date() {
-        for (value, seconds) in [
-            ("7", 7),
-            ("soon", 0),
-            ("Thu, 01 Jan 1970 00:00:00 GMT", 0),
-            ("Fri, 31 Dec 9999 23:59:59 GMT", 3_600),
-        ] {
-            let response = axum::http::Response::builder()
-                .header("retry-after", value)
-                .body("");
-            assert_eq!(
-                retry_after(&response.expect("valid").into()).as_secs(),
-                seconds
-            );
         }
     }
 }

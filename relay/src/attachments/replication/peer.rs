@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use driftwood_net::dialer::Address;
-use driftwood_net::is_loopback;
 use driftwood_net::tls::Trust;
-use reqwest::redirect::Policy;
 use reqwest::{header, Client, Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 
@@ -15,14 +13,9 @@ use super::{Replicator, Reply, Request, OFFSET_HEADER, PEER_HEADER};
 use crate::attachments::{Attachment, AttachmentError, Status};
 use crate::util::http_client::{body, FetchError};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// The timeout of one request to the peer. It is long enough for a long poll, or for uploading a file's last part and
 /// waiting for the peer to assemble the file.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
-
-/// How long an idle HTTP connection to the peer is kept. It is shorter than the 5 seconds after which the peer closes it.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum PeerError {
@@ -53,19 +46,10 @@ pub(super) struct Peer {
 impl Peer {
     /// Creates a client with the same certificates and proxy rules as the sync connection to this peer.
     pub(super) fn new(local: Arc<Replicator>, address: Address, trust: Option<Trust>) -> Self {
-        let mut client = Client::builder()
-            .use_preconfigured_tls(trust.unwrap_or_else(Trust::public).client_config())
-            .redirect(Policy::none())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(REQUEST_TIMEOUT)
-            .pool_idle_timeout(IDLE_TIMEOUT);
-        if !address.is_secure() || is_loopback(address.host()) {
-            client = client.no_proxy();
-        }
         Self {
+            client: driftwood_net::http::client(&address, trust),
             address,
             local,
-            client: client.build().expect("reqwest uses our rustls version"),
         }
     }
 
@@ -147,7 +131,8 @@ impl Peer {
 
     fn request(&self, method: Method, route: &str) -> RequestBuilder {
         let url = format!("{}/api/attachments/{route}", self.address.http_base());
-        let request = self.client.request(method, url).header(PEER_HEADER, "1");
+        let request = self.client.request(method, url).timeout(REQUEST_TIMEOUT);
+        let request = request.header(PEER_HEADER, "1");
         match self.local.token() {
             Some(token) => request.bearer_auth(token),
             None => request,

@@ -11,7 +11,7 @@ use reqwest::Method;
 use super::protobuf::Message;
 use super::{ExportError, OtlpError};
 use crate::settings::Options;
-use crate::util::http_client::{self, Endpoint, FetchError, Outbound};
+use crate::util::http_client::{Endpoint, FetchError, Outbound};
 
 const METRICS_PERIOD: Duration = Duration::from_secs(15);
 
@@ -144,7 +144,7 @@ impl Destination {
                 reason: response.status().to_string(),
                 // The OTLP specification allows a retry for these statuses only.
                 retryable: matches!(response.status().as_u16(), 429 | 502..=504),
-                wait: http_client::retry_after(&response),
+                wait: driftwood_net::http::retry_after(&response),
             }),
             Err(error) => Err(ExportError {
                 reason: FetchError::from(error).0,
