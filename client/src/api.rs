@@ -1,5 +1,6 @@
 //! The handles that apps use. They send commands to the engine's thread.
 
+mod attachments;
 mod document;
 mod journal;
 mod options;

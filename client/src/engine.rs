@@ -3,6 +3,7 @@
 //! A turn merges the writes of other processes, flushes all new deltas with one fsync, executes the core's
 //! commands and publishes the results. The data folder is unlocked between turns.
 
+mod attachments;
 mod cache;
 mod commands;
 mod documents;
@@ -24,6 +25,7 @@ use driftwood_net::random;
 use driftwood_net::tls::Trust;
 use driftwood_sync::{Config, DocumentName, FetchedDocument, Input, Keep, Level, NodeId, Role};
 
+use self::attachments::Attachments;
 use self::cache::{Cache, External};
 use self::documents::{Documents, Tracked};
 use self::journals::Journals;
@@ -53,6 +55,7 @@ pub(crate) struct Engine {
     journals: Journals,
     uplink: Uplink,
     pub(crate) workspaces: Workspaces,
+    pub(crate) attachments: Attachments,
     /// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool
     /// of IDs detects a copied folder.
     identity: Identity,
@@ -77,6 +80,7 @@ impl Engine {
         let mut config = Config::new(Role::Client, NodeId(random()));
         config.agent = settings.agent.unwrap_or(config.agent);
         config.token = settings.token.map(String::into_bytes);
+        let attachments = Attachments::new(&storage, settings.trust.clone());
         let mut client = Client::new(config, Cache::new(storage));
         let uplink = Uplink::new(settings.token_source.is_some());
         client.tokens = settings.token_source;
@@ -90,6 +94,7 @@ impl Engine {
             identity: Identity::trusted(replica),
             uplink,
             workspaces: Workspaces::default(),
+            attachments,
             lease,
             selective: settings.selective,
             events: Subscribers::default(),
@@ -147,6 +152,7 @@ impl Engine {
         let replica = self.client.host_mut().replica(name)?;
         self.open(name)?;
         self.assign_replica_id(name);
+        self.attachments.open(name);
         if !self.selective || self.workspaces.contains(name) {
             self.track(name, Level::Relay);
         }
@@ -160,6 +166,7 @@ impl Engine {
             if let Err(error) = self.close_journal(name) {
                 self.report_journal_failure(name.clone(), error);
             }
+            self.attachments.close(name);
         }
     }
 
@@ -172,6 +179,7 @@ impl Engine {
     }
 
     pub(crate) fn acquire_workspace(&mut self, prefix: &Arc<str>, keep: Keep) -> Result<()> {
+        self.attachments.rescan();
         self.workspaces.acquire(&mut self.client, prefix, keep)
     }
 
@@ -242,7 +250,10 @@ impl Engine {
                 break;
             }
         }
-        self.documents.publish(&mut self.client, &mut self.events);
+        self.advance_attachments();
+        self.documents
+            .publish(&mut self.client, &self.attachments, &mut self.events);
+        self.attachments.publish(&mut self.events);
         self.workspaces.publish(&mut self.client);
         self.report_failed_redactions();
         let failure = self.check_storage().err();
@@ -257,6 +268,17 @@ impl Engine {
         self.client.host_mut().disk.close()
     }
 
+    fn advance_attachments(&mut self) {
+        let (core, attachments) = (self.client.core(), &mut self.attachments);
+        attachments.follow(&self.uplink, self.client.token.as_ref());
+        attachments.advance(core, &self.uplink, |name| {
+            !self.selective || core.is_tracked(name) || self.workspaces.contains(name)
+        });
+        for name in take(&mut attachments.touched) {
+            self.documents.touch(&name);
+        }
+    }
+
     /// Does the periodic work: stores acknowledgements and workspace listings, and frees unused documents. The next call of
     /// `turn` reports any failure.
     fn tick(&mut self) {
@@ -265,6 +287,7 @@ impl Engine {
         self.workspaces
             .store_listings(&self.client, &mut self.events);
         self.documents.evict(&mut self.client);
+        self.attachments.tick();
     }
 
     /// Picks up the documents that other processes created, edited or removed.

@@ -1,5 +1,7 @@
 //! The crate's error type.
 
+mod attachment;
+
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,6 +10,8 @@ use driftwood_crdt::{EditError, JournalError, MergeError};
 use driftwood_net::dialer::DialError;
 use driftwood_store::StoreError;
 use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError};
+
+pub use self::attachment::AttachmentError;
 
 /// The result of a client operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -116,6 +120,9 @@ pub enum Error {
     /// The relay refused a login, document or change, or a protocol limit was exceeded.
     #[error("{} ({})", .0.explanation(), .0.code)]
     Protocol(ProtocolError),
+    /// An attachment cannot be stored, transferred or read.
+    #[error(transparent)]
+    Attachment(AttachmentError),
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
     OutsideWorkspace {
@@ -142,6 +149,10 @@ impl Error {
             Self::Protocol(error) => Some(error.code),
             Self::Store { cause, .. } => cause.code(),
             Self::Damaged { .. } | Self::JournalDamaged { .. } => Some(ErrorCode::StoreCorrupt),
+            Self::Attachment(error) => ErrorCode::ALL
+                .iter()
+                .copied()
+                .find(|it| it.as_str() == error.code()),
             _ => None,
         }
     }

@@ -62,7 +62,7 @@ pub enum Event {
     Connection(Connection),
     /// New content was stored for a document, which may be open or syncing in the background.
     Stored(DocumentName),
-    /// A document's download state or durability level changed.
+    /// A document's download state, durability level or upload progress changed.
     Status(DocumentName),
     /// A peer updated its presence.
     Presence {

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 mod api;
+mod attachment;
 pub mod driver;
 mod engine;
 mod error;
@@ -8,9 +9,11 @@ mod event;
 mod replica;
 mod status;
 pub mod storage;
+mod transfer;
 
 pub use api::{Document, Options, Repo, Workspace};
 pub use api::{Journal, UndoManager, UndoStep, VersionRef};
+pub use attachment::{AttachmentRef, DownloadOptions, TransferProgress};
 pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
 pub use driftwood_net::text;
@@ -18,6 +21,6 @@ pub use driftwood_net::tls::{TlsError, Trust};
 pub use driftwood_sync::{
     ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId, ProtocolError, Reporter,
 };
-pub use error::{Error, Result};
+pub use error::{AttachmentError, Error, Result};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};

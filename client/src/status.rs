@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::{DocumentName, Level, ProtocolError};
 
+use crate::attachment::TransferProgress;
 use crate::driver::Transport;
 use crate::error::Error;
 
@@ -34,14 +35,16 @@ pub enum Connection {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct DocumentStatus {
-    /// The highest level confirmed for all changes since the repo was opened. `None` until they are on disk.
+    /// The highest level confirmed for all changes and attachments since the repo was opened. `None` until they are on disk.
     pub saved: Option<Level>,
     /// Whether the document has all changes of the connected relay, or an open workspace is keeping it up to date.
     pub synced: bool,
     /// The total number of changes. Zero means that the document does not exist yet.
     pub changes: u64,
-    /// The number of local changes that no relay has acknowledged.
+    /// The number of local changes and attachments that no relay has acknowledged.
     pub unsent: u64,
+    /// The bytes of the attachments that await uploading, if there are any and the document is open.
+    pub upload: Option<TransferProgress>,
     /// The number of changes downloaded since syncing started.
     pub received: u64,
     /// The number of changes in the largest catch-up upload since syncing started.
@@ -87,7 +90,7 @@ pub struct WorkspaceStatus {
     pub stored_bytes: u64,
     /// The number of unfinished downloads.
     pub pending: usize,
-    /// The number of documents with changes that no relay has acknowledged.
+    /// The number of documents with changes or attachments that no relay has acknowledged.
     pub unsent: usize,
     /// Whether [`Workspace::synced`](crate::Workspace::synced) would succeed at once.
     pub synced: bool,

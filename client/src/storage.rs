@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! store/        the log of every document
+//! attachments/  the attached files, with a lock and a format version of their own
 //! replicas/     one file per replica ID, locked while the ID is in use
 //! ledger.json   the last relay, and each document's modification time and acknowledgements
 //! tombstones/   the age of each document's unreferenced tombstones
@@ -16,6 +17,7 @@
 //!
 //! Several processes can share a folder, because the log is open only during a transaction.
 
+pub(crate) mod attachments;
 mod gc;
 mod journal;
 mod lock;

@@ -149,18 +149,22 @@ impl Document {
         result
     }
 
-    /// Waits until the content at the time of this call is durable at `level`.
+    /// Waits until the content at the time of this call, and the attachments so far, are durable at `level`.
     ///
     /// The relay levels need an acknowledgement since the document was opened, so they stay pending while offline.
     /// [`Level::Replicated`] needs a second, linked relay, or a database with a synchronous standby.
     ///
     /// # Errors
-    /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits are kept.
+    /// If storage fails, or if the level needs a relay and there is none or it refuses. The edits and
+    /// attachments are kept.
     pub fn saved(&self, level: Level) -> impl Future<Output = Result<()>> + Send + '_ {
         let (name, version) = (self.name().clone(), self.read(|doc| doc.version().clone()));
-        self.registration
-            .worker
-            .wait_until(move |engine| engine.is_saved(&name, level, &version))
+        async move {
+            let changes = self
+                .worker()
+                .wait_until(move |engine| engine.is_saved(&name, level, &version));
+            tokio::try_join!(changes, self.attachments_saved(level)).map(drop)
+        }
     }
 
     /// Waits until the document has all changes that the relay held when this connection opened it.

@@ -118,11 +118,16 @@ impl Repo {
     /// [`synced`](Self::synced) waits until they are saved at `level`, and at least on the relay.
     pub fn track(&self, names: impl IntoIterator<Item = DocumentName>, level: Level) {
         let (names, level) = (Vec::from_iter(names), level.max(Level::Relay));
-        self.worker
-            .send(move |engine| names.iter().for_each(|name| engine.track(name, level)));
+        self.worker.send(move |engine| {
+            for name in &names {
+                engine.track(name, level);
+            }
+            engine.attachments.rescan();
+        });
     }
 
-    /// Waits until all open and background documents are downloaded and uploaded. It stays pending while offline.
+    /// Waits until all open and background documents are downloaded and uploaded, and the relay has their attachments.
+    /// It stays pending while offline.
     ///
     /// # Errors
     /// If there is no relay, the login is refused or storage fails. If a document is refused, the others finish

@@ -160,8 +160,8 @@ impl Workspace {
             .await
     }
 
-    /// Waits until the listing is current, all downloads are stored and all local changes are on the relay.
-    /// It stays pending while offline.
+    /// Waits until the listing is current, all downloads are stored and all local changes and attachments are on the
+    /// relay. It stays pending while offline.
     ///
     /// # Errors
     /// As for [`Repo::synced`](crate::Repo::synced), and if the relay refuses the prefix or is too old for workspaces.

@@ -40,6 +40,8 @@ pub struct Client<H> {
     dials: BTreeMap<String, Dial>,
     trust: Option<Trust>,
     pub(crate) tokens: Option<TokenSource>,
+    /// The latest token, whether the program or the callback supplied it.
+    pub(crate) token: Option<Vec<u8>>,
     quic_pause: Duration,
     /// Each document's changes that were appended to the host's log, but not flushed yet.
     unflushed: BTreeMap<DocumentName, VersionVector>,
@@ -65,6 +67,7 @@ impl<H: Host> Client<H> {
         let (links, events) = Links::new(config.limits.clone());
         let (report, states) = mpsc::unbounded_channel();
         Self {
+            token: config.token.clone(),
             core: Core::new(config, Settings::NATIVE),
             host,
             links,
@@ -154,6 +157,9 @@ impl<H: Host> Client<H> {
     }
 
     fn react(&mut self, input: Input) {
+        if let Input::Token { token } = &input {
+            self.token = Some(token.0.clone());
+        }
         self.update(|core| core.handle(input));
     }
 

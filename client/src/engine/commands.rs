@@ -19,6 +19,7 @@ impl Engine {
             // its stored documents.
             Report::Command(Command::ReadOutbox) => {
                 self.client.update(|core| core.outbox_read(Vec::new()));
+                self.attachments.retry_all();
             }
             Report::Command(Command::Load { document, .. }) => {
                 if self.workspaces.contains(&document) {

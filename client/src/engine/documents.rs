@@ -7,6 +7,7 @@ use std::sync::Arc;
 use driftwood_client_core::{Fault, Status};
 use driftwood_sync::{DocumentName, ErrorCode, PeerId};
 
+use super::attachments::Attachments;
 use super::cache::{Cache, Entry};
 use crate::driver::Client;
 use crate::error::Error;
@@ -43,19 +44,22 @@ impl Tracked {
         is_news
     }
 
-    /// Passes the status and the durable changes to the document's handles. Returns whether their durability level has changed.
-    fn share(&mut self, entry: &Entry) -> bool {
+    /// Passes the status and the durable changes to the document's handles. Returns whether their durability level or
+    /// upload progress has changed.
+    fn share(&mut self, name: &DocumentName, entry: &Entry, attachments: &Attachments) -> bool {
         let Some(replica) = &entry.replica else {
             return false;
         };
         let mut replica = replica.lock();
         let mut status = self.status.clone();
+        attachments.amend(name, &mut status);
         if replica.outbox.is_empty() {
             self.unreported.append(&mut replica.changes);
         } else {
             status.saved = None;
         }
-        let is_news = replica.status.saved != status.saved;
+        let is_news =
+            (replica.status.saved, replica.status.upload) != (status.saved, status.upload);
         replica.status = status;
         if entry.is_flushed() {
             for change in take(&mut self.unreported) {
@@ -87,7 +91,12 @@ impl Documents {
 
     /// Publishes the status and the durable changes of the documents that were passed to `touch`. Frees the content of those that
     /// have no handle.
-    pub(super) fn publish(&mut self, client: &mut Client<Cache>, events: &mut Subscribers<Event>) {
+    pub(super) fn publish(
+        &mut self,
+        client: &mut Client<Cache>,
+        attachments: &Attachments,
+        events: &mut Subscribers<Event>,
+    ) {
         for name in take(&mut self.touched) {
             let (Some(tracked), Some(status)) =
                 (self.all.get_mut(&name), client.core().status(&name))
@@ -98,7 +107,7 @@ impl Documents {
             let entry = client.host_mut().entries.get_mut(&name);
             let mut is_news = tracked.update(&status, entry.as_deref());
             if let Some(entry) = entry {
-                is_news |= tracked.share(entry);
+                is_news |= tracked.share(&name, entry, attachments);
                 if entry.is_flushed() && !is_held {
                     entry.replica = None;
                 }

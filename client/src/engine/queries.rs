@@ -1,5 +1,7 @@
 //! The conditions that handles wait for, and the snapshots that they return.
 
+use std::collections::BTreeSet;
+
 use driftwood_client_core::{Deletion, Outcome, Readiness};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError, Reporter};
@@ -27,6 +29,7 @@ impl Engine {
             let mut status = tracked.status.clone();
             let transfers = [node.receiving(name), node.sending(name)];
             status.partial_bytes = transfers.iter().flatten().map(|(bytes, _)| bytes).sum();
+            self.attachments.amend(name, &mut status);
             (name.clone(), status)
         });
         Status {
@@ -67,11 +70,19 @@ impl Engine {
         }
     }
 
-    /// Returns whether all documents under a prefix are synced. If one has failed, its error is returned once the others have
-    /// finished.
+    /// Returns whether all documents under a prefix and their attachments are synced. If one has failed, its error is
+    /// returned once the others have finished.
     pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
         self.check_storage()?;
         self.uplink.check()?;
+        let files = self.attachments.is_sent(prefix);
+        if matches!(files, Ok(false)) {
+            return Ok(false);
+        }
+        Ok(self.are_changes_synced(prefix)? && files?)
+    }
+
+    fn are_changes_synced(&self, prefix: &str) -> Result<bool> {
         let core = self.client.core();
         let nested = self
             .workspaces
@@ -97,13 +108,15 @@ impl Engine {
             self.node().workspace_status(prefix)?,
             self.is_synced(prefix),
         );
+        let mut unsent = BTreeSet::from_iter(self.client.core().unsent(prefix));
+        unsent.extend(self.attachments.unsent(prefix).cloned());
         Some(WorkspaceStatus {
             documents: listing.documents,
             stored: listing.stored,
             bytes: listing.bytes,
             stored_bytes: listing.stored_bytes,
             pending: listing.pending + listing.failed,
-            unsent: self.client.core().unsent(prefix).len(),
+            unsent: unsent.len(),
             synced: matches!(synced, Ok(true)),
             error: synced.err(),
         })

@@ -9,7 +9,7 @@ use crate::status::Connection;
 
 #[derive(Default)]
 pub(super) struct Uplink {
-    url: Option<String>,
+    pub(super) url: Option<String>,
     pub(super) state: Connection,
     /// Whether a callback supplies a new token for each attempt.
     has_token_callback: bool,

@@ -114,6 +114,7 @@ async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>)
     let reply = 'running: loop {
         tokio::select! {
             () = engine.client.step() => {}
+            () = engine.attachments.step() => {}
             Some(command) = commands.recv() => batch.push(command),
             () = sleep_until((ticked + TICK_PERIOD).into()) => {}
         }

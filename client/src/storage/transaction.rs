@@ -12,6 +12,7 @@ use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
 use super::journal::Redactions;
+use super::attachments::AttachmentStore;
 use super::lock::FolderLock;
 use super::sync_state::SyncState;
 use super::{replica_pool, Lease, Storage};
@@ -190,7 +191,7 @@ impl Transaction {
         Ok(())
     }
 
-    /// Durably removes the local copy of a document, including its unsent changes and its journal. Other devices keep
+    /// Durably removes the local copy of a document, with its unsent changes, journal and attachments. Other devices keep
     /// their copies.
     ///
     /// # Errors
@@ -198,8 +199,9 @@ impl Transaction {
     pub fn remove(&mut self, document: &Stored) -> Result<()> {
         // In a new document of the same name, these IDs would repeat their sequence numbers.
         self.retire(|replica| document.version.get(replica) > 0)?;
-        // The journal is removed first, so that a crash cannot leave it behind without its document.
+        // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.
         self.remove_journal(&document.name)?;
+        AttachmentStore::new(&self.storage).delete(&document.name, None, false)?;
         let record = PurgeRecord {
             id: PurgeId::of(&document.name),
             // An odd count would mark the name as purged. An even one lets a new document use it.

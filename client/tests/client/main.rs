@@ -1,5 +1,6 @@
 //! Tests the public API against real relays.
 
+mod attachments;
 mod config_example;
 mod dependencies;
 mod journal;

@@ -61,8 +61,14 @@ impl Relay {
     }
 
     pub(crate) async fn restart(&mut self) -> Result<()> {
+        self.restart_with(&[]).await
+    }
+
+    /// Restarts with flags for the settings that `config` lacks.
+    pub(crate) async fn restart_with(&mut self, flags: &[&str]) -> Result<()> {
         self.stop().await?;
-        let server = Server::bind(&self.config).await?;
+        let args = Args::try_parse_from(["driftwood-relay"].iter().chain(flags))?;
+        let server = Server::bind_with_options(&self.config, &args.into_parts()?.1, None).await?;
         self.config.listen = server.address().to_string();
         let (stop, stopped) = oneshot::channel();
         let serve = async {

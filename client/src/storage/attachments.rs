@@ -1,0 +1,394 @@
+//! The local copies of attachments, in `attachments/` of the data folder.
+//!
+//! ```text
+//! FORMAT                      the version of this layout
+//! lock                        an exclusive lock, held while files are listed, moved or deleted
+//! revision                    a number that changes with each move or deletion
+//! incoming/                   files that are being attached, each locked by its writer
+//! partial/DOCUMENT/HASH-SIZE  unfinished downloads
+//! unsent/DOCUMENT/name        the document's name, because `DOCUMENT` is a hash of it
+//! unsent/DOCUMENT/HASH
+//! unreplicated/DOCUMENT/HASH
+//! settled/DOCUMENT/HASH
+//! ```
+//!
+//! A file's folder is its state, so every change of state is one atomic rename. Content is fsynced before it is
+//! renamed to its hash, and never changes afterwards. No large file is read or written under the lock.
+
+mod content;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use driftwood_client_core::attachments::{FileId, FileState, StoredFile};
+use driftwood_store::{make_folder, sync_folder};
+use driftwood_sync::{DocumentName, PurgeId};
+use tempfile::NamedTempFile;
+
+pub(crate) use self::content::has_hash;
+use super::lock::FolderLock;
+use super::Storage;
+use crate::attachment::{is_sha256, AttachmentRef};
+use crate::error::{Error, Result};
+
+const FORMAT: &str = "driftwood client attachments 1\n";
+const LOCK_WAIT: Duration = Duration::from_secs(5);
+const INCOMING: &str = "incoming";
+const PARTIAL: &str = "partial";
+const NAME: &str = "name";
+
+/// If a crash leaves a file in two states, the earlier one counts.
+const STATES: [FileState; 3] = [
+    FileState::Unsent,
+    FileState::Unreplicated,
+    FileState::Settled,
+];
+
+fn section(state: FileState) -> &'static str {
+    match state {
+        FileState::Unsent => "unsent",
+        FileState::Unreplicated => "unreplicated",
+        FileState::Settled => "settled",
+    }
+}
+
+/// The attachments of a data folder. All methods block on the disk.
+pub(crate) struct AttachmentStore {
+    root: PathBuf,
+    label: Arc<str>,
+    /// Threads queue here, because polling for the file lock could starve one of them.
+    threads: Mutex<()>,
+    /// The last revision that this value has seen or caused.
+    revision: AtomicU64,
+}
+
+struct Guard<'a> {
+    _processes: FolderLock,
+    _threads: MutexGuard<'a, ()>,
+}
+
+impl Storage {
+    /// Lists the attachments that no relay has acknowledged, by document. The references have no media type or name.
+    ///
+    /// # Errors
+    /// If the attachments cannot be listed.
+    pub fn unsent_attachments(&self) -> Result<BTreeMap<DocumentName, Vec<AttachmentRef>>> {
+        let (mut found, mut unsent) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        AttachmentStore::new(self).unsent(&mut found)?;
+        for (document, file) in found {
+            unsent
+                .entry(document)
+                .or_default()
+                .push(AttachmentRef::new(&*file.sha256, file.size)?);
+        }
+        Ok(unsent)
+    }
+}
+
+impl AttachmentStore {
+    /// Creates nothing on disk: the folder appears with the first file.
+    pub(crate) fn new(storage: &Storage) -> Self {
+        Self {
+            root: storage.folder.join("attachments"),
+            label: Arc::clone(&storage.label),
+            threads: Mutex::default(),
+            revision: AtomicU64::default(),
+        }
+    }
+
+    /// Returns whether another process or store has moved or deleted files since the last call.
+    pub(crate) fn has_changed(&self) -> bool {
+        let revision = self.read_revision();
+        self.revision.swap(revision, Ordering::Relaxed) != revision
+    }
+
+    /// Lists the complete files of a document.
+    pub(crate) fn files(&self, document: &DocumentName) -> Result<Vec<StoredFile>> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(Vec::new());
+        };
+        let mut files = Vec::new();
+        for state in STATES {
+            files.extend(files_in(&self.folder(section(state), document), state)?);
+        }
+        if files
+            .first()
+            .is_some_and(|it| it.state == FileState::Unsent)
+        {
+            // This repairs a damaged name.
+            self.prepare(document, FileState::Unsent)?;
+        }
+        files.sort_by(|a, b| a.sha256.cmp(&b.sha256));
+        files.dedup_by(|a, b| a.sha256 == b.sha256);
+        Ok(files)
+    }
+
+    /// Adds the unsent files of all documents to `found`. One unreadable document does not hide the others.
+    pub(crate) fn unsent(&self, found: &mut Vec<(DocumentName, StoredFile)>) -> Result<()> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(());
+        };
+        let mut result = Ok(());
+        for folder in list(&self.root.join(section(FileState::Unsent)))? {
+            let mut read = || {
+                let files = files_in(&folder, FileState::Unsent)?;
+                if !files.is_empty() {
+                    let document = self.name_in(&folder)?;
+                    found.extend(files.into_iter().map(|file| (document.clone(), file)));
+                }
+                Ok(())
+            };
+            result = result.and(read());
+        }
+        result
+    }
+
+    /// Opens a complete file, without verifying it.
+    pub(crate) fn open(&self, file: &FileId) -> Result<Option<(File, StoredFile)>> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(None);
+        };
+        let Some((path, state)) = self.find(file)? else {
+            return Ok(None);
+        };
+        let content = File::open(&path).map_err(Error::io("open", &path))?;
+        let size = content.metadata().map_err(Error::io("read", &path))?.len();
+        let sha256 = Arc::clone(&file.sha256);
+        Ok(Some((
+            content,
+            StoredFile {
+                sha256,
+                size,
+                state,
+            },
+        )))
+    }
+
+    /// Changes the state of a file, unless it has been deleted.
+    pub(crate) fn set_state(&self, file: &FileId, state: FileState) -> Result<()> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(());
+        };
+        match self.find(file)? {
+            Some((path, _)) => self.place(&path, file, state),
+            None => Ok(()),
+        }
+    }
+
+    /// Durably deletes one file of a document or all of them, including unfinished downloads.
+    pub(crate) fn delete(
+        &self,
+        document: &DocumentName,
+        sha256: Option<&str>,
+        keeps_unsent: bool,
+    ) -> Result<()> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(());
+        };
+        self.advance_revision();
+        let states = STATES
+            .into_iter()
+            .filter(|it| !keeps_unsent || *it != FileState::Unsent);
+        for section in states.map(section).chain([PARTIAL]) {
+            let folder = self.folder(section, document);
+            let mut paths = list(&folder)?;
+            paths.retain(|path| {
+                file_name(path) != NAME && file_name(path).starts_with(sha256.unwrap_or(""))
+            });
+            paths.iter().try_for_each(|path| remove(path))?;
+            if !paths.is_empty() {
+                sync_folder(&folder).map_err(Error::io("sync", &folder))?;
+                remove_if_empty(&folder);
+            }
+        }
+        Ok(())
+    }
+
+    /// Locks the store. Returns `None` if no file has ever been stored.
+    fn lock(&self) -> Result<Option<Guard<'_>>> {
+        let exists = self
+            .root
+            .try_exists()
+            .map_err(Error::io("read", &self.root))?;
+        exists.then(|| self.create_and_lock()).transpose()
+    }
+
+    fn create_and_lock(&self) -> Result<Guard<'_>> {
+        let threads = self.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        make_folder(&self.root).map_err(Error::io("create the folder", &self.root))?;
+        let guard = Guard {
+            _processes: FolderLock::take(&self.root.join("lock"), &self.label, LOCK_WAIT)?,
+            _threads: threads,
+        };
+        let path = self.root.join("FORMAT");
+        match fs::read(&path) {
+            Ok(format) if format == FORMAT.as_bytes() => {}
+            Ok(_) => {
+                let message = format_args!(
+                    "{} names an unknown format; use the newer program that wrote it",
+                    path.display()
+                );
+                return Err(Error::attachment("STORAGE_FAILED", message));
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                write_durably(&path, FORMAT).map_err(Error::io("write", &path))?;
+            }
+            Err(error) => return Err(Error::io("read", &path)(error)),
+        }
+        Ok(guard)
+    }
+
+    fn folder(&self, section: &str, document: &DocumentName) -> PathBuf {
+        self.root
+            .join(section)
+            .join(PurgeId::of(document).to_string())
+    }
+
+    fn path(&self, file: &FileId, state: FileState) -> PathBuf {
+        self.folder(section(state), &file.document)
+            .join(&*file.sha256)
+    }
+
+    fn find(&self, file: &FileId) -> Result<Option<(PathBuf, FileState)>> {
+        for state in STATES {
+            let path = self.path(file, state);
+            if path.try_exists().map_err(Error::io("read", &path))? {
+                return Ok(Some((path, state)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Renames durable content to its hash, and deletes the copies in other states.
+    fn place(&self, source: &Path, file: &FileId, state: FileState) -> Result<()> {
+        let (folder, path) = (self.prepare(&file.document, state)?, self.path(file, state));
+        self.advance_revision();
+        fs::rename(source, &path).map_err(Error::io("write", &path))?;
+        sync_folder(&folder).map_err(Error::io("sync", &folder))?;
+        for other in STATES.into_iter().filter(|it| *it != state) {
+            remove(&self.path(file, other))?;
+        }
+        remove_if_empty(parent(source));
+        Ok(())
+    }
+
+    /// Durably creates the folder for a document's files in one state.
+    fn prepare(&self, document: &DocumentName, state: FileState) -> Result<PathBuf> {
+        let folder = self.folder(section(state), document);
+        let create = || {
+            let is_new = !folder.exists();
+            make_folder(&folder)?;
+            let lacks_name = state == FileState::Unsent && self.name_in(&folder).is_err();
+            if lacks_name {
+                write_durably(&folder.join(NAME), document.as_str())?;
+            }
+            if is_new || lacks_name {
+                // Up to the data folder, any of the parents may be new.
+                folder
+                    .ancestors()
+                    .skip(1)
+                    .take(3)
+                    .try_for_each(sync_folder)?;
+            }
+            Ok(())
+        };
+        create().map_err(Error::io("create the folder", &folder))?;
+        Ok(folder)
+    }
+
+    fn name_in(&self, folder: &Path) -> Result<DocumentName> {
+        let path = folder.join(NAME);
+        let name = fs::read_to_string(&path).ok();
+        let name = name.and_then(|it| DocumentName::new(&it).ok());
+        name.filter(|it| self.folder(section(FileState::Unsent), it) == folder).ok_or_else(|| {
+            let message = format_args!("{} is damaged; open the document that its folder's attachments belong to, or delete that folder", path.display());
+            Error::attachment("STORE_CORRUPT", message)
+        })
+    }
+
+    fn read_revision(&self) -> u64 {
+        let bytes = fs::read(self.root.join("revision")).unwrap_or_default();
+        bytes.try_into().map_or(0, u64::from_le_bytes)
+    }
+
+    /// Other processes then list the files again, once they get the lock. If the write fails, their next round does it.
+    fn advance_revision(&self) {
+        let (old, new) = (self.read_revision(), driftwood_net::random());
+        let mut options = File::options();
+        let file = options
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(self.root.join("revision"));
+        if file
+            .and_then(|mut it| it.write_all(&new.to_le_bytes()))
+            .is_ok()
+        {
+            let _ = self
+                .revision
+                .compare_exchange(old, new, Ordering::Relaxed, Ordering::Relaxed);
+        }
+    }
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().expect("a path inside the data folder")
+}
+
+fn file_name(path: &Path) -> &str {
+    path.file_name().and_then(|it| it.to_str()).unwrap_or("")
+}
+
+/// Lists a folder. A missing one is empty, and so is a stray file in its place.
+fn list(folder: &Path) -> Result<Vec<PathBuf>> {
+    match fs::read_dir(folder).and_then(|entries| entries.map(|it| Ok(it?.path())).collect()) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            Ok(Vec::new())
+        }
+        paths => paths.map_err(Error::io("list", folder)),
+    }
+}
+
+fn files_in(folder: &Path, state: FileState) -> Result<Vec<StoredFile>> {
+    let paths = list(folder)?;
+    let files = paths
+        .iter()
+        .filter(|it| is_sha256(file_name(it)))
+        .map(|path| {
+            let size = fs::metadata(path).map_err(Error::io("read", path))?.len();
+            Ok(StoredFile {
+                sha256: file_name(path).into(),
+                size,
+                state,
+            })
+        });
+    files.collect()
+}
+
+fn remove(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result.map_err(Error::io("delete", path)),
+    }
+}
+
+/// Deletes a folder that holds no content. One that remains does no harm.
+fn remove_if_empty(folder: &Path) {
+    let is_name = |entry: io::Result<fs::DirEntry>| entry.is_ok_and(|it| it.file_name() == NAME);
+    if fs::read_dir(folder).is_ok_and(|mut entries| entries.all(is_name)) {
+        let _ = fs::remove_dir_all(folder);
+    }
+}
+
+fn write_durably(path: &Path, text: &str) -> io::Result<()> {
+    let mut file = NamedTempFile::new_in(parent(path))?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    sync_folder(parent(path))
+}
