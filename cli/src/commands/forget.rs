@@ -32,6 +32,14 @@ pub(super) fn run(
             count(lost, "change")
         );
     }
+    if !unsynced {
+        if let Some(files) = storage.unsent_attachments()?.get(&document.name) {
+            bail!(
+                "{} of `{name}` would be lost (not acknowledged by a relay); upload with `driftwood sync {name}`, or discard with `driftwood forget {name} --unsynced`",
+                count(files.len() as u64, "attachment")
+            );
+        }
+    }
     // A read error is tolerated, because the notebook (the list of notes) may itself be damaged.
     let notebook = store.read(&note::notebook());
     let is_listed =

@@ -196,6 +196,24 @@ fn closed_stdout_does_not_change_the_exit_code() {
     assert_eq!(output.expect("it starts").status.code(), Some(3));
 }
 
+#[tokio::test]
+async fn forget_keeps_a_note_until_its_attachments_are_uploaded() -> anyhow::Result<()> {
+    let (relay, device) = (Relay::start(), Device::new());
+    device.run(&["new", "trip", "--text", "Boots"]);
+    device.run(&["sync", "--relay", &relay.url()]);
+    let repo = driftwood_client::Repo::open(device.folder())?;
+    repo.doc("trip").await?.attach("map").await?;
+    repo.close().await?;
+    let said = device.fails(1, &["forget", "trip"]);
+    assert!(
+        said.contains("1 attachment of `trip` would be lost"),
+        "{said}"
+    );
+    device.run(&["sync", "trip"]);
+    device.run(&["forget", "trip"]);
+    Ok(())
+}
+
 #[test]
 fn forget_deletes_the_local_copy() {
     let relay = Relay::start();
