@@ -1,5 +1,6 @@
 //! The functions and classes exported to JavaScript. `ts/core.d.ts` declares their types.
 
+pub(crate) mod attachments;
 pub(crate) mod client;
 pub(crate) mod counter;
 pub(crate) mod cursor;

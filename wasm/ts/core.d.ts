@@ -106,6 +106,45 @@ export class RawClient {
   update(prefixes: readonly RowKey[], change: (rows: Row[]) => Row[]): Promise<unknown>;
 }
 
+export interface QueuedFile {
+  readonly document: string;
+  readonly sha256: string;
+}
+
+export interface QueueFailure {
+  readonly error: Error & { readonly code: string };
+  /** -1 for no retry, 0 for backoff, or the milliseconds that the relay has asked for. */
+  readonly rule: number;
+}
+
+/** `number` is an `Ending` for `"ended"`, a `FileState` for `"setState"`, and that of a wait for the last four kinds. */
+export type QueueCommand = readonly [
+  kind: "queued" | "upload" | "ended" | "report" | "readOutbox" | "check" | "setState" | "saved" | "discarded" | "closed" | "refused",
+  document: string, sha256: string, number: number, error: unknown,
+];
+export type Summary = readonly [unsent: number, unreplicated: number, sentBytes: number, totalBytes: number];
+
+/** See `src/bindings/attachments.rs`. */
+export class RawQueue {
+  poll(nowMs: number): QueueCommand[];
+  nextDeadline(): number;
+  setReachable(isReachable: boolean): void;
+  retryAll(): void;
+  outboxRead(entries: readonly (QueuedFile & { hasOtherGrants: boolean })[]): void;
+  setFiles(document: string, files: readonly { sha256: string; size: number; state: string }[]): void;
+  setChanges(document: string, isOnline: boolean, areReplicated: boolean): void;
+  close(document: string): void;
+  progressed(file: QueuedFile, sent: number): void;
+  attempted(nowMs: number, file: QueuedFile, result: boolean | QueueFailure): void;
+  checked(nowMs: number, file: QueuedFile, result: { stored: boolean; replicated: boolean } | QueueFailure): void;
+  wait(document: string, needsReplication: boolean): number | undefined;
+  summary(document: string): Summary;
+}
+
+export function retryRuleOf(status: number, retryAfterSeconds: number): number;
+export function retryDelay(rule: number, failures: number): number;
+export function pollPause(): number;
+
 export type RawStatus = Omit<Status, "evictable">;
 
 export function openWith(name: string, setup: Setup, sink: Sink): Promise<RawDocument>;

@@ -1,5 +1,5 @@
 //! Gives TypeScript access to a client's storage and login. Attachments are built on this, in `ts/attachments/`, so
-//! that apps without attachments do not download their code.
+//! that apps without attachments do not download the code that hashes, stores and transfers them.
 
 use std::rc::{Rc, Weak};
 

@@ -41,7 +41,7 @@ export class DocumentAttachments {
     this.#link = new Link(client, session, name);
     this.#downloader = new Downloader(this.#store, this.#link);
     this.#tracker = new SaveTracker(host, this.#store, this.#uploader, this.#link);
-    this.#uploader.observers.set(name, this.#tracker);
+    this.#uploader.observe(name, this.#tracker);
     this.loaded = this.#tracker.load();
   }
 
@@ -116,8 +116,8 @@ export class DocumentAttachments {
   /** Ends downloads and `attach` calls. Uploads continue. */
   async close(): Promise<void> {
     const { observers, table, client } = this.#uploader;
-    if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
     this.update();
+    if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
     const info = guarded((raw) => raw.info(), client);
     if (this.#attaching.size > 0) {
       // They need the database to delete their partial files.

@@ -1,8 +1,9 @@
 /** Downloads attachments into a store, one part per request, and verifies them. */
+import { pollPause } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import type { AttachmentOptions } from "../types.js";
 import { Semaphore } from "./async.js";
-import { type Link, POLL_PAUSE_MS } from "./link.js";
+import type { Link } from "./link.js";
 import { type AttachmentStore, type FileId, isComplete, PART_BYTES } from "./store.js";
 
 const REQUESTS_MAX = 4;
@@ -56,7 +57,7 @@ export class Downloader {
         if ((error as DriftwoodError | undefined)?.code !== "ATTACHMENT_MISSING" || options.wait === false) throw error;
       }
       const { stored } = await link.retry(() => link.request((relay) => relay.poll(id.sha256, "stored")), options);
-      if (!stored) await link.pause(POLL_PAUSE_MS, options.signal);
+      if (!stored) await link.pause(pollPause(), options.signal);
     }
   }
 

@@ -1,5 +1,5 @@
 /** The client of the relay's HTTP interface for attachments. */
-import type { ClientInfo } from "../core.js";
+import { type ClientInfo, retryRuleOf } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import type { FileId } from "./store.js";
 
@@ -20,7 +20,6 @@ const PART_TIMEOUT_MS = 300_000;
 const CONNECTION_CHECK_MS = 200;
 /** Browsers open only six connections to a host. */
 const LONG_POLLS_MAX = 2;
-const RETRIES_MAX = 5;
 
 let longPolls = 0;
 /** The relays whose last request got no response. They are tried last. */
@@ -32,10 +31,9 @@ export class TransientError extends DriftwoodError {
   retryAfterMs: number | undefined;
 }
 
-/** The delay before the next attempt, given the number of earlier failures in a row, or `undefined` to give up. */
-export function retryDelayMs(error: unknown, failures: number): number | undefined {
-  if (!(error instanceof TransientError)) return undefined;
-  return error.retryAfterMs ?? (failures < RETRIES_MAX ? 200 * 2 ** failures : undefined);
+/** The retry rule of an error, as the attachment queue takes it. */
+export function retryRule(error: unknown): number {
+  return error instanceof TransientError ? (error.retryAfterMs ?? 0) : -1;
 }
 
 export function isReachable(info: ClientInfo | undefined): info is ClientInfo {
@@ -146,9 +144,10 @@ export class RelayApi {
   async #refusal(response: Response): Promise<DriftwoodError> {
     const { status, headers } = response;
     const { code, error } = Object(await response.json().catch(() => undefined)) as { code?: string; error?: string };
-    if ([401, 408, 409, 429].includes(status) || (status >= 500 && status !== 501 && status !== 507)) {
+    const rule = retryRuleOf(status, Number(headers.get("retry-after")));
+    if (rule >= 0) {
       const failure = new TransientError(code ?? "TRANSFER_FAILED", error ?? `${this.#base} answered with status ${status}`);
-      if (status === 429) failure.retryAfterMs = 1_000 * (Number(headers.get("retry-after")) || 1);
+      if (rule > 0) failure.retryAfterMs = rule;
       return failure;
     }
     if (code !== undefined) return new DriftwoodError(code, error ?? code);

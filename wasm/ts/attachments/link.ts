@@ -1,13 +1,10 @@
 /** An open document's requests to its relays: they wait while offline, retry, and end when the document closes. */
-import type { ClientInfo, RawClient } from "../core.js";
+import { type ClientInfo, pollPause, type RawClient, retryDelay } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
 import type { AttachmentOptions } from "../types.js";
 import { abortable, Notifier } from "./async.js";
-import { isReachable, offlineError, onAnyRelay, type RelayApi, retryDelayMs } from "./http.js";
-
-/** The pause between polls for a file that is not yet stored or replicated. */
-export const POLL_PAUSE_MS = 3_000;
+import { isReachable, offlineError, onAnyRelay, type RelayApi, retryRule } from "./http.js";
 
 export class Link {
   readonly #stateChanged = new Notifier();
@@ -52,7 +49,7 @@ export class Link {
         if (state === "local") throw new DriftwoodError("ATTACHMENT_MISSING", "the attachment is not on this device, and the document has no relay");
         if (refusal !== undefined) throw new DriftwoodError(refusal.code, refusal.message);
         if (!wait) throw offlineError();
-        await this.pause(POLL_PAUSE_MS, signal);
+        await this.pause(pollPause(), signal);
         failures = 0;
       }
       try {
@@ -60,8 +57,8 @@ export class Link {
         return await abortable(attempt(), signal);
       } catch (error) {
         this.checkOpen();
-        const delayMs = retryDelayMs(error, failures);
-        if (delayMs === undefined) throw error;
+        const delayMs = retryDelay(retryRule(error), failures);
+        if (delayMs < 0) throw error;
         await this.pause(delayMs, signal);
       }
     }

@@ -1,38 +1,39 @@
-/** Uploads a client's queued attachments, of open and closed documents. The relay keeps the progress, so any tab can resume an upload. */
-import type { ClientInfo, RawClient } from "../core.js";
+/** Executes the commands of a client's attachment queue, for open and closed documents. */
+import { type ClientInfo, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type Summary } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
+import { guarded } from "../load.js";
 import { parseToken } from "../login.js";
-import { Notifier, Semaphore } from "./async.js";
-import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryDelayMs, TransientError } from "./http.js";
+import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
 import { AttachmentStore, type Destination, readOutbox } from "./store.js";
 import { DatabaseTable, type Table } from "./table.js";
 
-const UPLOADS_MAX = 2;
 const DEFAULT_MAX_BYTES = 2 ** 30;
 /** `attach` waits this long for the relay's size limit. */
 const LIMITS_TIMEOUT_MS = 2_000;
+/** The numbers of `Ending` and `FileState` in the client core. */
+const [DONE, INTERRUPTED, SETTLED] = [0, 1, 2];
 
 /** An open document. */
 export interface UploadObserver {
   readonly hasPending: boolean;
   /** Reads the stored states again, and starts the uploads that are due. */
   refresh(): Promise<void>;
-  progressed(sha256: string, sent: number): void;
-  refused(sha256: string, error: DriftwoodError): void;
+  progressed(): void;
+  /** Asks a relay whether a file is replicated, and tells the queue. */
+  check(sha256: string): Promise<void>;
+  /** Stores that a file is replicated, or else that it is unsent. */
+  setState(sha256: string, isReplicated: boolean): Promise<void>;
   report(error: DriftwoodError): void;
 }
 
-interface Upload {
+interface Upload extends QueuedFile {
   readonly store: AttachmentStore;
-  readonly sha256: string;
-  /** A user may hold one token per document. A refusal of another document's token is expected, and is not reported. */
-  readonly hasOtherGrants: boolean;
-  /** Failed attempts since the last progress. */
-  failures: number;
-  /** Whether it was requested again while it ran, perhaps with a new token. */
-  isDueAgain: boolean;
+  readonly connection: Connection;
 }
+
+/** Returns the store that holds a file which is being queued. */
+type StoreOf = (file: QueuedFile) => AttachmentStore;
 
 export function destinationOf({ relays, user, token }: ClientInfo): Destination {
   // The identity of a token without a user is the token itself, which must not be stored.
@@ -52,10 +53,9 @@ export class Uploader {
   readonly table: Table;
   readonly observers = new Map<string, UploadObserver>();
   readonly #uploads = new Map<string, Upload>();
-  /** The last reported error code of each upload, so that retries do not repeat it. */
-  readonly #reported = new Map<string, string>();
-  readonly #slots = new Semaphore(UPLOADS_MAX);
-  readonly #reconnected = new Notifier();
+  readonly #queue = new RawQueue();
+  readonly #waits = new Map<number, (error: unknown) => void>();
+  #timer: ReturnType<typeof setTimeout> | undefined;
   #limits: Limits | undefined;
 
   constructor(readonly client: RawClient, info: ClientInfo) {
@@ -73,71 +73,108 @@ export class Uploader {
 
   /** Starts all uploads that are due. The client calls it on connecting, with each new token, and every 30 seconds. */
   scan(): void {
-    this.#reconnected.notify();
-    for (const upload of this.#uploads.values()) upload.isDueAgain = true;
-    this.#inBackground(() => this.#startQueued().catch((error: unknown) => {
-      const { code, message } = asDriftwoodError(error);
-      // The `storage` event reports unavailable storage, and its recovery starts another scan.
-      if (code !== "STORAGE_UNAVAILABLE") this.#reportToAll(`the queued attachments could not be read: ${message} (${code})`);
-    }));
+    this.#inBackground(() => this.update((queue) => queue.retryAll()));
   }
 
-  start(store: AttachmentStore, sha256: string, grants?: string): void {
-    const [key, info] = [sha256 + store.document, this.client.info()];
-    if (this.#uploads.has(key) || !isReachable(info)) return;
-    const hasOtherGrants = grants !== undefined && grants !== destinationOf(info).grants;
-    const upload: Upload = { store, sha256, hasOtherGrants, failures: 0, isDueAgain: false };
+  /** Registers an open document, in place of a closed one with the same name. */
+  observe(document: string, observer: UploadObserver): void {
+    if (this.observers.has(document)) this.update((queue) => queue.close(document));
+    this.observers.set(document, observer);
+  }
+
+  summary(document: string): Summary {
+    return guarded((queue) => queue.summary(document), this.#queue);
+  }
+
+  /** Waits for the files of an open document that are pending now. */
+  wait(store: AttachmentStore, needsReplication: boolean): Promise<void> {
+    return new Promise((resolve, reject) => this.update((queue) => {
+      const number = queue.wait(store.document, needsReplication);
+      if (number === undefined) resolve();
+      else this.#waits.set(number, (error) => (error === undefined ? resolve() : reject(error)));
+    }, () => store));
+  }
+
+  /** Reports an event to the queue, and executes the commands that follow. An event that can queue files needs `storeOf`. */
+  update(event: (queue: RawQueue) => void, storeOf?: StoreOf): void {
+    const [commands, deadline] = guarded((queue) => {
+      queue.setReachable(isReachable(this.client.info()));
+      event(queue);
+      return [queue.poll(performance.now()), queue.nextDeadline()] as const;
+    }, this.#queue);
+    clearTimeout(this.#timer);
+    if (deadline >= 0) this.#timer = setTimeout(() => this.update(() => undefined), Math.max(deadline - performance.now(), 1));
+    for (const command of commands) this.#execute(command, storeOf);
+  }
+
+  #execute([kind, document, sha256, number, error]: QueueCommand, storeOf: StoreOf | undefined): void {
+    const [upload, observer] = [this.#uploads.get(sha256 + document)!, this.observers.get(document)];
+    switch (kind) {
+      case "queued": return this.#queued({ document, sha256 }, storeOf!);
+      case "upload": return this.#inBackground(() => this.#attempt(upload));
+      case "ended": return this.#ended(upload, number);
+      case "report": return this.#report(error as DriftwoodError, observer);
+      case "readOutbox": return this.#inBackground(() => this.#readOutbox().catch((cause: unknown) => this.#readFailed(asDriftwoodError(cause))));
+      case "check": return void observer?.check(sha256).catch(reportUncaught);
+      case "setState": return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
+      case "discarded": return this.#endWait(number, new DriftwoodError("DISCARDED", "an attachment was discarded before it was saved"));
+      case "closed": return this.#endWait(number, new DriftwoodError("CLOSED", "the document was closed"));
+      case "saved": case "refused": return this.#endWait(number, error);
+    }
+  }
+
+  #endWait(number: number, error: unknown): void {
+    this.#waits.get(number)?.(error);
+    this.#waits.delete(number);
+  }
+
+  #queued(file: QueuedFile, storeOf: StoreOf): void {
+    const user = this.client.info()?.user;
     // One user's file must not be sent with the next user's token.
     const connection: Connection = () => {
       const now = this.client.info();
-      return now?.user === info.user ? now : undefined;
+      return now?.user === user ? now : undefined;
     };
-    this.#uploads.set(key, upload);
-    this.#inBackground(async () => {
-      const isDone = await this.#retry(upload, connection).finally(() => this.#uploads.delete(key));
-      if (isDone) await this.#finished(upload);
-      else if (upload.isDueAgain) await this.#startQueued().catch(() => undefined);
-    });
+    this.#uploads.set(file.sha256 + file.document, { ...file, store: storeOf(file), connection });
+    this.client.retain();
   }
 
   /** Keeps the client connected during `task`, also after its last document closes. */
-  #inBackground(task: () => Promise<void>): void {
+  #inBackground(task: () => Promise<void> | void): void {
     this.client.retain();
     Promise.resolve().then(task).finally(() => this.client.release()).catch(reportUncaught);
   }
 
-  async #startQueued(): Promise<void> {
+  async #readOutbox(): Promise<void> {
     const entries = await readOutbox(this.table, [undefined, this.client.info()?.user]);
     const info = this.client.info();
-    for (const { document, owner, sha256, user, grants, relays } of entries) {
-      const isOwn = [owner, user].every((who) => who === undefined || who === info?.user) && relays.some((relay) => info?.relays.includes(relay));
-      if (isOwn) this.start(new AttachmentStore(this.table, document, () => owner), sha256, grants);
-    }
+    const own = entries.filter(({ owner, user, relays }) =>
+      [owner, user].every((who) => who === undefined || who === info?.user) && relays.some((relay) => info?.relays.includes(relay)));
+    const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
+    const grants = info && destinationOf(info).grants;
+    const outbox = own.map((entry) => ({ ...entry, hasOtherGrants: entry.grants !== undefined && entry.grants !== grants }));
+    this.update((queue) => queue.outboxRead(outbox), ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)));
     for (const [name, observer] of this.observers) {
       if (observer.hasPending || entries.some(({ document }) => document === name)) await observer.refresh();
     }
   }
 
-  /** Returns false if the upload is left for the next scan. */
-  async #retry(upload: Upload, connection: Connection): Promise<boolean> {
-    const { store, sha256 } = upload;
-    const attempt = (): Promise<void> => onAnyRelay(connection, store.document, (relay) => this.#send(upload, relay));
-    while (isReachable(connection())) {
-      try {
-        await this.#slots.run(() => inOneTab(`dw-upload:${sha256}:${store.document}`, attempt));
-        return true;
-      } catch (error) {
-        if (!isReachable(connection())) break;
-        const delayMs = retryDelayMs(error, upload.failures++);
-        if (delayMs === undefined) {
-          this.#failed(upload, asDriftwoodError(error));
-          return false;
-        }
-        await this.#reconnected.wait(delayMs);
-      }
+  #readFailed({ code, message }: DriftwoodError): void {
+    // The `storage` event reports unavailable storage, and its recovery starts another scan.
+    if (code !== "STORAGE_UNAVAILABLE") this.#reportToAll(`the queued attachments could not be read: ${message} (${code})`);
+  }
+
+  async #attempt(upload: Upload): Promise<void> {
+    const { document, sha256, connection } = upload;
+    let result: boolean | QueueFailure = isReachable(connection());
+    try {
+      if (result) await inOneTab(`dw-upload:${sha256}:${document}`, () => onAnyRelay(connection, document, (relay) => this.#send(upload, relay)));
+    } catch (thrown) {
+      const cause = asDriftwoodError(thrown);
+      const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
+      result = isReachable(connection()) && { error, rule: retryRule(thrown) };
     }
-    if (this.table instanceof MemoryTable && !this.observers.has(store.document)) warnUnsent(store.document);
-    return false;
+    this.update((queue) => queue.attempted(performance.now(), upload, result));
   }
 
   async #send(upload: Upload, relay: RelayApi): Promise<void> {
@@ -149,7 +186,8 @@ export class Uploader {
     const limits = (this.#limits ??= await relay.limits());
     while (!status.stored) {
       const [start, end] = [status.offset, Math.min(status.offset + limits.part_bytes, id.size)];
-      this.observers.get(store.document)?.progressed(sha256, start);
+      this.update((queue) => queue.progressed(upload, start));
+      this.observers.get(store.document)?.progressed();
       const bytes = await store.read(sha256, start, end);
       if (bytes.length !== end - start) {
         const wasDiscarded = (await store.file(sha256))?.state !== "local";
@@ -158,26 +196,24 @@ export class Uploader {
       }
       status = await relay.send(id, start, bytes);
       if (!status.stored && !(status.offset > start)) throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");
-      upload.failures = 0;
     }
     await store.acknowledge(sha256, status.replicated);
   }
 
-  async #finished({ store, sha256 }: Upload): Promise<void> {
-    this.#reported.delete(sha256 + store.document);
-    const observer = this.observers.get(store.document);
-    if (observer !== undefined) await observer.refresh();
-    else if (this.table instanceof MemoryTable) await store.delete(({ state }) => state !== "local");
+  #ended({ document, sha256, store }: Upload, ending: number): void {
+    this.#uploads.delete(sha256 + document);
+    this.#inBackground(async () => {
+      const observer = this.observers.get(document);
+      if (ending === DONE) await observer?.refresh();
+      if (observer !== undefined || !(this.table instanceof MemoryTable)) return;
+      if (ending === DONE) await store.delete(({ state }) => state !== "local");
+      else if (ending === INTERRUPTED) warnUnsent(document);
+    });
+    this.client.release();
   }
 
-  #failed({ store: { document }, sha256, hasOtherGrants }: Upload, cause: DriftwoodError): void {
-    const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
-    const observer = this.observers.get(document);
-    if (observer === undefined && hasOtherGrants && cause.code === "FORBIDDEN") return;
-    if (!(cause instanceof TransientError)) observer?.refused(sha256, error);
-    if (this.#reported.get(sha256 + document) === cause.code) return;
-    this.#reported.set(sha256 + document, cause.code);
-    if (observer === undefined) this.#reportToAll(`${error.message} (${cause.code})`);
+  #report(error: DriftwoodError, observer: UploadObserver | undefined): void {
+    if (observer === undefined) this.#reportToAll(`${error.message} (${error.code})`);
     else observer.report(error);
   }
 
