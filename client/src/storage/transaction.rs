@@ -11,8 +11,8 @@ use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
-use super::journal::Redactions;
 use super::attachments::AttachmentStore;
+use super::journal::Redactions;
 use super::lock::FolderLock;
 use super::sync_state::SyncState;
 use super::{replica_pool, Lease, Storage};
