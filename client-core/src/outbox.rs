@@ -50,6 +50,11 @@ impl Outbox {
         }
     }
 
+    /// Starts the current period again.
+    pub(crate) fn postpone_round(&mut self, now: Time) {
+        self.next_round = self.next_round.map(|_| now + ROUND_PERIOD);
+    }
+
     /// Runs the timer. Returns whether the period between two rounds has just ended.
     pub(crate) fn end_period(&mut self, now: Time) -> bool {
         let has_ended = self.next_round.take_if(|due| now >= *due).is_some();

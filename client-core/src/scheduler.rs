@@ -265,6 +265,13 @@ impl Scheduler {
     }
 
     pub(crate) fn advance(&mut self, session: &mut Session, now: Time) {
+        let is_uploading = |job: &Job| job.handles == 0 && job.stall.is_some();
+        if self.next_deadline().is_some_and(|due| now >= due)
+            && self.jobs.values().any(|job| is_uploading(job))
+        {
+            // Otherwise the next round would restart stalled uploads at once, and the background work would never end.
+            self.outbox.postpone_round(now);
+        }
         self.give_up_stalled(session, now);
         while let Some(name) = session.changed.pop_first() {
             self.review(session, &name, now);
