@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::LocalCopy;
+use driftwood_client_core::{Goal, LocalCopy};
 use driftwood_crdt::{Doc, Journal};
 use driftwood_sync::DocumentName;
 
@@ -148,6 +148,8 @@ impl Client {
 
     /// Empties a document in place and syncs it again. The app's container handles stay valid.
     fn reset(&self, document: &Rc<Document>) {
+        // The core forgets a closed document that nothing holds, and would then never close a background document again.
+        self.core.borrow_mut().acquire(&document.name, Goal::Upload);
         self.detach(document);
         document.commit();
         document.emit(Event::Resetting);
@@ -181,7 +183,7 @@ impl Client {
             store.set_owner(&document.name, document.owner.borrow().clone());
             document.put_snapshot();
         }
-        self.update(|_| ());
+        self.update(|core| core.release(&document.name));
         document.emit(Event::Status);
     }
 }
