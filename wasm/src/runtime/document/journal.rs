@@ -107,7 +107,10 @@ impl From<RevertError> for Failure {
     fn from(error: RevertError) -> Self {
         match error {
             RevertError::Edit(error) => error.into(),
-            RevertError::Load(_) => damaged(),
+            RevertError::Load(error) => Self::new(
+                "INTERNAL",
+                format!("nothing was reverted, because the document could not be copied: {error}"),
+            ),
             RevertError::Merge(error) => Self::new("INTERNAL", error.to_string()),
         }
     }
