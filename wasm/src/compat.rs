@@ -9,11 +9,10 @@ use crate::bindings::document::{document_name, open, RawDocument};
 use crate::bindings::workspace::RawWorkspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::background;
+use crate::runtime::client::{account, background};
 use crate::runtime::document::events::Sink;
 use crate::runtime::document::handles::Handle;
-use crate::setup::Login;
-use crate::setup::Setup;
+use crate::setup::{Login, Setup};
 
 pub use crate::platform::shared_buffer::{
     shared_buffer_address as hatch, take_overflow as take_long,
@@ -56,7 +55,7 @@ impl RawDocument {
 
     /// As [`Self::set_login`], without reading the token's claims.
     pub fn set_token(&self, token: String) {
-        self.0.client.set_login(opaque_login(token));
+        account::set_login(&self.0.client, opaque_login(token));
     }
 
     /// Returns the status as an array: `[state, peers, local, relay, replicated, unsaved, persistent]`.
@@ -111,7 +110,7 @@ impl RawWorkspace {
 
     /// Whether the local copy is missing or differs from the relay's.
     pub fn is_stale(&self, name: &str) -> bool {
-        let node = self.0.client.node();
+        let node = self.0.client.driver.node();
         let entry = document_name(name)
             .ok()
             .and_then(|name| node.workspace_entry(&self.0.prefix, &name));
@@ -123,7 +122,7 @@ impl RawWorkspace {
         let workspace = self.0.clone();
         host::promise(async move {
             let entries = background::outbox_entries(&workspace.client).await;
-            let mut core = workspace.client.core.borrow_mut();
+            let mut core = workspace.client.driver.core_mut();
             core.outbox_observed(entries);
             let unsent = core.unsent(&workspace.prefix);
             let pairs = unsent

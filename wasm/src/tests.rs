@@ -24,9 +24,10 @@ use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::Client;
+use crate::runtime::client::{lifetime, opening, page_lifecycle};
 use crate::runtime::document::events::Sink;
 use crate::runtime::document::Document;
+use crate::runtime::status;
 use crate::setup::{Setup, DATABASE};
 use crate::storage::database::Database;
 
@@ -123,11 +124,11 @@ fn setup(relays: &[&str]) -> Setup {
 const NOWHERE: &str = "ws://127.0.0.1:9/sync";
 
 async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, Failure> {
-    let client = Client::get(setup).await?;
+    let client = lifetime::find_or_start(setup).await?;
     let name = DocumentName::new(name).expect("the name is valid");
-    let opened = client.open(name, heard.sink()).await;
+    let opened = opening::open(&client, name, heard.sink()).await;
     if opened.is_err() {
-        client.release();
+        client.lifetime.release();
     }
     opened
 }
@@ -139,9 +140,7 @@ async fn open_plain(name: &str) -> Rc<Document> {
 }
 
 async fn close(document: &Rc<Document>) {
-    document
-        .client
-        .close(document)
+    opening::close(document)
         .await
         .expect("closing stores all changes");
 }

@@ -13,7 +13,7 @@ use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::{background, Client};
-use crate::runtime::status::State;
+use crate::runtime::status::{self, State};
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
 use crate::storage::store::Store;
@@ -56,16 +56,18 @@ pub struct RawClient(Weak<Client>);
 
 impl RawClient {
     fn of(client: &Client) -> JsValue {
-        let create = || Self(client.weak()).into();
-        client.js_handle.get_or_init(create).clone()
+        let create = || Self(client.lifetime.weak()).into();
+        client.lifetime.js_handle().get_or_init(create).clone()
     }
 
     fn running(&self) -> Option<Rc<Client>> {
-        self.0.upgrade().filter(|client| !client.ended.get())
+        self.0
+            .upgrade()
+            .filter(|client| !client.lifetime.has_ended())
     }
 
     fn store(&self) -> Result<Rc<Store>, Failure> {
-        let store = self.running().and_then(|client| client.store());
+        let store = self.running().and_then(|client| client.storage.store());
         let store =
             store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))?;
         if store.database().is_none() {
@@ -88,7 +90,7 @@ impl RawClient {
             relays: &setup.relays,
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
-            state: client.connectivity().0,
+            state: status::connectivity(&client.driver, &client.links).0,
             stored: !setup.memory && has_backend(&setup),
             adapter: setup.adapter.is_some(),
         })
@@ -97,14 +99,14 @@ impl RawClient {
     /// Keeps the client running without open documents, until [`Self::release`].
     pub fn retain(&self) {
         if let Some(client) = self.running() {
-            client.retain();
+            client.lifetime.retain();
         }
     }
 
     /// Undoes one [`Self::retain`].
     pub fn release(&self) {
         if let Some(client) = self.running() {
-            client.release();
+            client.lifetime.release();
         }
     }
 

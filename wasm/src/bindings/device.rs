@@ -8,8 +8,7 @@ use crate::bindings::document::document_name;
 use crate::platform::convert::{deserialize, serialize};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::eviction;
-use crate::runtime::client::Client;
+use crate::runtime::client::{documents, eviction, lifetime};
 use crate::runtime::retained;
 use crate::setup::{Owner, Setup};
 use crate::storage::database::{has_backend, Database};
@@ -78,10 +77,10 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
 pub fn list_unsent(setup: JsValue) -> Promise {
     host::promise(async move {
         let setup: Setup = deserialize(setup)?;
-        let clients = || Client::of_database(&setup.database());
+        let clients = || lifetime::clients_of(&setup.database());
         for client in clients() {
-            client.put_acks();
-            if let Some(store) = client.store() {
+            documents::put_acks(&client.documents, &client.storage);
+            if let Some(store) = client.storage.store() {
                 store.commit_now();
             }
         }
@@ -96,7 +95,7 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         let is_visible =
             |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
         entries.extend(retained::unsent_in(&setup.database(), &is_visible));
-        let mut open: Vec<_> = clients().iter().flat_map(|it| it.all_documents()).collect();
+        let mut open: Vec<_> = clients().iter().flat_map(|it| it.documents.all()).collect();
         open.retain(|it| it.has_unsent() && is_visible(it.owner.borrow().as_deref()));
         let names = entries
             .iter()

@@ -10,12 +10,9 @@ use driftwood_sync::{DocumentName, Input, Level};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
-use crate::platform::convert;
 use crate::platform::error::Failure;
-use crate::platform::host;
-use crate::platform::memory;
-use crate::platform::shared_buffer;
-use crate::runtime::client::Client;
+use crate::platform::{convert, host, memory, shared_buffer};
+use crate::runtime::client::{account, eviction, lifetime, links, opening};
 use crate::runtime::document::events::{KeystrokeChange, Sink};
 use crate::runtime::document::handles::{kind, number, Handle};
 use crate::runtime::document::Document;
@@ -45,10 +42,10 @@ pub fn open_with(name: String, setup: JsValue, sink: Sink) -> Promise {
 
 pub(crate) async fn open(name: &str, setup: Setup, sink: Sink) -> Result<JsValue, Failure> {
     let name = document_name(name)?;
-    let client = Client::get(setup).await?;
-    let opened = client.open(name, sink).await;
+    let client = lifetime::find_or_start(setup).await?;
+    let opened = opening::open(&client, name, sink).await;
     if opened.is_err() {
-        client.release();
+        client.lifetime.release();
     }
     opened.map(|document| RawDocument(document).into())
 }
@@ -229,7 +226,7 @@ impl RawDocument {
         let bytes = if self.0.persistent.get() { bytes } else { 0 };
         let stats = Array::of2(
             &bytes.into(),
-            &convert::serialize(&*self.0.client.traffic.borrow()),
+            &convert::serialize(&self.0.client.links.traffic()),
         );
         let saved = self.0.progress();
         for version in [&saved.local, &saved.acks.relay, &saved.acks.replicated] {
@@ -343,7 +340,7 @@ impl RawDocument {
     /// `NOT_REPLICATED`.
     #[wasm_bindgen(js_name = checkReplication)]
     pub fn check_replication(&self) -> Result<(), Failure> {
-        let error = self.0.client.node().replication_error(&self.0.name);
+        let error = self.0.client.driver.node().replication_error(&self.0.name);
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 
@@ -356,7 +353,7 @@ impl RawDocument {
     /// Disconnects from the relays or reconnects, for all documents of this client.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        self.0.client.set_offline(off);
+        links::set_offline(&self.0.client, off);
     }
 
     /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the
@@ -368,9 +365,9 @@ impl RawDocument {
     pub fn set_login(&self, login: JsValue, if_newer: bool) -> Result<(), Failure> {
         let login = convert::deserialize(login)?;
         if if_newer {
-            self.0.client.offer_login(login);
+            account::offer_login(&self.0.client, login);
         } else {
-            self.0.client.set_login(login);
+            account::set_login(&self.0.client, login);
         }
         Ok(())
     }
@@ -378,7 +375,7 @@ impl RawDocument {
     /// Sets the function that supplies a token before each later connection attempt, and before the current token expires.
     #[wasm_bindgen(js_name = setTokenProvider)]
     pub fn set_token_provider(&self, provider: Function) {
-        self.0.client.set_token_provider(provider);
+        account::set_token_provider(&self.0.client, provider);
     }
 
     /// Replaces the document with the relay's state. The promise rejects with `NO_RELAY`, `OFFLINE`, the relay's
@@ -387,7 +384,7 @@ impl RawDocument {
     pub fn discard_unsent(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
-            document.client.discard_unsent(&document).await?;
+            eviction::discard_unsent(&document).await?;
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -396,7 +393,7 @@ impl RawDocument {
     pub fn close(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
-            document.client.close(&document).await?;
+            opening::close(&document).await?;
             Ok(JsValue::UNDEFINED)
         })
     }

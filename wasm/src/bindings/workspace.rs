@@ -11,9 +11,9 @@ use wasm_bindgen::prelude::*;
 use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
 use crate::platform::{convert, host};
-use crate::runtime::client::{background, Client};
-use crate::runtime::status::State;
-use crate::runtime::workspace::{Workspace, WorkspaceSink};
+use crate::runtime::client::{account, background, lifetime, links, recovery};
+use crate::runtime::status::{self, State};
+use crate::runtime::workspace::{self, Workspace, WorkspaceSink};
 
 #[derive(serde::Serialize)]
 struct Status {
@@ -38,7 +38,7 @@ struct RawOutcome<'a> {
 #[wasm_bindgen(js_name = openWorkspace)]
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
-        let client = Client::get(convert::deserialize(setup)?).await?;
+        let client = lifetime::find_or_start(convert::deserialize(setup)?).await?;
         Ok(RawWorkspace(Workspace::new(client, prefix, sink)).into())
     })
 }
@@ -53,11 +53,10 @@ impl RawWorkspace {
     pub fn attach(&self) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {
-            Ok(workspace
-                .attach()
-                .await
-                .inspect_err(|_| workspace.client.schedule_recovery())?
-                .into())
+            let client = &workspace.client;
+            let retry =
+                |_: &Failure| recovery::schedule(&client.setup, &client.lifetime, &client.storage);
+            Ok(workspace.attach().await.inspect_err(retry)?.into())
         })
     }
 
@@ -86,7 +85,7 @@ impl RawWorkspace {
     /// Whether a document is open. If so, its state in memory is newer than its stored entry in the workspace index.
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
-        document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
+        document_name(name).is_ok_and(|name| self.0.client.documents.get(&name).is_some())
     }
 
     /// Resolves to a description of a local copy, or to `undefined`.
@@ -145,7 +144,12 @@ impl RawWorkspace {
         let name = document_name(name)?;
         self.0.set_stored(&name, &VersionVector::decode(version)?);
         if is_new {
-            self.0.client.note_written(&name);
+            workspace::note_written(
+                &self.0.client.workspaces,
+                &self.0.client.siblings,
+                &self.0.client.storage,
+                &name,
+            );
         }
         Ok(())
     }
@@ -215,12 +219,13 @@ impl RawWorkspace {
     pub fn status(&self) -> JsValue {
         let client = &self.0.client;
         let listing = client
+            .driver
             .node()
             .workspace_status(&self.0.prefix)
             .unwrap_or_default();
-        let (state, _) = client.connectivity();
+        let (state, _) = status::connectivity(&client.driver, &client.links);
         let refusal = match state {
-            State::Refused => client.refusal(),
+            State::Refused => client.links.refusal(),
             _ => listing.error.map(Failure::from),
         };
         convert::serialize(&Status {
@@ -239,14 +244,14 @@ impl RawWorkspace {
         let client = self.0.client.clone();
         host::promise(async move {
             let entries = background::outbox_entries(&client).await;
-            client.core.borrow_mut().outbox_observed(entries);
+            client.driver.core_mut().outbox_observed(entries);
             Ok(JsValue::UNDEFINED)
         })
     }
 
     /// Whether the workspace's uploads and downloads have finished, and whether any of them failed.
     pub fn outcome(&self) -> JsValue {
-        let core = self.0.client.core.borrow();
+        let core = self.0.client.driver.core();
         let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
         let mut raw = RawOutcome {
             unsent: unsent.iter().map(DocumentName::as_str).collect(),
@@ -277,20 +282,20 @@ impl RawWorkspace {
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = setLogin)]
     pub fn set_login(&self, login: JsValue) -> Result<(), Failure> {
-        self.0.client.set_login(convert::deserialize(login)?);
+        account::set_login(&self.0.client, convert::deserialize(login)?);
         Ok(())
     }
 
     /// Sets the function that renews the client's token.
     #[wasm_bindgen(js_name = setTokenProvider)]
     pub fn set_token_provider(&self, provider: Function) {
-        self.0.client.set_token_provider(provider);
+        account::set_token_provider(&self.0.client, provider);
     }
 
     /// Disconnects the client from its relays, or reconnects it.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        self.0.client.set_offline(off);
+        links::set_offline(&self.0.client, off);
     }
 
     /// Unsubscribes and releases the client. Call it once.

@@ -27,7 +27,7 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
-use crate::runtime::client::Client;
+use crate::runtime::client::{driver, Client};
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::gc::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
@@ -185,15 +185,15 @@ impl Document {
     /// Registers the document with the client core. If it is registered already, reports a stored copy that was merged into it.
     pub(crate) fn open_in_core(&self, copy: &LocalCopy) {
         self.client
-            .core
-            .borrow_mut()
+            .driver
+            .core_mut()
             .open(&self.name, copy, Some(self.replica()));
     }
 
     /// How far the document is stored and synced.
     pub(crate) fn progress(&self) -> Ref<'_, Progress> {
         Ref::filter_map(self.last_progress.borrow(), Option::as_ref).unwrap_or_else(|_| {
-            Ref::map(self.client.core.borrow(), |core| {
+            Ref::map(self.client.driver.core(), |core| {
                 core.progress(&self.name)
                     .expect("the core has every open document")
             })
@@ -321,7 +321,7 @@ impl Document {
             return;
         }
         let (imported, is_behind) = (self.imported.take(), self.behind.replace(false));
-        let is_alone = self.client.can_skip_encoding(self);
+        let is_alone = driver::can_skip_encoding(self);
         let is_emitted = self.emits_deltas.get();
         if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
             self.doc.borrow_mut().commit_without_delta();
@@ -332,17 +332,17 @@ impl Document {
             self.emit(Event::Delta(delta.clone()));
         }
         if is_alone {
-            self.client.advance_version(self);
+            driver::advance_version(self);
         } else if is_behind {
             let since = self.progress().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
-            self.client.submit(&self.name, all.into());
+            driver::submit(&self.client, &self.name, all.into());
         } else {
             if let Some(bytes) = imported {
-                self.client.submit(&self.name, bytes);
+                driver::submit(&self.client, &self.name, bytes);
             }
             if is_edited {
-                self.client.submit(&self.name, delta.into());
+                driver::submit(&self.client, &self.name, delta.into());
             }
         }
         self.collect_garbage_if_due();
@@ -379,7 +379,7 @@ impl Document {
         self.record_in_journal(delta);
         self.emit_delta(delta);
         if !delta.is_empty() {
-            self.client.submit(&self.name, delta.encode().into());
+            driver::submit(&self.client, &self.name, delta.encode().into());
         }
     }
 

@@ -7,7 +7,8 @@ use driftwood_crdt::ReplicaId;
 use driftwood_sync::DocumentName;
 
 use crate::platform::host;
-use crate::runtime::client::Client;
+use crate::runtime::client::storage::Storage;
+use crate::runtime::client::{durability, Client};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
 use crate::storage::loading::{Loaded, Metadata};
@@ -38,13 +39,11 @@ pub(crate) fn take_previous(
     PREVIOUS_IDS.with_borrow_mut(|previous| previous.remove(&key(setup, owner, name)))
 }
 
-fn lease(client: &Client) -> Option<ReplicaId> {
-    client.lease.borrow().as_ref().map(|lease| lease.replica)
-}
-
 /// The client's leased replica ID as it appears in a document with this salt, or a random ID if there is no lease.
-pub(crate) fn leased(client: &Client, salt: u64) -> ReplicaId {
-    lease(client).map_or_else(random_id, |lease| salted(lease, salt))
+pub(crate) fn leased(storage: &Storage, salt: u64) -> ReplicaId {
+    storage
+        .leased_id()
+        .map_or_else(random_id, |lease| salted(lease, salt))
 }
 
 /// Chooses the first replica ID of a document that was just read from storage.
@@ -57,7 +56,7 @@ pub(crate) fn open(
 ) -> Identity {
     // Without stored metadata the document gets a new random salt, so its salted replica ID cannot have been used before.
     let is_unique =
-        metadata.acks.is_none() || client.lease.borrow().as_ref().is_none_or(Lease::is_unique);
+        metadata.acks.is_none() || client.storage.lease().as_ref().is_none_or(Lease::is_unique);
     let trust = if is_unique || client.setup.borrow().relays.is_empty() {
         Trust::Always
     } else if replica_pool::has_local_storage() {
@@ -66,7 +65,7 @@ pub(crate) fn open(
         Trust::Never
     };
     let opening = Opening {
-        lease: lease(client),
+        lease: client.storage.leased_id(),
         trust,
         salt: metadata.salt,
         version: loaded.doc.version(),
@@ -89,7 +88,7 @@ impl Document {
     /// Switches to a safe replica ID if necessary.
     pub(crate) fn before_edit(&self) {
         let has_changed = self.ids.borrow_mut().before_edit(
-            lease(&self.client),
+            self.client.storage.leased_id(),
             self.doc.borrow().version(),
             &random_id,
         );
@@ -115,10 +114,10 @@ impl Document {
         let verdict = self
             .ids
             .borrow_mut()
-            .verify(lease(&self.client), self.doc.borrow().version());
+            .verify(self.client.storage.leased_id(), self.doc.borrow().version());
         match verdict {
             Some(Verdict::Confirmed) => self.announce(),
-            Some(Verdict::Retire(replica)) => self.client.retire(replica),
+            Some(Verdict::Retire(replica)) => durability::retire(&self.client, replica),
             None => {}
         }
     }

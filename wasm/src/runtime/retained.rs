@@ -10,9 +10,9 @@ use std::rc::Rc;
 use driftwood_client_core::account::Destination;
 use driftwood_sync::{DocumentName, Level};
 
+use crate::runtime::client::recovery;
 use crate::runtime::document::Document;
-use crate::setup::Owner;
-use crate::setup::Setup;
+use crate::setup::{Owner, Setup};
 use crate::storage::removal::Removal;
 
 /// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
@@ -56,7 +56,7 @@ pub(crate) fn keep(document: &Document) {
     let (is_unsent, is_cached) = if setup.relays.is_empty() {
         // IndexedDB has not answered yet. The next `open` stores these changes.
         (
-            document.client.awaits_storage(document) && document.unsaved(Level::Local) > 0,
+            recovery::awaits_storage(document) && document.unsaved(Level::Local) > 0,
             false,
         )
     } else {

@@ -7,9 +7,13 @@ use driftwood_sync::{
 use serde::Serialize;
 
 use crate::platform::error::Failure;
-use crate::runtime::client::Client;
+use crate::runtime::client::documents::{self, Documents};
+use crate::runtime::client::driver::Driver;
+use crate::runtime::client::links::Links;
+use crate::runtime::client::{lifetime, recovery, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
+use crate::runtime::workspace::Workspaces;
 
 /// The state of the relay connection; see `Status.state` in `ts/types.ts`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -62,19 +66,19 @@ impl Document {
     }
 
     pub(crate) fn status(&self) -> Status {
-        let (state, peers) = self.client.connectivity();
+        let (state, peers) = connectivity(&self.client.driver, &self.client.links);
         let refusal = match state {
-            State::Refused => self.client.refusal(),
+            State::Refused => self.client.links.refusal(),
             _ => self.refusal(),
         };
         let state = refusal.as_ref().map_or(state, |_| State::Refused);
         let is_local = state == State::Local;
         let synced = if is_local {
-            !self.client.awaits_storage(self)
+            !recovery::awaits_storage(self)
         } else {
-            self.client.node().is_synced(&self.name)
+            self.client.driver.node().is_synced(&self.name)
         };
-        let progress = self.client.node().download_progress(&self.name);
+        let progress = self.client.driver.node().download_progress(&self.name);
         let sync = self.progress();
         let loaded = synced || sync.is_loaded;
         // A document that is still to be downloaded has nothing unsent, but must not look saved.
@@ -113,115 +117,109 @@ impl Document {
             return None;
         };
         self.client
+            .driver
             .node()
             .is_refused(&self.name)
             .then(|| error.into())
     }
 }
 
-impl Client {
-    /// The state of the relay connections, and the number of open links to relays and tabs.
-    pub(crate) fn connectivity(&self) -> (State, usize) {
-        let node = self.node();
-        let links = || node.links().filter(|link| link.node.is_some());
-        let state = if self.setup.borrow().relays.is_empty() {
-            State::Local
-        } else if links().any(|link| link.kind == LinkKind::Up && link.answered) {
-            State::Online
-        } else if self.refusal().is_some() {
-            State::Refused
-        } else if self.sockets.borrow().iter().any(|it| it.is_first_attempt()) {
-            State::Connecting
-        } else {
-            State::Offline
-        };
-        (state, links().count())
-    }
+/// The state of the relay connections, and the number of open links to relays and tabs.
+pub(crate) fn connectivity(driver: &Driver, links: &Links) -> (State, usize) {
+    let node = driver.node();
+    let linked = || node.links().filter(|link| link.node.is_some());
+    let state = if links.sockets().is_empty() {
+        State::Local
+    } else if linked().any(|link| link.kind == LinkKind::Up && link.answered) {
+        State::Online
+    } else if links.refusal().is_some() {
+        State::Refused
+    } else if links.sockets().iter().any(|it| it.is_first_attempt()) {
+        State::Connecting
+    } else {
+        State::Offline
+    };
+    (state, linked().count())
+}
 
-    /// Why a relay or the browser refused the last connection attempt.
-    pub(crate) fn refusal(&self) -> Option<Failure> {
-        let sockets = self.sockets.borrow();
-        sockets.iter().find_map(|it| it.refusal.borrow().clone())
+/// Tells the documents if the connection state has changed.
+pub(crate) fn publish_connectivity(client: &Client) {
+    let connectivity = connectivity(&client.driver, &client.links);
+    let before = client.links.report(connectivity);
+    if before == Some(connectivity) {
+        return;
     }
-
-    /// Tells the documents if the connection state has changed.
-    pub(crate) fn publish_connectivity(&self) {
-        let connectivity = self.connectivity();
-        let before = self.reported.replace(Some(connectivity));
-        if before == Some(connectivity) {
-            return;
+    documents::emit_all(&client.documents, &client.workspaces, &|| Event::Status);
+    if connectivity.0 == State::Online && before.is_none_or(|(state, _)| state != State::Online) {
+        for socket in client.links.sockets() {
+            socket.refusal.take();
         }
-        self.emit_all(&|| Event::Status);
-        if connectivity.0 == State::Online && before.is_none_or(|(state, _)| state != State::Online)
-        {
-            for socket in &*self.sockets.borrow() {
-                socket.refusal.take();
-            }
-            self.update(Core::retry_all);
-        }
-        self.hold_for_background_work();
+        client.update(Core::retry_all);
     }
+    lifetime::hold_for_background_work(client);
+}
 
-    pub(crate) fn node_event(&self, event: NodeEvent) {
-        match event {
-            NodeEvent::Access { document, .. }
-            | NodeEvent::Progress { document, .. }
-            | NodeEvent::Replication { document } => {
-                if let Some(document) = self.document(&document) {
-                    document.emit(Event::Status);
-                }
-            }
-            NodeEvent::NearLimit {
-                document,
-                code,
-                used,
-                limit,
-                ..
-            } => {
-                let message = if code == ErrorCode::LimitReplicas {
-                    format!("the document uses {used} of {limit} replica IDs; copy its content into a new document before they run out")
-                } else {
-                    format!("the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document")
-                };
-                if let Some(document) = self.document(&document) {
-                    document.emit(Event::Warning(Failure::new(code.as_str(), message)));
-                }
-            }
-            NodeEvent::RetryAfter { link, wait, .. } => {
-                if let Some(socket) = self.socket_of(link) {
-                    socket.wait_at_least(wait);
-                }
-            }
-            _ => {}
-        }
-    }
-
-    pub(crate) fn problem(
-        &self,
-        name: Option<DocumentName>,
-        link: Option<LinkId>,
-        error: ProtocolError,
-        impact: Impact,
-    ) {
-        if impact == Impact::None {
-            return;
-        }
-        let failure = Failure::from(error);
-        if let Some(name) = name {
-            if let Some(document) = self.document(&name) {
-                document.emit(Event::Error(failure));
+pub(crate) fn node_event(documents: &Documents, links: &Links, event: NodeEvent) {
+    match event {
+        NodeEvent::Access { document, .. }
+        | NodeEvent::Progress { document, .. }
+        | NodeEvent::Replication { document } => {
+            if let Some(document) = documents.get(&document) {
                 document.emit(Event::Status);
-                self.workspaces.wake();
             }
-            return;
         }
-        if let Some(socket) = link
-            .and_then(|link| self.socket_of(link))
-            .filter(|_| impact == Impact::Login)
-        {
-            socket.refusal.replace(Some(failure.clone()));
-            self.emit_all(&|| Event::Status);
+        NodeEvent::NearLimit {
+            document,
+            code,
+            used,
+            limit,
+            ..
+        } => {
+            let message = if code == ErrorCode::LimitReplicas {
+                format!("the document uses {used} of {limit} replica IDs; copy its content into a new document before they run out")
+            } else {
+                format!("the document uses {used} of the {limit} bytes that the relay allows; delete content or split the document")
+            };
+            if let Some(document) = documents.get(&document) {
+                document.emit(Event::Warning(Failure::new(code.as_str(), message)));
+            }
         }
-        self.emit_all(&|| Event::Error(failure.clone()));
+        NodeEvent::RetryAfter { link, wait, .. } => {
+            if let Some(socket) = links.socket_of(link) {
+                socket.wait_at_least(wait);
+            }
+        }
+        _ => {}
     }
+}
+
+pub(crate) fn problem(
+    documents: &Documents,
+    workspaces: &Workspaces,
+    links: &Links,
+    name: Option<DocumentName>,
+    link: Option<LinkId>,
+    error: ProtocolError,
+    impact: Impact,
+) {
+    if impact == Impact::None {
+        return;
+    }
+    let failure = Failure::from(error);
+    if let Some(name) = name {
+        if let Some(document) = documents.get(&name) {
+            document.emit(Event::Error(failure));
+            document.emit(Event::Status);
+            workspaces.wake();
+        }
+        return;
+    }
+    if let Some(socket) = link
+        .and_then(|link| links.socket_of(link))
+        .filter(|_| impact == Impact::Login)
+    {
+        socket.refusal.replace(Some(failure.clone()));
+        documents::emit_all(documents, workspaces, &|| Event::Status);
+    }
+    documents::emit_all(documents, workspaces, &|| Event::Error(failure.clone()));
 }

@@ -17,6 +17,8 @@ use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
 use crate::platform::host::Timer;
 use crate::runtime::client::account::account_changed;
+use crate::runtime::client::siblings::Siblings;
+use crate::runtime::client::storage::Storage;
 use crate::runtime::client::Client;
 use crate::runtime::document::events::Event;
 use crate::setup::Owner;
@@ -91,19 +93,15 @@ impl Workspace {
 
     pub(crate) fn store(&self) -> Option<Rc<Store>> {
         self.client
+            .storage
             .store()
             .filter(|_| self.persistent.get() && !self.is_evicted.get())
     }
 
     /// Connects to the store if there is one. Returns whether a listing from an earlier visit was loaded.
     pub(crate) async fn attach(&self) -> Result<bool, Failure> {
-        let Some(store) = self.client.store() else {
-            return self
-                .client
-                .store_failure
-                .borrow()
-                .clone()
-                .map_or(Ok(false), Err);
+        let Some(store) = self.client.storage.store() else {
+            return self.client.storage.open_failure().map_or(Ok(false), Err);
         };
         // The first read applies all logged deletions of stored copies. Do it before the workspace counts as stored, so that old
         // deletions do not close it.
@@ -136,7 +134,7 @@ impl Workspace {
     pub(crate) fn listing_record(&self) -> (JsValue, Vec<u8>) {
         (
             self.listing_key(),
-            listing::encode(self.client.node().workspace_entries(&self.prefix)),
+            listing::encode(self.client.driver.node().workspace_entries(&self.prefix)),
         )
     }
 
@@ -159,7 +157,7 @@ impl Workspace {
 
     /// Emits every entry of the listing.
     pub(crate) fn emit_entries(&self) {
-        for entry in self.client.node().workspace_entries(&self.prefix) {
+        for entry in self.client.driver.node().workspace_entries(&self.prefix) {
             self.sink
                 .entry(entry.name().as_str(), entry.state().as_str(), None);
         }
@@ -169,8 +167,8 @@ impl Workspace {
     pub(crate) fn emit_changes(&self) {
         let changes = self
             .client
-            .core
-            .borrow_mut()
+            .driver
+            .core_mut()
             .take_workspace_changes(&self.prefix);
         for workspace in self.sharing_listing() {
             for change in &changes {
@@ -228,7 +226,7 @@ impl Workspace {
             .memory_copies
             .borrow_mut()
             .retain(|name, _| workspaces.worker_for(name).is_some());
-        self.client.release();
+        self.client.lifetime.release();
     }
 }
 
@@ -243,7 +241,7 @@ pub(crate) struct Workspaces {
 }
 
 impl Workspaces {
-    /// Creates an empty set of workspaces. The timer `notice` must call [`Client::announce_written`].
+    /// Creates an empty set of workspaces. The timer `notice` must call [`announce_written`].
     pub(crate) fn new(notice: Timer) -> Self {
         Self {
             open: RefCell::default(),
@@ -344,30 +342,32 @@ impl Workspaces {
     }
 }
 
-impl Client {
-    /// Reports a changed local copy to the workspaces of this tab now, and to those of other tabs shortly.
-    pub(crate) fn note_written(&self, name: &DocumentName) {
-        self.workspaces.on_written(name.as_str());
-        if self.tabs.borrow().is_some() && self.store().is_some() {
-            let mut written = self.workspaces.written.borrow_mut();
-            if written.is_empty() {
-                self.workspaces.notice.set(NOTICE_DELAY_MS);
-            }
-            written.insert(name.clone(), ());
+/// Reports a changed local copy to the workspaces of this tab now, and to those of other tabs shortly.
+pub(crate) fn note_written(
+    workspaces: &Workspaces,
+    siblings: &Siblings,
+    storage: &Storage,
+    name: &DocumentName,
+) {
+    workspaces.on_written(name.as_str());
+    if siblings.channel().is_some() && storage.store().is_some() {
+        let mut written = workspaces.written.borrow_mut();
+        if written.is_empty() {
+            workspaces.notice.set(NOTICE_DELAY_MS);
         }
+        written.insert(name.clone(), ());
     }
+}
 
-    pub(crate) fn announce_written(&self) {
-        self.workspaces.notice.cancel();
-        let names: Vec<_> = self
-            .workspaces
-            .written
-            .take()
-            .iter()
-            .map(|(name, ())| name.as_str().to_owned())
-            .collect();
-        if let Some(tabs) = self.tabs.borrow().as_ref().filter(|_| !names.is_empty()) {
-            tabs.notify(&Notice::Written(names));
-        }
+pub(crate) fn announce_written(workspaces: &Workspaces, siblings: &Siblings) {
+    workspaces.notice.cancel();
+    let names: Vec<_> = workspaces
+        .written
+        .take()
+        .iter()
+        .map(|(name, ())| name.as_str().to_owned())
+        .collect();
+    if let Some(tabs) = siblings.channel().filter(|_| !names.is_empty()) {
+        tabs.notify(&Notice::Written(names));
     }
 }

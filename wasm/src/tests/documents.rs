@@ -157,7 +157,11 @@ async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
     // The first edit's transaction is still running, so this edit stays in the queue.
     write(&document, "b");
     document.commit();
-    let store = document.client.store().expect("IndexedDB is available");
+    let store = document
+        .client
+        .storage
+        .store()
+        .expect("IndexedDB is available");
     let marked = store
         .queued_version(&document.name)
         .expect("the edit is queued");
@@ -171,10 +175,12 @@ async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
     let (first, name) = (open_plain(&unique("doc")).await, unique("doc"));
     write(&first, "a");
     // Follow the steps of `open`: get the client first, and read the stored document later.
-    let client = Client::get(setup(&[])).await.expect("the client starts");
+    let client = lifetime::find_or_start(setup(&[]))
+        .await
+        .expect("the client starts");
     close(&first).await;
     let opened = DocumentName::new(&name).expect("the name is valid");
-    let second = client.open(opened, Heard::default().sink()).await;
+    let second = opening::open(&client, opened, Heard::default().sink()).await;
     let second = second.expect("opening succeeds");
     write(&second, "b");
     stored(&second).await;
@@ -370,6 +376,7 @@ async fn externally_deleted_records_are_stored_again_with_the_next_change() {
     // Load the stored records directly, as another tab would if this one crashed now.
     let (_, found) = document
         .client
+        .storage
         .store()
         .expect("the client has a store")
         .read(&document.name)
@@ -391,7 +398,11 @@ async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    let store = document.client.store().expect("the client has a store");
+    let store = document
+        .client
+        .storage
+        .store()
+        .expect("the client has a store");
     until("the database connection is closed", || {
         store.database().is_none()
     })

@@ -39,7 +39,7 @@ async fn collected_tombstones_are_fetched_from_a_tab_whose_edit_needs_them() {
     });
     until("the other tab has the text", || body(&away) == "abc").await;
 
-    away.client.suspend();
+    page_lifecycle::suspend(&away.client);
     edit(&away, |text| {
         text.insert(2, "X").expect("the offset is within the text");
     });
@@ -56,7 +56,7 @@ async fn collected_tombstones_are_fetched_from_a_tab_whose_edit_needs_them() {
     let refused = here.doc.borrow_mut().merge(&news);
     assert!(matches!(refused, Err(MergeError::MissingAnchors { .. })));
 
-    away.client.resume();
+    page_lifecycle::resume(&away.client);
     until("both tabs have both edits", || {
         body(&here) == "X" && body(&away) == "X"
     })

@@ -26,16 +26,16 @@ async fn a_flood_of_messages_does_not_block_the_event_loop() {
         .await
         .expect("opening succeeds");
     let told = Rc::new(Cell::new(0));
-    let reader = Client::get(in_memory(&[NOWHERE]))
+    let reader = lifetime::find_or_start(in_memory(&[NOWHERE]))
         .await
         .expect("the client starts");
-    let reader = reader
-        .open(
-            DocumentName::new(&name).expect("the name is valid"),
-            slow_face(&told),
-        )
-        .await
-        .expect("opening succeeds");
+    let reader = opening::open(
+        &reader,
+        DocumentName::new(&name).expect("the name is valid"),
+        slow_face(&told),
+    )
+    .await
+    .expect("opening succeeds");
     write(&writer, "first ");
     until("the change arrives", || body(&reader) == body(&writer)).await;
 

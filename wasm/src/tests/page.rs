@@ -8,9 +8,9 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
     let document = open_plain(&name).await;
     let replica = document.replica();
     write(&document, "a");
-    document.client.suspend();
+    page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.lease.borrow().is_none()
+        document.client.storage.lease().is_none()
     })
     .await;
     assert_eq!(
@@ -19,9 +19,9 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
         "changes are stored before the replica ID is released"
     );
     sleep(50.0).await;
-    document.client.resume();
+    page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
-        document.client.lease.borrow().is_some()
+        document.client.storage.lease().is_some()
     })
     .await;
     assert_eq!(document.replica(), replica);
@@ -35,9 +35,9 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     let name = unique("doc");
     let document = open_plain(&name).await;
     write(&document, "a");
-    document.client.suspend();
+    page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.lease.borrow().is_none()
+        document.client.storage.lease().is_none()
     })
     .await;
     sleep(50.0).await;
@@ -51,9 +51,9 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     close(&other).await;
     sleep(50.0).await;
 
-    document.client.resume();
+    page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
-        document.client.lease.borrow().is_some()
+        document.client.storage.lease().is_some()
     })
     .await;
     assert!(shared, "the other page leases the released replica ID");
@@ -74,16 +74,16 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
     let document = open_plain(&name).await;
     write(&document, "a");
     let replica = document.replica();
-    document.client.suspend();
+    page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.lease.borrow().is_none()
+        document.client.storage.lease().is_none()
     })
     .await;
-    document.client.resume();
+    page_lifecycle::resume(&document.client);
     let mark = write(&document, "b");
     assert_ne!(document.replica(), replica);
     until("a replica ID is leased", || {
-        document.client.lease.borrow().is_some()
+        document.client.storage.lease().is_some()
     })
     .await;
     until("the document uses the leased ID", || {
@@ -119,11 +119,11 @@ async fn a_page_suspended_on_a_full_disk_reports_few_errors_and_stores_on_resume
     write(&document, "b");
     document.commit();
     sleep(100.0).await;
-    document.client.suspend();
+    page_lifecycle::suspend(&document.client);
     sleep(400.0).await;
     drop(full);
     let told = heard.0.borrow().clone();
-    document.client.resume();
+    page_lifecycle::resume(&document.client);
     stored(&document).await;
     close(&other).await;
     close(&document).await;
@@ -141,6 +141,7 @@ async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
     document.commit();
     assert!(document
         .client
+        .storage
         .store()
         .expect("the client has a store")
         .failure()

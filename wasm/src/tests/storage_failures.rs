@@ -7,9 +7,14 @@ use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::bindings::document::RawDocument;
+use crate::runtime::client::{documents, siblings};
 
 async fn assert_is_stored(document: &Document, text: &str) {
-    let store = document.client.store().expect("the client has a store");
+    let store = document
+        .client
+        .storage
+        .store()
+        .expect("the client has a store");
     let (_, records) = store.read(&document.name).await.expect("the read succeeds");
     let loaded =
         crate::storage::loading::load(document.replica(), &records).expect("the records load");
@@ -27,7 +32,11 @@ async fn compaction_on_a_full_disk_keeps_the_existing_records() {
     let full = FullDisk::new();
     document.replace_records().await;
     drop(full);
-    let store = document.client.store().expect("the client has a store");
+    let store = document
+        .client
+        .storage
+        .store()
+        .expect("the client has a store");
     assert!(
         store.failure().is_none() && store.is_idle(),
         "a failed compaction leaves no write queued"
@@ -85,12 +94,8 @@ async fn another_tabs_concurrent_edit_in_an_erased_text_is_kept() {
     let there = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
     let there = there.expect("opening succeeds");
     // Disconnect the second tab, so that its edit reaches the first tab only through storage.
-    there
-        .client
-        .tabs
-        .take()
-        .expect("BroadcastChannel is available")
-        .leave();
+    assert!(there.client.siblings.channel().is_some());
+    siblings::leave(&there.client);
     write(&there, "new");
     close(&there).await;
     let handle = here
@@ -124,10 +129,10 @@ async fn a_continuously_edited_document_still_syncs_and_closes() {
     host::spawn({
         let (document, goes_on) = (document.clone(), goes_on.clone());
         async move {
-            while goes_on.get() && document.client.has_open(&document) {
+            while goes_on.get() && document.client.documents.contains(&document) {
                 write(&document, "x");
                 document.commit();
-                document.client.next_activity().await;
+                document.client.activity.next().await;
             }
         }
     });
@@ -153,7 +158,7 @@ async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_
     let destroyed = delete_records(&database().await, &document.name).await;
     destroyed.expect("the records can be deleted");
     document.acks_due.set(true);
-    document.client.put_acks();
+    documents::put_acks(&document.client.documents, &document.client.storage);
     write(&document, "b");
     stored(&document).await;
     assert_is_stored(&document, "ba").await;
@@ -167,7 +172,11 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    let store = first.client.store().expect("the client has a store");
+    let store = first
+        .client
+        .storage
+        .store()
+        .expect("the client has a store");
     until("the database connection is closed", || {
         store.database().is_none()
     })
@@ -189,12 +198,13 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
     stored(&document).await;
     let full = FullDisk::new();
     write(&document, "b");
-    assert!(document.client.close(&document).await.is_err());
+    assert!(opening::close(&document).await.is_err());
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "a");
     drop(full);
     other
         .client
+        .storage
         .store()
         .expect("the client has a store")
         .try_again();

@@ -29,7 +29,7 @@ async fn tabs_sync_with_each_other_without_a_relay() {
     write(&there, "two ");
     until("the change arrives", || body(&here) == "two one ").await;
     assert_eq!(
-        here.client.connectivity(),
+        status::connectivity(&here.client.driver, &here.client.links),
         (crate::runtime::status::State::Local, 1)
     );
     stored(&here).await;
@@ -41,7 +41,7 @@ async fn tabs_sync_with_each_other_without_a_relay() {
     );
     close(&here).await;
     until("the other tab drops the link", || {
-        there.client.connectivity().1 == 0
+        status::connectivity(&there.client.driver, &there.client.links).1 == 0
     })
     .await;
     close(&there).await;
@@ -77,7 +77,7 @@ async fn a_new_tab_receives_changes_that_another_tab_holds_only_in_memory() {
 async fn edits_made_as_a_page_is_suspended_reach_another_tab() {
     let [here, there] = two_tabs(&unique("doc")).await;
     write(&here, "before ");
-    here.client.suspend();
+    page_lifecycle::suspend(&here.client);
     until("the change arrives", || body(&there) == "before ").await;
     write(&here, "after ");
     until("the change arrives", || body(&there) == "after before ").await;
@@ -115,7 +115,7 @@ async fn a_tab_is_notified_when_another_tab_sets_presence_and_closes() {
     let state = Some(br#"{"name":"Ada"}"#.as_slice().into());
     let document = there.name.clone();
     there.client.input(Input::Presence { document, state });
-    let peer = there.client.node().config().node.to_string();
+    let peer = there.client.driver.node().config().node.to_string();
     until("the presence event arrives", || heard.has(2, &peer)).await;
     heard.0.borrow_mut().clear();
     close(&there).await;

@@ -8,10 +8,10 @@ use driftwood_sync::{DocumentName, Level};
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::Client;
+use crate::runtime::client::{documents, durability, opening, recovery, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
-use crate::runtime::retained;
+use crate::runtime::{retained, workspace};
 use crate::storage::layout;
 
 type UploadListener = Box<dyn Fn(&Client)>;
@@ -23,22 +23,22 @@ thread_local! {
 
 pub(super) fn read_outbox(client: &Client) {
     LISTENER.with_borrow(|listener| listener.as_ref().map(|listener| listener(client)));
-    let client = client.retain();
+    let client = client.lifetime.retain();
     host::spawn(async move {
         let entries = outbox_entries(&client).await;
         let open: Vec<_> = entries
             .iter()
-            .filter_map(|it| client.document(&it.document))
+            .filter_map(|it| client.documents.get(&it.document))
             .collect();
         client.update(|core| core.outbox_read(entries));
         for document in open {
             // An open document uploads its own changes. But the outbox entry may be for changes that another tab stored before it
             // closed, so merge the stored copy.
             if !document.has_outbox_entry() {
-                client.merge_stored(&document).await;
+                durability::merge_stored(&document).await;
             }
         }
-        client.release();
+        client.lifetime.release();
     });
 }
 
@@ -46,8 +46,8 @@ pub(super) fn read_outbox(client: &Client) {
 pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
     let owner = client.setup.borrow().owner();
     let mut entries = Vec::new();
-    client.commit_before_reading();
-    if let Some(database) = client.store().and_then(|store| store.database()) {
+    client.storage.commit_before_reading();
+    if let Some(database) = client.storage.database() {
         match layout::outbox(&database, owner.as_deref()).await {
             Ok(stored) => entries = stored,
             Err(failure) => report(client, "the outbox could not be read", &failure),
@@ -71,56 +71,59 @@ pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
 }
 
 pub(super) fn load(client: &Client, name: DocumentName, goal: Goal) {
-    let client = client.retain();
+    let client = client.lifetime.retain();
     // Hold the document while it loads. Otherwise, if the app opens and closes it meanwhile, the core would forget to close the
     // copy that is loaded here.
-    client.core.borrow_mut().acquire(&name, goal);
+    client.driver.core_mut().acquire(&name, goal);
     host::spawn(async move {
-        match client.load_document(name.clone(), None).await {
-            Err(failure) if client.document(&name).is_none() => {
+        match opening::load_document(&client, name.clone(), None).await {
+            Err(failure) if client.documents.get(&name).is_none() => {
                 fail(&client, &name, goal, &failure);
             }
             _ => {}
         }
         client.update(|core| core.release(&name));
-        client.release();
+        client.lifetime.release();
     });
 }
 
 pub(super) fn unload(client: &Client, name: &DocumentName, goal: Goal) {
-    let Some(document) = client.document(name) else {
+    let Some(document) = client.documents.get(name) else {
         return;
     };
     if goal == Goal::Upload {
         return close(&document);
     }
-    let client = client.retain();
+    let client = client.lifetime.retain();
     host::spawn(async move {
         let result = finish_storing(&document).await;
         let name = &document.name;
-        if client.has_open(&document) && client.core.borrow().is_unloading(name) {
+        if client.documents.contains(&document) && client.driver.core().is_unloading(name) {
             if let Err(failure) = result {
                 fail(&client, name, goal, &failure);
             }
             // Notify workspaces even if nothing was downloaded: another tab may have stored the changes and crashed before
             // announcing them.
-            client.note_written(name);
+            workspace::note_written(&client.workspaces, &client.siblings, &client.storage, name);
             close(&document);
         }
-        client.release();
+        client.lifetime.release();
     });
 }
 
 /// Waits until a document is stored, if there is a store.
 pub(crate) async fn finish_storing(document: &Rc<Document>) -> Result<(), Failure> {
     let client = &document.client;
-    let Some(store) = client.store() else {
+    let Some(store) = client.storage.store() else {
         return Ok(());
     };
-    client.attach_storage(document).await?;
-    client.finish_storing(&store, document).await?;
+    recovery::attach_storage(document).await?;
+    durability::finish_storing(&store, document).await?;
     // A background document closes before its compaction timer fires.
-    if document.is_background() && client.has_open(document) && document.needs_compaction() {
+    if document.is_background()
+        && client.documents.contains(document)
+        && document.needs_compaction()
+    {
         document.replace_records().await;
     }
     Ok(())
@@ -136,12 +139,12 @@ pub(crate) fn close(document: &Document) {
         retained::keep(document);
     }
     client.workspaces.keep_in_memory(document);
-    client.detach(document);
+    opening::detach(document);
     client.workspaces.wake();
 }
 
 fn fail(client: &Client, name: &DocumentName, goal: Goal, failure: &Failure) {
-    client.core.borrow_mut().fail(name);
+    client.driver.core_mut().fail(name);
     match goal {
         Goal::Upload => upload_failed(client, name, failure),
         _ => client.workspaces.download_failed(name, failure),
@@ -155,5 +158,7 @@ pub(super) fn upload_failed(client: &Client, name: &DocumentName, cause: &Failur
 
 fn report(client: &Client, what: &str, cause: &Failure) {
     let message = format!("{what}: {} ({})", cause.message, cause.code);
-    client.emit_all(&|| Event::Error(Failure::new("UPLOAD_FAILED", message.clone())));
+    documents::emit_all(&client.documents, &client.workspaces, &|| {
+        Event::Error(Failure::new("UPLOAD_FAILED", message.clone()))
+    });
 }

@@ -3,20 +3,23 @@
 //! Until it answers, documents work in memory under replica IDs of their own. Then the stored copy and the copy in memory
 //! are merged.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use driftwood_client_core::{Core, LocalCopy};
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::Client;
+use crate::runtime::client::lifetime::Lifetime;
+use crate::runtime::client::opening::{self, corrupt};
+use crate::runtime::client::storage::{self, Storage};
+use crate::runtime::client::{account, documents, durability, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
-use crate::storage::database::{has_backend, Database};
+use crate::setup::Setup;
+use crate::storage::database::has_backend;
 use crate::storage::layout::Key;
 use crate::storage::loading::{self, Metadata};
-use crate::storage::store::Store;
 
 const RETRY_MIN_MS: f64 = 500.0;
 const RETRY_MAX_MS: f64 = 30_000.0;
@@ -25,137 +28,122 @@ const EXTRA_PATIENCE_MS: f64 = 11_000.0;
 
 /// The backoff state of the attempts to reach storage.
 pub(crate) struct Recovery {
-    pub(crate) timer: Timer,
+    timer: Timer,
     delay_ms: Cell<f64>,
     is_running: Cell<bool>,
 }
 
 impl Recovery {
-    pub(crate) fn new(timer: Timer) -> Self {
+    /// The timer must call [`recover`].
+    pub(super) fn new(timer: Timer) -> Self {
         Self {
             timer,
             delay_ms: Cell::new(0.0),
             is_running: Cell::new(false),
         }
     }
+
+    pub(super) fn cancel(&self) {
+        self.timer.cancel();
+    }
 }
 
-impl Client {
-    /// Opens the database, waiting `extra_ms` longer than usual.
-    pub(crate) async fn connect_store(&self, extra_ms: f64) -> Result<Rc<Store>, Failure> {
-        if let Some(store) = self.store() {
-            return Ok(store);
-        }
-        let name = self.setup.borrow().database();
-        let database = Database::open_with_extra_time(&name, extra_ms).await?;
-        let weak = self.weak();
-        let store = Store::new(&name, database, move |news| {
-            if let Some(client) = weak.upgrade() {
-                client.on_store_event(news);
+/// Whether a document should be stored, and is not yet.
+pub(crate) fn awaits_storage(document: &Document) -> bool {
+    let client = &document.client;
+    !document.persistent.get()
+        && !client.setup.borrow().memory
+        && has_backend(&client.setup.borrow())
+}
+
+/// Schedules another attempt to reach storage, unless one is pending.
+pub(crate) fn schedule(setup: &RefCell<Setup>, lifetime: &Lifetime, storage: &Storage) {
+    let recovery = storage.recovery();
+    if has_backend(&setup.borrow()) && !lifetime.has_ended() && !recovery.is_running.replace(true) {
+        let delay = (recovery.delay_ms.get() * 2.0).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
+        recovery.delay_ms.set(delay);
+        recovery.timer.set(delay);
+    }
+}
+
+/// Tries to reach storage, and to store the documents that have worked in memory so far.
+pub(crate) fn recover(client: &Client) {
+    let client = client.lifetime.shared();
+    host::spawn(async move {
+        let patience = EXTRA_PATIENCE_MS + client.storage.recovery().delay_ms.get();
+        let mut result = storage::connect(&client, patience).await.map(drop);
+        for document in client.documents.all() {
+            if result.is_ok() {
+                result = attach_storage(&document).await;
             }
-        });
-        self.store_failure.take();
-        Ok(self.store.borrow_mut().get_or_insert(store).clone())
-    }
-
-    /// Whether a document should be stored, and is not yet.
-    pub(crate) fn awaits_storage(&self, document: &Document) -> bool {
-        !document.persistent.get()
-            && !self.setup.borrow().memory
-            && has_backend(&self.setup.borrow())
-    }
-
-    pub(crate) fn schedule_recovery(&self) {
-        if has_backend(&self.setup.borrow())
-            && !self.ended.get()
-            && !self.recovery.is_running.replace(true)
-        {
-            let delay = (self.recovery.delay_ms.get() * 2.0).clamp(RETRY_MIN_MS, RETRY_MAX_MS);
-            self.recovery.delay_ms.set(delay);
-            self.recovery.timer.set(delay);
         }
-    }
-
-    pub(crate) fn recover(self: Rc<Self>) {
-        host::spawn(async move {
-            let patience = EXTRA_PATIENCE_MS + self.recovery.delay_ms.get();
-            let mut result = self.connect_store(patience).await.map(drop);
-            for document in self.all_documents() {
-                if result.is_ok() {
-                    result = self.attach_storage(&document).await;
-                }
+        client.storage.recovery().is_running.set(false);
+        match result {
+            Err(failure) if failure.code == "FORMAT_TOO_NEW" => {
+                documents::emit_all(&client.documents, &client.workspaces, &|| {
+                    Event::Error(failure.clone())
+                });
             }
-            self.recovery.is_running.set(false);
-            match result {
-                Err(failure) if failure.code == "FORMAT_TOO_NEW" => {
-                    self.emit_all(&|| Event::Error(failure.clone()));
-                }
-                Ok(())
-                    if !self
-                        .all_documents()
-                        .iter()
-                        .any(|it| self.awaits_storage(it)) =>
-                {
-                    self.remember_user();
-                    self.workspaces.on_storage_recovered();
-                    self.update(Core::upload);
-                }
-                _ => self.schedule_recovery(),
+            Ok(()) if !client.documents.all().iter().any(|it| awaits_storage(it)) => {
+                account::remember_user(&client);
+                client.workspaces.on_storage_recovered();
+                client.update(Core::upload);
             }
-        });
-    }
+            _ => schedule(&client.setup, &client.lifetime, &client.storage),
+        }
+    });
+}
 
-    /// Merges the stored copy into a document that has worked in memory so far, and stores the result.
-    pub(crate) async fn attach_storage(&self, document: &Rc<Document>) -> Result<(), Failure> {
-        let is_due = || self.has_open(document) && self.awaits_storage(document);
-        if !is_due() {
-            return Ok(());
-        }
-        let user = self.setup.borrow().owner();
-        let store = self.connect_store(0.0).await?;
-        let (copy, failure) = self.read(&store, &document.name).await?;
-        failure.map_or(Ok(()), Err)?;
-        let journal = Key::Journal(document.name.clone());
-        let journal = store.get_of(&journal, copy.owner.as_deref()).await?;
-        if !is_due() || user != self.setup.borrow().owner() {
-            return Ok(());
-        }
-        self.reconcile(document, copy.owner.clone());
-        if !self.has_open(document) {
-            return Ok(());
-        }
-        let loaded = loading::load(document.replica(), &copy.records)?;
-        let (version, damaged) = (loaded.doc.version().clone(), loaded.damaged.clone());
-        if !document.merge_loaded(loaded) {
-            let message = "the stored copy cannot be merged with the copy in memory";
-            return Err(Failure::new("STORE_CORRUPT", message));
-        }
-        if let Some(bytes) = journal.filter(|_| document.journal.borrow().is_some()) {
-            document.start_journal(Some(&bytes))?;
-        }
-        let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
-        document.open_in_core(&LocalCopy {
-            version: version.clone(),
-            acks: acks.unwrap_or_default(),
-            is_volatile: false,
-        });
-        document.ids.borrow_mut().set_salt(salt);
-        document.persistent.set(true);
-        store.set_owner(&document.name, copy.owner);
-        document.put_snapshot();
-        document.inherit_outbox(copy.outbox, &version);
-        document.mark_all_unsent();
-        document.put_journal();
-        self.declare_owner(document);
-        self.flushed(&document.name, &version);
-        let message = "storage is available; the stored copy was merged";
-        document.emit(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
-        if !damaged.is_empty() {
-            document.emit(Event::Storage(crate::runtime::client::opening::corrupt(
-                damaged.len(),
-            )));
-        }
-        document.stored.borrow_mut().damaged = damaged;
-        Ok(())
+/// Merges the stored copy into a document that has worked in memory so far, and stores the result.
+pub(crate) async fn attach_storage(document: &Rc<Document>) -> Result<(), Failure> {
+    let client = &document.client;
+    let is_due = || client.documents.contains(document) && awaits_storage(document);
+    if !is_due() {
+        return Ok(());
     }
+    let user = client.setup.borrow().owner();
+    let store = storage::connect(client, 0.0).await?;
+    let (copy, failure) =
+        opening::read(&client.setup, &client.activity, &store, &document.name).await?;
+    failure.map_or(Ok(()), Err)?;
+    let journal = Key::Journal(document.name.clone());
+    let journal = store.get_of(&journal, copy.owner.as_deref()).await?;
+    if !is_due() || user != client.setup.borrow().owner() {
+        return Ok(());
+    }
+    account::reconcile(document, copy.owner.clone());
+    if !client.documents.contains(document) {
+        return Ok(());
+    }
+    let loaded = loading::load(document.replica(), &copy.records)?;
+    let (version, damaged) = (loaded.doc.version().clone(), loaded.damaged.clone());
+    if !document.merge_loaded(loaded) {
+        let message = "the stored copy cannot be merged with the copy in memory";
+        return Err(Failure::new("STORE_CORRUPT", message));
+    }
+    if let Some(bytes) = journal.filter(|_| document.journal.borrow().is_some()) {
+        document.start_journal(Some(&bytes))?;
+    }
+    let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
+    document.open_in_core(&LocalCopy {
+        version: version.clone(),
+        acks: acks.unwrap_or_default(),
+        is_volatile: false,
+    });
+    document.ids.borrow_mut().set_salt(salt);
+    document.persistent.set(true);
+    store.set_owner(&document.name, copy.owner);
+    document.put_snapshot();
+    document.inherit_outbox(copy.outbox, &version);
+    document.mark_all_unsent();
+    document.put_journal();
+    account::declare_owner(document);
+    durability::flushed(client, &document.name, &version);
+    let message = "storage is available; the stored copy was merged";
+    document.emit(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
+    if !damaged.is_empty() {
+        document.emit(Event::Storage(corrupt(damaged.len())));
+    }
+    document.stored.borrow_mut().damaged = damaged;
+    Ok(())
 }

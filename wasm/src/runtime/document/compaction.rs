@@ -11,6 +11,7 @@ use driftwood_crdt::{Delta, VersionVector};
 
 use crate::platform::host;
 use crate::platform::locks::{try_lock, LockResult};
+use crate::runtime::client::durability;
 use crate::runtime::document::{Document, Stored};
 use crate::storage::layout::Key;
 use crate::storage::loading::Metadata;
@@ -33,7 +34,7 @@ const AGAIN_MS: f64 = 300_000.0;
 impl Document {
     /// Queues a record.
     pub(crate) fn put(&self, kind: Kind, from: &VersionVector, to: &VersionVector, payload: &[u8]) {
-        let Some(store) = self.client.store() else {
+        let Some(store) = self.client.storage.store() else {
             return;
         };
         self.put_record(&store, kind, (from, to), payload);
@@ -88,7 +89,12 @@ impl Document {
 
     /// Queues the versions that relays have acknowledged for storage, if they have changed.
     pub(crate) fn put_acks(&self) {
-        if let Some(store) = self.client.store().filter(|_| self.acks_due.replace(false)) {
+        if let Some(store) = self
+            .client
+            .storage
+            .store()
+            .filter(|_| self.acks_due.replace(false))
+        {
             store.put(Key::Document(self.name.clone()), self.metadata());
             if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
                 store.note_whole(&self.name);
@@ -169,13 +175,13 @@ impl Document {
             let lock = try_lock(&name).await;
             // After an erasure, compact even if another tab is compacting: that tab may not have the erasure yet.
             let is_due = !matches!(lock, LockResult::Busy) || document.stored.borrow().has_erased;
-            if is_due && document.client.has_open(&document) {
+            if is_due && document.client.documents.contains(&document) {
                 document.replace_records().await;
             }
             drop(lock);
             document.compacting.set(false);
             let stored = document.stored.borrow();
-            if stored.has_erased && document.client.has_open(&document) {
+            if stored.has_erased && document.client.documents.contains(&document) {
                 let is_full = stored.refused_at > 0;
                 document
                     .compaction
@@ -189,6 +195,7 @@ impl Document {
     pub(crate) async fn replace_records(&self) {
         if self
             .client
+            .storage
             .store()
             .is_none_or(|store| store.failure().is_some())
         {
@@ -196,7 +203,7 @@ impl Document {
         }
         // Records of other tabs may hold or reference the erased content.
         let has_erased = self.stored.borrow().has_erased;
-        if has_erased && !self.client.merge_stored(self).await {
+        if has_erased && !durability::merge_stored(self).await {
             let mut stored = self.stored.borrow_mut();
             stored.refused_at = stored.records.len();
             return;
@@ -213,7 +220,8 @@ impl Document {
 
     /// Replaces the known records with a snapshot, and writes or deletes `backups` in the same transaction. Returns whether it committed.
     pub(crate) async fn write_snapshot(&self, backups: Vec<(Rc<str>, Option<Vec<u8>>)>) -> bool {
-        let (Some(store), Some((snapshot, version))) = (self.client.store(), self.snapshot())
+        let (Some(store), Some((snapshot, version))) =
+            (self.client.storage.store(), self.snapshot())
         else {
             return false;
         };

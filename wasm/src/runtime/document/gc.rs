@@ -22,6 +22,7 @@ use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::{future_to_promise, JsFuture};
 
 use crate::platform::host::{self, Timer};
+use crate::runtime::client::durability;
 use crate::runtime::document::Document;
 use crate::storage::layout::Key;
 use crate::storage::loading::{Backups, Loaded};
@@ -212,7 +213,12 @@ impl Document {
             .replace(std::mem::take(&mut loaded.backups.keys));
         if is_complete {
             self.collector.verified_ms.set(host::now_ms());
-        } else if let Some(store) = self.client.store().filter(|_| self.persistent.get()) {
+        } else if let Some(store) = self
+            .client
+            .storage
+            .store()
+            .filter(|_| self.persistent.get())
+        {
             self.put_tombstones(&store);
             store.commit();
         }
@@ -222,11 +228,12 @@ impl Document {
     async fn scan(&self) -> Option<()> {
         let store = self
             .client
+            .storage
             .store()
             .filter(|store| store.failure().is_none())?;
         let has_backup = !self.collector.backups.borrow().is_empty();
         let size: usize = self.stored.borrow().records.values().sum();
-        if size < gc::STORED_BYTES_MIN && !has_backup || !self.client.has_open(self) {
+        if size < gc::STORED_BYTES_MIN && !has_backup || !self.client.documents.contains(self) {
             return None;
         }
         let key = Key::Tombstones(self.name.clone());
@@ -264,7 +271,7 @@ impl Document {
             );
         }
         let after = progress.encode();
-        if after != before && self.client.has_open(self) {
+        if after != before && self.client.documents.contains(self) {
             store
                 .write_best_effort(vec![(key, Some(after))])
                 .await
@@ -284,7 +291,7 @@ impl Document {
         if has_live_backup() {
             return Some(());
         }
-        self.client.merge_stored(self).await.then_some(())?;
+        durability::merge_stored(self).await.then_some(())?;
         if has_live_backup() || self.stored.borrow().has_erased {
             return Some(());
         }

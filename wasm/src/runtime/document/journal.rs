@@ -19,7 +19,12 @@ impl Document {
     /// `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`. The journal then stays disabled, so that it cannot overwrite
     /// the stored one.
     pub(crate) async fn open_journal(&self) -> Result<(), Failure> {
-        let stored = match self.client.store().filter(|_| self.persistent.get()) {
+        let stored = match self
+            .client
+            .storage
+            .store()
+            .filter(|_| self.persistent.get())
+        {
             Some(store) => store.get(&Key::Journal(self.name.clone())).await?,
             None => None,
         };
@@ -64,7 +69,12 @@ impl Document {
     }
 
     fn put_journal_of(&self, journal: &Journal) {
-        if let Some(store) = self.client.store().filter(|_| self.persistent.get()) {
+        if let Some(store) = self
+            .client
+            .storage
+            .store()
+            .filter(|_| self.persistent.get())
+        {
             let bytes = record::encode(Kind::Journal, &journal.to_bytes());
             store.put(Key::Journal(self.name.clone()), bytes);
             store.commit();

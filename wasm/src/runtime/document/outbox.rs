@@ -16,7 +16,12 @@ use crate::storage::outbox_entry;
 impl Document {
     /// Queues an outbox entry, which marks the document as having unsent changes. Call it before the store commits those changes.
     pub(crate) fn put_outbox_entry(&self) {
-        let Some(store) = self.client.store().filter(|_| self.persistent.get()) else {
+        let Some(store) = self
+            .client
+            .storage
+            .store()
+            .filter(|_| self.persistent.get())
+        else {
             return;
         };
         let mut keys = self.outbox.borrow_mut();
@@ -41,8 +46,8 @@ impl Document {
     pub(crate) fn mark_all_unsent(&self) {
         let is_unsent = self
             .client
-            .core
-            .borrow_mut()
+            .driver
+            .core_mut()
             .mark_unsent(&self.name, self.doc.borrow().version());
         if is_unsent {
             self.put_outbox_entry();
@@ -65,8 +70,8 @@ impl Document {
         }
         let is_unsent = self
             .client
-            .core
-            .borrow_mut()
+            .driver
+            .core_mut()
             .mark_unsent(&self.name, version);
         if is_unsent && !self.has_outbox_entry() {
             // The unsent changes have no outbox entry, because they were stored without a relay or by a release that had no
@@ -85,7 +90,7 @@ impl Document {
 
     /// Queues the deletion of the document's outbox entries, if a relay has acknowledged all of its changes.
     pub(crate) fn clear_sent(&self) {
-        if let Some(store) = self.client.store().filter(|_| !self.has_unsent()) {
+        if let Some(store) = self.client.storage.store().filter(|_| !self.has_unsent()) {
             for key in self.outbox.take() {
                 store.delete(Key::Outbox(self.name.clone(), key));
             }

@@ -9,8 +9,9 @@ use driftwood_sync::{deletion, DocumentName};
 use super::Workspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::background;
+use crate::runtime::client::{background, opening};
 use crate::runtime::document::Document;
+use crate::runtime::workspace;
 use crate::storage::replica_pool::random_id;
 
 impl Workspace {
@@ -21,17 +22,17 @@ impl Workspace {
         action: Option<Action>,
         discards: bool,
     ) -> Result<(), Failure> {
-        let client = self.client.retain();
-        client.core.borrow_mut().acquire(name, Goal::Upload);
+        let client = self.client.lifetime.retain();
+        client.driver.core_mut().acquire(name, Goal::Upload);
         let result = loop {
             match self.attempt(name, action, discards).await {
                 Ok(false) => {}
                 result => break result.map(drop),
             }
         };
-        client.note_written(name);
+        workspace::note_written(&client.workspaces, &client.siblings, &client.storage, name);
         client.update(|core| core.release(name));
-        client.release();
+        client.lifetime.release();
         result
     }
 
@@ -45,15 +46,15 @@ impl Workspace {
     ) -> Result<bool, Failure> {
         self.check_open()?;
         let client = &self.client;
-        let (document, is_ours) = match client.document(name) {
+        let (document, is_ours) = match client.documents.get(name) {
             Some(document) => (document, false),
-            None => match client.load_document(name.clone(), None).await {
-                Err(_) if client.document(name).is_some() => return Ok(false),
+            None => match opening::load_document(client, name.clone(), None).await {
+                Err(_) if client.documents.get(name).is_some() => return Ok(false),
                 loaded => (loaded?, true),
             },
         };
         let result = self.apply(&document, action, discards).await;
-        if is_ours && client.has_open(&document) {
+        if is_ours && client.documents.contains(&document) {
             background::close(&document);
         }
         result
@@ -90,16 +91,16 @@ impl Workspace {
         let deletion = Deletion::new(name.clone(), action, document.doc.borrow().version());
         loop {
             self.check_open()?;
-            if !client.has_open(document) {
+            if !client.documents.contains(document) {
                 return Ok(false);
             }
             let readiness = client
-                .core
-                .borrow()
-                .readiness(&deletion, client.may_reach_relay());
+                .driver
+                .core()
+                .readiness(&deletion, client.links.may_reach_relay());
             match readiness {
                 Readiness::Ready => break,
-                Readiness::Waiting => client.next_activity().await,
+                Readiness::Waiting => client.activity.next().await,
                 Readiness::Failed(error) => return Err(error.into()),
                 Readiness::Offline => {
                     let message =
@@ -108,7 +109,7 @@ impl Workspace {
                 }
             }
         }
-        if client.core.borrow().is_read_only(&self.prefix, name) {
+        if client.driver.core().is_read_only(&self.prefix, name) {
             return Err(Failure::new(
                 "FORBIDDEN",
                 format!("this user has no write access to \"{name}\""),

@@ -9,7 +9,7 @@ use wasm_bindgen::JsValue;
 use super::{Workspace, Workspaces};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::opening::corrupt;
+use crate::runtime::client::opening::{self, corrupt};
 use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
@@ -34,7 +34,7 @@ impl Workspace {
         for (name, _) in self.client.workspaces.memory_copies.borrow().iter() {
             names.push(&name.as_str().into());
         }
-        for document in self.client.all_documents() {
+        for document in self.client.documents.all() {
             names.push(&document.name.as_str().into());
         }
         Ok(names)
@@ -56,7 +56,7 @@ impl Workspace {
         name: &DocumentName,
         with_content: bool,
     ) -> Result<Option<Array>, Failure> {
-        if let Some(document) = self.client.document(name) {
+        if let Some(document) = self.client.documents.get(name) {
             document.commit();
             let stored = document.stored.borrow();
             let copy = StoredCopy {
@@ -78,7 +78,11 @@ impl Workspace {
             return Ok(info);
         }
         let copy = match self.store() {
-            Some(store) => self.client.read(&store, name).await?.0,
+            Some(store) => {
+                opening::read(&self.client.setup, &self.client.activity, &store, name)
+                    .await?
+                    .0
+            }
             None => self.client.workspaces.memory_copy(name, None),
         };
         let loaded = loading::load(READER, &copy.records)?;
@@ -174,7 +178,7 @@ impl Workspace {
     /// Whether an edit is still being written, and storage is working.
     pub(crate) fn is_storing(&self) -> bool {
         self.store().is_some_and(|store| store.failure().is_none())
-            && self.client.all_documents().iter().any(|it| {
+            && self.client.documents.all().iter().any(|it| {
                 self.covers(&it.name) && it.persistent.get() && it.unsaved(Level::Local) > 0
             })
     }
