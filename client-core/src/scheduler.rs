@@ -261,7 +261,9 @@ impl Scheduler {
             .jobs
             .iter()
             .filter(|(other, job)| job.handles > 0 || *other == name);
-        self.jobs.contains_key(name) && held.count() <= max
+        // A document that the npm package's app holds shows every refusal in its status.
+        let may_wait = |job: &Job| job.handles == 0 || !job.uses_outbox();
+        self.jobs.get(name).is_some_and(|job| may_wait(job)) && held.count() <= max
     }
 
     pub(crate) fn advance(&mut self, session: &mut Session, now: Time) {
