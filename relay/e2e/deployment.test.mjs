@@ -4,19 +4,17 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, mkdirSync, readFileSync } from "node:fs";
 import { createServer } from "node:http";
-import { delimiter, extname, join } from "node:path";
+import { join } from "node:path";
 import { test } from "node:test";
 import Provider from "oidc-provider";
 import { chromium } from "playwright-core";
-import { certificate, installed, listen, missing, root, scratch, service, signingKey, startRelay, until } from "./support.mjs";
+import { certificate, chromiumPath, installed, listen, missing, root, scratch, serveApp, service, signingKey, startRelay, until } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("playwright-core").Page} Page */
 
 const nginx = installed("-v", "nginx", "/usr/sbin/nginx");
-const candidates = process.env.PATH.split(delimiter).flatMap((folder) => ["chromium-headless-shell", "chromium"].map((name) => join(folder, name)));
-const executablePath = process.env.CHROMIUM_PATH ?? candidates.find((path) => existsSync(path));
-const skip = missing({ nginx, chromium: executablePath, openssl: installed("version", "openssl") });
+const skip = missing({ nginx, chromium: chromiumPath, openssl: installed("version", "openssl") });
 
 /** Runs the configuration in the manual, and returns its host and port. @param {Test} t @param {string} upstream */
 async function startNginx(t, upstream) {
@@ -72,18 +70,6 @@ async function startProvider(t, origin) {
   return { issuer, rotateKey };
 }
 
-/** Serves the page and the package, and returns their origin. @param {Test} t @param {() => object} settings */
-async function serveApp(t, settings) {
-  const types = { ".html": "text/html", ".js": "text/javascript", ".wasm": "application/wasm" };
-  const server = createServer(({ url }, response) => {
-    const { pathname } = new URL(url, "http://localhost");
-    const file = pathname.startsWith("/dist/") ? join(root, "wasm", pathname) : join(root, "relay/e2e/app.html");
-    if (pathname === "/settings") response.end(JSON.stringify(settings()));
-    else response.setHeader("content-type", types[extname(file)]).end(readFileSync(file));
-  });
-  return `http://127.0.0.1:${await listen(t, server)}`;
-}
-
 /** @param {Page} page @param {string} text */
 const shows = (page, text) => until(`the page shows "${text}"`, async () => (await page.inputValue("textarea")) === text);
 
@@ -100,7 +86,7 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
     if (health === "down") response.destroy();
     return health === "slow" ? new Promise(() => {}) : { right: rights[JSON.parse(body).user] ?? "none" };
   });
-  const origin = await serveApp(t, () => ({ issuer, relay: `wss://${proxy}/sync` }));
+  const origin = await serveApp(t, "relay/e2e/app.html", () => ({ issuer, relay: `wss://${proxy}/sync` }));
   const { issuer, rotateKey } = await startProvider(t, origin);
   const backend = signingKey();
   const admin = backend.token({ sub: "backend", aud: "notes", docs: [{ prefix: "", right: "admin" }] });
@@ -109,7 +95,7 @@ await test("an app behind nginx with an OpenID provider", { skip }, async (t) =>
     "--authorize-url", authorizer.url, "--authorize-cache-seconds", "3600", "--trusted-proxy", "127.0.0.1",
   ]);
   const proxy = await startNginx(t, relay.host);
-  const browser = await chromium.launch({ executablePath, args: ["--disable-gpu", "--disable-quic", "--disable-background-networking"] });
+  const browser = await chromium.launch({ executablePath: chromiumPath, args: ["--disable-gpu", "--disable-quic", "--disable-background-networking"] });
   t.after(() => browser.close());
 
   /** @param {string} user */

@@ -2,10 +2,10 @@
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { constants, generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
-import { join, resolve } from "node:path";
+import { delimiter, extname, join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
@@ -15,6 +15,8 @@ import { fileURLToPath } from "node:url";
 
 export const root = fileURLToPath(new URL("../..", import.meta.url));
 export const program = process.env.DRIFTWOOD_RELAY_BIN ?? resolve(root, process.env.CARGO_TARGET_DIR ?? "target", "debug/driftwood-relay");
+const browsers = process.env.PATH.split(delimiter).flatMap((folder) => ["chromium-headless-shell", "chromium"].map((name) => join(folder, name)));
+export const chromiumPath = process.env.CHROMIUM_PATH ?? browsers.find((path) => existsSync(path));
 export const EVERYTHING = [{ prefix: "", right: "admin" }];
 
 const folder = mkdtempSync(join(tmpdir(), "driftwood-e2e-"));
@@ -109,15 +111,31 @@ export async function service(t, handler = () => ({}), server = createServer()) 
   return { url: `http://127.0.0.1:${port}`, port, requests, server };
 }
 
+/**
+ * Serves the package under `/dist/` and one file under every other path, and returns their origin.
+ * @param {Test} t @param {string} app The file's path in the repository. @param {() => object} settings The JSON at `/settings`.
+ */
+export async function serveApp(t, app, settings = () => ({})) {
+  const types = { ".html": "text/html", ".js": "text/javascript", ".mjs": "text/javascript", ".wasm": "application/wasm" };
+  const server = createServer(({ url }, response) => {
+    const { pathname } = new URL(url, "http://localhost");
+    const file = pathname.startsWith("/dist/") ? join(root, "wasm", pathname) : join(root, app);
+    if (pathname === "/settings") response.end(JSON.stringify(settings()));
+    else response.setHeader("content-type", types[extname(file)]).end(readFileSync(file));
+  });
+  return `http://127.0.0.1:${await listen(t, server)}`;
+}
+
 /** Runs the relay program to its end. @param {string[]} args @param {object} env @returns {Promise<{ ok: boolean, output: string }>} */
 export function run(args, env = {}) {
   const options = { env: { ...inherited, DRIFTWOOD_DATA: scratch(), ...env }, timeout: 60_000 };
   return new Promise((done) => execFile(program, args, options, (error, out, log) => done({ ok: !error, output: out + log })));
 }
 
-/** @param {Test} t @param {string[]} args @param {object} env */
-export async function startRelay(t, args = [], env = {}) {
-  const child = spawn(program, args, { env: { ...inherited, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env } });
+/** @param {Test} t @param {string[]} args @param {object} env @param {string[]} launcher A command that replaces itself with its arguments. */
+export async function startRelay(t, args = [], env = {}, launcher = []) {
+  const [command, ...rest] = [...launcher, program, ...args];
+  const child = spawn(command, rest, { env: { ...inherited, DRIFTWOOD_LISTEN: "127.0.0.1:0", DRIFTWOOD_DATA: scratch(), ...env } });
   const exited = once(child, "close");
   const stop = async () => {
     child.kill("SIGKILL");
@@ -139,6 +157,7 @@ export async function startRelay(t, args = [], env = {}) {
   return {
     url, host, port: Number(port), pid: child.pid, stop, request,
     log: () => log,
+    hasExited: () => child.exitCode !== null || child.signalCode !== null,
     /** @param {string} name @param {string} [token] */
     read: (name, token) => request(`/api/documents/${name}`, token),
     /** Sets `m.value`. @param {string} name @param {unknown} value @param {string} [token] */

@@ -25,6 +25,7 @@ const postgres = installed("--version", join(binaries, "initdb"));
 const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgbouncer");
 
 export const FULL_SCALE = process.env.DRIFTWOOD_FULL_SCALE === "1";
+export const needsPostgres = () => missing({ "PostgreSQL (or set DRIFTWOOD_POSTGRES_BIN to the folder of initdb)": postgres });
 export const needsPgBouncer = () => missing({ "PgBouncer (or set DRIFTWOOD_PGBOUNCER to its binary)": pgbouncer });
 const recentBinaries = process.env.DRIFTWOOD_RECENT_POSTGRES_BIN ?? binaries;
 export function needsRecentPostgres() {
@@ -258,13 +259,15 @@ export async function startSeaweed(t) {
 export async function startBalancer(t, relays, onDownload = () => {}) {
   /** @type {Set<import("node:net").Socket>} */
   const sockets = new Set();
-  let [turn, gate] = [0, Promise.resolve()];
+  let [turn, gate, isCut] = [0, Promise.resolve(), false];
+  const track = (/** @type {import("node:net").Socket} */ socket) => sockets.add(socket.on("error", () => {}).on("close", () => sockets.delete(socket)));
   const server = createServer({ noDelay: true }, (near) => {
-    sockets.add(near.on("error", () => {}).on("close", () => sockets.delete(near)));
+    track(near);
     void gate.then(() => {
+      if (isCut) near.destroy();
       if (near.destroyed) return;
       const far = connect({ host: "127.0.0.1", port: relays[turn++ % relays.length].port, noDelay: true });
-      far.on("data", onDownload).on("error", () => {}).on("close", () => near.destroy());
+      track(far.on("data", onDownload).on("close", () => near.destroy()));
       near.on("close", () => far.destroy()).pipe(far).pipe(near);
     });
   });
@@ -280,6 +283,19 @@ export async function startBalancer(t, relays, onDownload = () => {}) {
       const done = action();
       gate = done.catch(() => {});
       await done;
+    },
+    /** Ends all connections and refuses new ones. With `silently`, the connections stay open but carry nothing. */
+    cut({ silently = false } = {}) {
+      isCut = true;
+      for (const socket of sockets) {
+        if (silently) socket.unpipe();
+        else socket.destroy();
+      }
+    },
+    /** Ends the connections from before {@link cut}, and accepts new ones. */
+    reconnect() {
+      if (isCut) for (const socket of sockets) socket.destroy();
+      isCut = false;
     },
   };
 }
@@ -372,8 +388,7 @@ export async function client(t, relay, name, token, openDocument = open) {
  * @param {(test: (name: string, body: Body, skip?: string | false) => void) => void} declare
  */
 export function suite(title, concurrency, declare) {
-  const skip = missing({ "PostgreSQL (or set DRIFTWOOD_POSTGRES_BIN to the folder of initdb)": postgres });
-  return describe(title, { concurrency, skip }, () => {
+  return describe(title, { concurrency, skip: needsPostgres() }, () => {
     /** @type {Promise<Server> | undefined} */
     let shared;
     let stopShared = () => {};
