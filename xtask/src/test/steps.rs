@@ -335,6 +335,14 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "stories",
+        about: "random edits and faults on the npm package, the Rust client and relays",
+        needs: &["browser", "binaries", "package"],
+        run: story_tests,
+        suites: Some(tally::node),
+        ..STEP
+    },
+    Step {
         name: "released",
         about: "compatibility with the data and clients of released versions",
         needs: &["browser", "binaries", "package"],
@@ -576,6 +584,12 @@ fn postgres_tests(workspace: &Workspace) -> Result<()> {
     test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
     let servers = [POSTGRES, RECENT_POSTGRES, PGBOUNCER];
     process::run(test.envs(prerequisites::databases(workspace, &servers)?))
+}
+
+fn story_tests(workspace: &Workspace) -> Result<()> {
+    let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
+    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?);
+    process::run(test.envs(prerequisites::databases(workspace, &[POSTGRES])?))
 }
 
 /// The command for the `*.test.mjs` files of one folder. They are listed because Node would also run those of subfolders.
