@@ -73,7 +73,7 @@ impl Scheduler {
             session
                 .commands
                 .push_back(Command::Notify(Notice::Status(name.clone())));
-        } else if job.handles > 0 && !job.is_refresh {
+        } else if job.handles > 0 && !job.is_refresh && !self.in_flight.contains(name) {
             // Nothing depends on the status, so a keystroke does not pay for computing it.
             return;
         }
@@ -128,6 +128,8 @@ impl Scheduler {
             if now >= *due {
                 let sent_now = session.node.sending(&name).map_or(0, |(bytes, _)| bytes);
                 if sent_now == *sent {
+                    // A document that the app holds stays open, but must leave the window too.
+                    self.in_flight.remove(&name);
                     self.unload(session, &name);
                     continue;
                 }
