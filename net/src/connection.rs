@@ -7,6 +7,8 @@ mod buffers;
 pub(crate) mod outbox;
 mod outboxes;
 mod redial;
+#[cfg(feature = "simulation")]
+mod simulation;
 mod token;
 
 use std::net::IpAddr;

@@ -303,6 +303,21 @@ impl Signer {
     }
 }
 
+/// Returns the verifier and the signer of an HS256 secret that no file holds.
+#[cfg(feature = "simulation")]
+pub(crate) fn from_secret(secret: &[u8]) -> (Keys, Signer) {
+    crypto::install();
+    let keys = Keys {
+        paths: Vec::new(),
+        from_files: RwLock::new(vec![vec![Key::shared(None, secret)]]),
+        published: None,
+        audience: None,
+        is_audience_optional: false,
+    };
+    let (key, signs) = (Key::shared(None, secret), EncodingKey::from_secret(secret));
+    (keys, Signer { key, signs })
+}
+
 /// Signs a token with the first signing key in a file.
 pub(crate) fn sign(path: &Path, claims: &Claims) -> anyhow::Result<String> {
     Signer::read(path)?.token(claims)

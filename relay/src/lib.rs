@@ -19,6 +19,9 @@
 pub mod commands;
 pub mod config;
 pub mod server;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod simulation;
 
 mod access;
 mod admin;

@@ -5,9 +5,12 @@ mod base;
 mod checkpoint;
 mod open;
 mod store;
-#[cfg(test)]
+#[cfg(any(test, feature = "simulation"))]
 mod testing;
 
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub use backend::log::simulated::SimulatedDisk;
 pub use backend::log::LogStore;
 pub use backend::memory::MemoryStore;
 #[cfg(feature = "postgres")]

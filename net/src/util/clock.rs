@@ -8,9 +8,25 @@ use driftwood_sync::Time;
 /// The last result of [`now`], and the instant of that call.
 static LATEST: Mutex<Option<(Duration, Instant)>> = Mutex::new(None);
 
+#[cfg(feature = "simulation")]
+thread_local! {
+    static SIMULATED: std::cell::Cell<Option<Time>> = const { std::cell::Cell::new(None) };
+}
+
+/// Makes [`now`] and [`system`] return `time` on this thread.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub fn simulate(time: Time) {
+    SIMULATED.set(Some(time));
+}
+
 /// The current time for protocol deadlines. It keeps advancing when the system clock is set back, so timers still
 /// fire.
 pub fn now() -> Time {
+    #[cfg(feature = "simulation")]
+    if let Some(time) = SIMULATED.get() {
+        return time;
+    }
     let mut latest = LATEST.lock().unwrap_or_else(PoisonError::into_inner);
     let moment = Instant::now();
     let time = match *latest {
@@ -23,6 +39,10 @@ pub fn now() -> Time {
 
 /// The system clock, which can jump. Use it for times that other machines compare, such as token expiry.
 pub fn system() -> Time {
+    #[cfg(feature = "simulation")]
+    if let Some(time) = SIMULATED.get() {
+        return time;
+    }
     millis(since_epoch())
 }
 

@@ -6,6 +6,8 @@
 
 mod append;
 mod groups;
+#[cfg(feature = "simulation")]
+pub(crate) mod inline;
 mod load;
 mod maintenance;
 mod recent;

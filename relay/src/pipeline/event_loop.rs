@@ -4,6 +4,8 @@
 mod access;
 mod shared;
 mod sizes;
+#[cfg(feature = "simulation")]
+pub(crate) mod stepping;
 mod writes;
 
 use std::collections::VecDeque;

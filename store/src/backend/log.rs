@@ -20,6 +20,8 @@ mod purge;
 mod read_range;
 mod recover;
 mod segments;
+#[cfg(any(test, feature = "simulation"))]
+pub(crate) mod simulated;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

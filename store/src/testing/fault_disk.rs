@@ -50,9 +50,9 @@ struct Inner {
 }
 
 impl FaultDisk {
-    /// Simulates a full disk.
-    pub(crate) fn fill(&self) {
-        self.inner().full = true;
+    /// Simulates a full disk, or one that has space again.
+    pub(crate) fn set_full(&self, full: bool) {
+        self.inner().full = full;
     }
 
     /// Simulates running out of file descriptors, or recovering from it.

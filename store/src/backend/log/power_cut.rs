@@ -1,102 +1,11 @@
 //! Tests the log under power loss, a full disk and exhausted file descriptors.
 
-use std::io;
-use std::sync::Arc;
-
-use super::disk::DiskFile;
 use super::*;
-use crate::testing::fault_disk::{Entries, FaultDisk, Op};
+use crate::testing::fault_disk::FaultDisk;
 use crate::testing::power_cut::cut_at_every_moment;
 
-/// Small enough that rotation, compaction, segment deletion and indexing happen every few records.
-const THRESHOLDS: Thresholds = Thresholds {
-    segment_min: 1_500,
-    segment_max: 12_000,
-    slack: 1_500,
-    index_step: 3_000,
-};
-
-struct FakeFile(FaultDisk, usize);
-
-impl Disk for FaultDisk {
-    fn names(&self) -> io::Result<Vec<String>> {
-        Ok(self.names())
-    }
-
-    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.check_descriptors()?;
-        let file = self.find(name).ok_or(io::ErrorKind::NotFound)?;
-        Ok(Arc::new(FakeFile(self.clone(), file)))
-    }
-
-    fn create(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.check_descriptors()?;
-        let file = FaultDisk::create(self, name);
-        Ok(Arc::new(FakeFile(self.clone(), file)))
-    }
-
-    fn remove(&self, name: &str) -> io::Result<()> {
-        FaultDisk::remove(self, name);
-        Ok(())
-    }
-
-    fn sync_names(&self) -> io::Result<()> {
-        self.act(Op::SyncNames);
-        Ok(())
-    }
-
-    fn available_bytes(&self) -> io::Result<u64> {
-        Ok(self.available_bytes())
-    }
-}
-
-impl DiskFile for FakeFile {
-    fn length(&self) -> io::Result<u64> {
-        Ok(self.0.length(self.1))
-    }
-
-    fn read_at(&self, bytes: &mut [u8], at: u64) -> io::Result<usize> {
-        Ok(self.0.read(self.1, bytes, at))
-    }
-
-    fn write_at(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        self.0.act(Op::Write(self.1, at, bytes.into()));
-        Ok(())
-    }
-
-    fn truncate(&self, length: u64) -> io::Result<()> {
-        self.0.act(Op::Truncate(self.1, length));
-        Ok(())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        self.0.act(Op::Sync(self.1));
-        Ok(())
-    }
-}
-
-struct FakeTable(FaultDisk);
-
-impl Table for FakeTable {
-    fn read(&mut self) -> Option<Entries> {
-        self.0.table().map(|entries| (*entries).clone())
-    }
-
-    fn write(&mut self, entries: Vec<(Vec<u8>, Vec<u8>)>, alone: bool) -> Result<(), String> {
-        let mut all = match self.0.table() {
-            Some(all) if !alone => (*all).clone(),
-            _ => Entries::new(),
-        };
-        all.extend(entries);
-        self.0.act(Op::Table(Arc::new(all)));
-        Ok(())
-    }
-}
-
 fn open(world: &FaultDisk) -> Box<dyn Store> {
-    let table = Box::new(FakeTable(world.clone()));
-    let store = LogStore::on(Box::new(world.clone()), table, THRESHOLDS, 0, None);
-    Box::new(store.expect("the store opens after any power loss"))
+    Box::new(simulated::open(world).expect("the store opens after any power loss"))
 }
 
 #[test]
@@ -119,7 +28,7 @@ fn append_returns_full_after_another_process_fills_the_disk() {
     };
     write().expect("the disk has space");
     store.flush().expect("the disk has space");
-    world.fill();
+    world.set_full(true);
     assert!(matches!(write(), Err(StoreError::Full)));
 }
 

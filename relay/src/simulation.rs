@@ -1,0 +1,205 @@
+//! A relay without threads, sockets or a clock, for the `simulation` crate.
+//!
+//! It consists of the same event loop, committer and access policy as a [`Server`](crate::server::Server). The caller
+//! sets the time with [`driftwood_net::clock::simulate`], carries the frames, and decides when each part runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use driftwood_net::connection::{Event, Outbox};
+use driftwood_store::{Store, StoreError};
+use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, Node, Time};
+use tokio::sync::mpsc;
+
+use crate::access::Access;
+use crate::auth;
+use crate::builds::set_aside::{Place, SetAside};
+use crate::builds::Builds;
+use crate::pipeline::committer::inline::{Inline, Thread};
+use crate::pipeline::committer::Done;
+use crate::pipeline::event_loop::stepping::Step;
+use crate::pipeline::event_loop::{Budgets, EventLoop, Storage};
+use crate::pipeline::purge_status::PeerStates;
+use crate::pipeline::{rollback, startup};
+use crate::server::setup;
+use crate::settings::memory::Memory;
+use crate::settings::Options;
+use crate::telemetry::metrics::Metrics;
+
+const SECRET: &[u8] = b"the key of all simulated relays.";
+
+const MEMORY_BYTES: u64 = 1 << 30;
+
+/// Signs a token that every simulated relay accepts.
+///
+/// # Errors
+/// If the claims are invalid.
+pub fn token(claims: serde_json::Value) -> anyhow::Result<String> {
+    let (_, signer) = auth::from_secret(SECRET);
+    signer.token(&serde_json::from_value(claims)?)
+}
+
+/// What a relay has written to a connection.
+pub struct Written {
+    /// The connection.
+    pub link: LinkId,
+    /// The messages.
+    pub frames: Vec<Frame>,
+    /// Whether the relay closed the connection after them.
+    pub is_closed: bool,
+}
+
+/// A running relay with authentication. Dropping it kills it.
+pub struct Relay {
+    event_loop: EventLoop,
+    threads: Inline,
+    done: mpsc::UnboundedReceiver<Done>,
+    outboxes: BTreeMap<LinkId, Outbox>,
+}
+
+impl Relay {
+    /// Starts a relay with the size limits and quotas of `options`. `rollback` is when its folder was last found to be a copy.
+    ///
+    /// # Errors
+    /// If an option is invalid, or the store cannot be read.
+    pub fn start(
+        config: Config,
+        options: &Options,
+        store: Arc<dyn Store>,
+        rollback: Option<Time>,
+    ) -> anyhow::Result<Self> {
+        let sessions = Access::start(auth::from_secret(SECRET).0, Vec::new(), None, None)?;
+        let capacity = setup::capacity(options)?;
+        let memory = Memory::new(Some(MEMORY_BYTES), None, capacity.document_bytes());
+        let mut node = Node::new(Config {
+            guarded: true,
+            ..config
+        });
+        node.set_capacity(capacity);
+        node.set_memory_limits(memory.limits);
+        let unfinished = startup::restore(&mut node, &*store)?;
+        if let Some(detected) = rollback {
+            rollback::report(&mut node, detected).for_each(drop);
+        }
+        let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
+        let builds = Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside));
+        let metrics = Arc::new(Metrics::default());
+        let (threads, committer, done) =
+            Inline::start(store, Arc::clone(&builds), Arc::clone(&metrics));
+        for task in unfinished {
+            committer.ask(task);
+        }
+        let budgets = Budgets {
+            builds,
+            buffers: memory.buffers(true),
+            unstored_bytes: memory.unstored_bytes(),
+        };
+        let event_loop = EventLoop::new(
+            node,
+            Storage::Own(committer),
+            budgets,
+            Some(sessions),
+            metrics,
+            None,
+            PeerStates::default(),
+        );
+        Ok(Self {
+            event_loop,
+            threads,
+            done,
+            outboxes: BTreeMap::new(),
+        })
+    }
+
+    /// Returns the protocol state.
+    pub fn node(&self) -> &Node {
+        self.event_loop.node()
+    }
+
+    /// Adds a connection.
+    pub fn connect(&mut self, link: LinkId, kind: LinkKind) {
+        let outbox = Outbox::simulated(self.node().config().limits.backlog_bytes);
+        self.outboxes.insert(link, outbox.clone());
+        self.step(Step::Link(Event::Up { link, kind, outbox }));
+    }
+
+    /// Removes a connection, unless it is gone already.
+    pub fn disconnect(&mut self, link: LinkId) {
+        if self.outboxes.remove(&link).is_some() {
+            self.step(Step::Link(Event::Down { link }));
+        }
+    }
+
+    /// Delivers a message, unless its connection is gone.
+    pub fn receive(&mut self, link: LinkId, frame: &[u8]) {
+        if self.outboxes.contains_key(&link) {
+            let bytes = frame.into();
+            self.input(Input::Received { link, bytes });
+        }
+    }
+
+    /// Runs the timers that are due; see [`Node::next_deadline`].
+    pub fn tick(&mut self) {
+        self.step(Step::Tick);
+    }
+
+    /// Empties the send queues.
+    pub fn take_written(&mut self) -> Vec<Written> {
+        let mut all = Vec::new();
+        for (link, outbox) in self.outboxes.clone() {
+            let mut frames = Vec::new();
+            let (has_drained, close) = outbox.drain_into(&mut frames);
+            let is_closed = close.is_some();
+            if is_closed {
+                self.disconnect(link);
+            } else if has_drained {
+                self.input(Input::Drained { link });
+            }
+            if is_closed || !frames.is_empty() {
+                all.push(Written {
+                    link,
+                    frames,
+                    is_closed,
+                });
+            }
+        }
+        all
+    }
+
+    /// Returns whether a store thread has tasks, or the event loop has results of one to handle.
+    pub fn has_storage_work(&mut self) -> bool {
+        !(self.done.is_empty() && self.threads.runnable().is_empty())
+    }
+
+    /// Runs one store thread, or lets the event loop handle their results. `choice` is a random number.
+    ///
+    /// # Errors
+    /// If the store has failed, which ends a real relay.
+    pub fn do_storage_work(&mut self, choice: usize) -> Result<(), StoreError> {
+        let runnable = self.threads.runnable();
+        let choices = runnable.len() + usize::from(!self.done.is_empty());
+        if let Some(&thread) = runnable.get(choice % choices.max(1)) {
+            self.threads.run(thread);
+            return Ok(());
+        }
+        while let Ok(done) = self.done.try_recv() {
+            self.event_loop.step(Step::Stored(done))?;
+        }
+        Ok(())
+    }
+
+    /// Runs the next group commit and kills the relay before it learns the result.
+    pub fn kill_during_commit(mut self) {
+        self.threads.run(Thread::Append);
+    }
+
+    fn input(&mut self, input: Input) {
+        let permit = None;
+        self.step(Step::Link(Event::Input { input, permit }));
+    }
+
+    fn step(&mut self, step: Step) {
+        let result = self.event_loop.step(step);
+        result.expect("only a result of the store can report its failure");
+    }
+}
