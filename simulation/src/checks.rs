@@ -1,0 +1,182 @@
+//! Checks the promises. The checks compare what clients tell their apps with the ledger and the disks.
+
+mod copies;
+mod ending;
+mod status;
+
+use std::collections::BTreeMap;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Limits};
+
+use crate::ledger::Ledger;
+use crate::server::{Server, Versions};
+use crate::story::{DeviceSetup, Notebook, Setup};
+use crate::violation::{History, Kind, Lack, Violation};
+use crate::world::{World, START_MS};
+
+/// The state of an `open()` that read a stored copy without the client's own last changes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Visit {
+    Running,
+    Ended,
+}
+
+/// What the checks remember about a device.
+#[derive(Default)]
+struct Watch {
+    connected_at: u64,
+    /// The changes that the running client has made for each user.
+    written: [Versions; 2],
+    incomplete_visits: BTreeMap<DocumentName, Visit>,
+    /// See [`History::had_dropped_export`].
+    had_dropped_export: bool,
+    /// What the relay held when the connection began.
+    held_at_connection: Versions,
+    /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
+    unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
+    /// For each document with a journal: the versions that it reached, and whether the app had it open then.
+    journaled: BTreeMap<DocumentName, Vec<(VersionVector, bool)>>,
+}
+
+/// The state of the checks.
+pub(crate) struct Monitor {
+    setup: Setup,
+    notebooks: [Notebook; 2],
+    ledger: Ledger,
+    watches: Vec<Watch>,
+    /// The changes that the first release has stored.
+    pub(crate) first_release: Versions,
+    pub(crate) history: History,
+    pub(crate) violations: Vec<Violation>,
+    /// How often a device dropped tombstones.
+    pub(crate) collections: usize,
+}
+
+impl Monitor {
+    pub(crate) fn new(setup: &Setup) -> Self {
+        Self {
+            setup: setup.clone(),
+            notebooks: setup.notebooks(),
+            ledger: Ledger::default(),
+            watches: setup.devices.iter().map(|_| Watch::default()).collect(),
+            first_release: Versions::default(),
+            history: History {
+                had_restriction: setup.quota.is_some(),
+                ..History::default()
+            },
+            violations: Vec::new(),
+            collections: 0,
+        }
+    }
+
+    pub(crate) fn setup(&self, device: usize) -> DeviceSetup {
+        self.setup.devices[device]
+    }
+
+    /// Records that a device has just dialled this relay.
+    pub(crate) fn connected(&mut self, device: usize, now: u64, server: &Server) {
+        let watch = &mut self.watches[device];
+        (watch.connected_at, watch.held_at_connection) = (now, server.holds.clone());
+        watch.unacknowledged.clear();
+        watch.had_dropped_export = false;
+    }
+
+    /// Records that a device's client has ended.
+    pub(crate) fn killed(&mut self, device: usize) {
+        self.watches[device] = Watch::default();
+    }
+
+    /// Returns whether two changes have one dot. Copies then differ in ways that say nothing new.
+    pub(crate) fn has_diverged(&self) -> bool {
+        self.violations.iter().any(|it| it.kind == Kind::DotReused)
+    }
+
+    /// Records a fault after which a journal may combine the changes that it had not stored.
+    pub(crate) fn interrupted(&mut self, device: usize) {
+        self.watches[device].journaled.clear();
+    }
+}
+
+impl World {
+    fn server_of(&self, device: usize) -> &Server {
+        &self.servers[self.monitor.setup(device).relay]
+    }
+
+    /// Returns the changes that any relay has ever held.
+    fn published(&self, name: &DocumentName) -> VersionVector {
+        let mut all = VersionVector::new();
+        for server in &self.servers {
+            all.merge(&server.has_held.of(name));
+        }
+        all
+    }
+
+    /// Explains why a device's relay lacks some changes of a version.
+    fn lack(&self, device: usize, name: &DocumentName, version: &VersionVector) -> Lack {
+        let mut explained = self.server_of(device).has_held.of(name);
+        if explained.includes(version) {
+            return Lack::Forgotten;
+        }
+        explained.merge(&self.monitor.first_release.of(name));
+        let acceptable_ms = self.now + Limits::default().clock_ahead.as_millis() as u64;
+        if explained.includes(version) {
+            Lack::FirstRelease
+        } else if self.monitor.ledger.latest_ms(name, version) > acceptable_ms {
+            Lack::FromTheFuture
+        } else {
+            Lack::NeverReceived
+        }
+    }
+
+    /// Describes a violation that occurs now.
+    pub(crate) fn violation(
+        &self,
+        kind: Kind,
+        device: Option<usize>,
+        name: Option<&DocumentName>,
+    ) -> Violation {
+        let shell = device.and_then(|index| self.devices[index].shell());
+        let host = device.map(|index| &self.devices[index].host);
+        Violation {
+            kind,
+            device: device.map(|index| (index, self.monitor.setup(index))),
+            document: name.cloned(),
+            is_open: shell
+                .zip(name)
+                .is_some_and(|(shell, name)| shell.document(name).is_some()),
+            history: History {
+                had_disk_fault: host.is_some_and(|it| it.disk.fault.is_some()),
+                had_dropped_export: device
+                    .is_some_and(|it| self.monitor.watches[it].had_dropped_export),
+                has_foreign_changes: host.zip(name).is_some_and(|(host, name)| {
+                    let version = host.disk.version(host.user, name);
+                    self.monitor
+                        .ledger
+                        .has_changes_by(name, &version, host.user.other())
+                }),
+                had_incomplete_visit: device.zip(name).is_some_and(|(index, name)| {
+                    self.monitor.watches[index].incomplete_visits.get(name) == Some(&Visit::Ended)
+                }),
+                ..self.monitor.history
+            },
+            at_ms: self.now - START_MS,
+        }
+    }
+
+    /// Records a violation, unless it has been recorded before or follows from a reused dot.
+    pub(crate) fn report(&mut self, new: Violation) {
+        let is_same = |old: &Violation| {
+            (&old.kind, &old.document, old.is_open) == (&new.kind, &new.document, new.is_open)
+                && old.device.map(|it| it.0) == new.device.map(|it| it.0)
+        };
+        if !self.monitor.has_diverged() && !self.monitor.violations.iter().any(is_same) {
+            self.log(format_args!("VIOLATION {new}"));
+            self.monitor.violations.push(new);
+        }
+    }
+
+    fn report_on(&mut self, kind: Kind, device: usize, name: &DocumentName) {
+        self.report(self.violation(kind, Some(device), Some(name)));
+    }
+}

@@ -1,0 +1,186 @@
+//! Checks that copies agree with the ledger and with each other.
+
+use std::collections::BTreeSet;
+
+use driftwood_crdt::{Doc, Dot, ReplicaId};
+use driftwood_sync::{DocumentName, DocumentState};
+
+use super::Visit;
+use crate::content::text;
+use crate::device::Effect;
+use crate::ledger::Entry;
+use crate::story::User;
+use crate::violation::Kind;
+use crate::world::World;
+
+impl World {
+    /// Records an effect that does not concern the network.
+    pub(crate) fn observe(&mut self, device: usize, effect: Effect) {
+        match effect {
+            Effect::Changed(user, name, change) => {
+                self.log(format_args!("Device({device}) changes {name}: {change:?}"));
+                let made = [(change.last.replica, change.last.seq)]
+                    .into_iter()
+                    .collect();
+                self.monitor.watches[device].written[user as usize].add(&name, &made);
+                let entry = Entry {
+                    device,
+                    user,
+                    change,
+                };
+                let Some(dot) = self.monitor.ledger.add(&name, entry) else {
+                    return;
+                };
+                let mut survivors = self.published(&name);
+                survivors.merge(&self.devices[device].host.disk.version(user.other(), &name));
+                if survivors.contains(dot) {
+                    self.report_on(Kind::DotReused, device, &name);
+                }
+            }
+            Effect::Reached(name, version, is_open) => {
+                if let Some(versions) = self.monitor.watches[device].journaled.get_mut(&name) {
+                    versions.push((version, is_open));
+                }
+            }
+            Effect::DroppedExport => self.monitor.watches[device].had_dropped_export = true,
+            Effect::Collected => self.monitor.collections += 1,
+            Effect::Send(..) => unreachable!("the world sends messages"),
+        }
+    }
+
+    /// Compares a copy's text with the letters that its version stands for.
+    fn wrong_content(&self, name: &DocumentName, doc: &Doc) -> Option<Kind> {
+        let (text, expected) = (text(doc), self.monitor.ledger.letters(name, doc.version()));
+        let is_right =
+            text.chars().count() == expected.len() && BTreeSet::from_iter(text.chars()) == expected;
+        (!is_right).then(|| Kind::WrongContent(format!("{text:?} instead of {expected:?}")))
+    }
+
+    /// Records that the app has opened a document that it did not have open.
+    pub(crate) fn note_visit(&mut self, index: usize, name: &DocumentName) {
+        let (host, watch) = (&self.devices[index].host, &mut self.monitor.watches[index]);
+        let written = watch.written[host.user as usize].of(name);
+        if let Some(visit) = watch.incomplete_visits.get_mut(name) {
+            *visit = Visit::Ended;
+        } else if !host.disk.version(host.user, name).includes(&written) {
+            watch.incomplete_visits.insert(name.clone(), Visit::Running);
+        }
+    }
+
+    /// Checks a document that the app is about to use.
+    pub(crate) fn check_opened(&mut self, index: usize, name: &DocumentName) {
+        let device = &self.devices[index];
+        let Some((shell, doc)) = device.shell().and_then(|it| Some((it, it.document(name)?)))
+        else {
+            return;
+        };
+        let mut found = Vec::from_iter(self.wrong_content(name, doc));
+        if let Some(journal) = shell
+            .journal(name)
+            .filter(|_| device.host.disk.fault.is_none())
+        {
+            let journaled = &mut self.monitor.watches[index].journaled;
+            for (version, was_open) in journaled.entry(name.clone()).or_default().drain(..) {
+                if journal.at(&version).is_err() {
+                    found.push(Kind::JournalGap { was_open });
+                }
+            }
+        }
+        for kind in found {
+            self.report_on(kind, index, name);
+        }
+    }
+
+    /// Checks a document that showed this replica ID before the app edited it.
+    pub(crate) fn check_edited(
+        &mut self,
+        index: usize,
+        name: &DocumentName,
+        shown: Option<ReplicaId>,
+    ) {
+        let doc = self.devices[index].shell().and_then(|it| it.document(name));
+        if doc.map(Doc::replica) != shown {
+            self.report_on(Kind::ReplicaIdChanged, index, name);
+        }
+    }
+
+    /// Checks that a device's user has only the documents of their workspace, and only those changes of the other user that
+    /// a relay has distributed.
+    pub(super) fn check_accounts(&mut self, index: usize) {
+        let device = &self.devices[index];
+        let (host, ledger) = (&device.host, &self.monitor.ledger);
+        let core = device.shell().expect("the client runs").core();
+        let open = core
+            .node()
+            .documents()
+            .filter_map(|name| Some((host.user, name, &core.progress(name)?.queued)));
+        let stored = host
+            .disk
+            .copies
+            .iter()
+            .map(|((user, name), copy)| (*user, name, &copy.version));
+        let crossed = open.chain(stored).find(|&(user, name, version)| {
+            let prefix = self.monitor.notebooks[user as usize].prefix;
+            let is_foreign = |(replica, seq)| {
+                let mut authors = ledger.authors(name, Dot::new(replica, seq));
+                authors.all(|(_, author)| author != user)
+            };
+            !version.is_empty() && !name.as_str().starts_with(prefix)
+                || version.difference(&self.published(name)).any(is_foreign)
+        });
+        if let Some(name) = crossed.map(|(_, name, _)| name.clone()) {
+            self.report_on(Kind::CrossedAccounts, index, &name);
+        }
+    }
+
+    /// Checks every stored copy, on the devices and the relays.
+    pub(super) fn check_copies(&mut self) {
+        let names = self
+            .monitor
+            .notebooks
+            .iter()
+            .flat_map(|it| it.notes.clone());
+        for name in names.collect::<BTreeSet<_>>() {
+            let mut copies = Vec::new();
+            for server in &self.servers {
+                copies.extend(server.read(&name).map(|doc| (None, doc)));
+            }
+            for (index, device) in self.devices.iter().enumerate() {
+                let stored = User::ALL
+                    .into_iter()
+                    .filter_map(|user| device.host.disk.copy(user, &name));
+                copies.extend(stored.map(|copy| (Some(index), copy.load(ReplicaId::new(0)))));
+            }
+            for (device, doc) in &copies {
+                let differs = |(_, other): &(_, Doc)| {
+                    other.version() == doc.version() && text(other) != text(doc)
+                };
+                let order = copies
+                    .iter()
+                    .any(differs)
+                    .then(|| Kind::WrongContent("the order differs".into()));
+                if let Some(kind) = self.wrong_content(&name, doc).or(order) {
+                    self.report(self.violation(kind, *device, Some(&name)));
+                }
+            }
+        }
+    }
+
+    /// Returns whether a device's workspace lists a stored document in the wrong state.
+    pub(super) fn is_listed_wrongly(&self, index: usize, name: &DocumentName) -> bool {
+        let device = &self.devices[index];
+        let (host, node) = (
+            &device.host,
+            device.shell().expect("the client runs").core().node(),
+        );
+        let version = host.disk.version(host.user, name);
+        let expected = match self.monitor.ledger.is_deleted(name, &version) {
+            _ if version.is_empty() || !host.setup.has_workspace => return false,
+            true => DocumentState::Deleted,
+            false => DocumentState::Live,
+        };
+        node.workspace_entry(host.notebook().prefix, name)
+            .map(|it| it.state())
+            != Some(expected)
+    }
+}

@@ -1,0 +1,215 @@
+//! Checks that nothing is stuck or lost once the faults have stopped.
+//!
+//! A right or a quota may still refuse an upload. Such a refusal is true if a new connection gets it too. Afterwards the
+//! rights and quotas are lifted, and every change must arrive everywhere.
+
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, ErrorCode, Right};
+
+use crate::content::text;
+use crate::network::End;
+use crate::story::{DeviceEvent, Op, Profile, User};
+use crate::violation::{Kind, Violation};
+use crate::world::World;
+
+/// The time that the system gets to settle. It covers a workspace's longest delay between two retries.
+const SETTLE_MAX_MS: u64 = 400_000;
+
+/// How long refusals and known faults are watched. It covers a dead connection's timeout, the longest backoff, and two
+/// rounds of the outbox.
+const WATCH_MS: u64 = 100_000;
+
+/// The time for new connections, and for one upload of each refused document.
+const RECONNECT_MS: u64 = 20_000;
+
+/// Returns the error if a right or a quota refuses the upload.
+fn refusal(violation: &Violation) -> Option<ErrorCode> {
+    const LASTING: [ErrorCode; 3] = [
+        ErrorCode::Forbidden,
+        ErrorCode::QUOTA_BYTES,
+        ErrorCode::QUOTA_DOCUMENTS,
+    ];
+    match violation.kind {
+        Kind::NotUploaded(_, code) => code.filter(|code| LASTING.contains(code)),
+        _ => None,
+    }
+}
+
+impl World {
+    /// Ends the faults, and checks the result.
+    pub(crate) fn finish(&mut self) {
+        self.log(format_args!("END of the faults"));
+        self.heal();
+        let (refused, stuck): (Vec<_>, _) = self
+            .settle(SETTLE_MAX_MS)
+            .into_iter()
+            .partition(|it| refusal(it).is_some());
+        stuck.into_iter().for_each(|it| self.report(it));
+        if !refused.is_empty() {
+            self.check_refusals(refused);
+        }
+        let has_other_users_changes = |&index: &usize| {
+            let (host, holds) = (&self.devices[index].host, &self.server_of(index).holds);
+            let mut copies = host.disk.copies.iter();
+            copies.any(|((user, name), copy)| {
+                *user != host.user && !holds.of(name).includes(&copy.version)
+            })
+        };
+        let switching: Vec<_> = (0..self.devices.len())
+            .filter(has_other_users_changes)
+            .collect();
+        let is_restricted = self.servers[0].quota.is_some()
+            || self.devices[0].host.rights != [Some(Right::Write); 2];
+        if is_restricted {
+            self.log(format_args!("END of the restrictions"));
+            for op in User::ALL.map(|user| Op::Right(user, Some(Right::Write))) {
+                self.apply(op, ' ');
+            }
+            self.apply(Op::Quota(None), ' ');
+            self.settle(SETTLE_MAX_MS)
+                .into_iter()
+                .for_each(|it| self.report(it));
+        }
+        if !switching.is_empty() {
+            self.log(format_args!("END: users with unsent changes sign in again"));
+            for index in switching {
+                self.apply(Op::Device(index, DeviceEvent::SwitchUser), ' ');
+            }
+            self.settle(SETTLE_MAX_MS)
+                .into_iter()
+                .for_each(|it| self.report(it));
+        }
+        self.check_copies();
+    }
+
+    /// Waits until no work remains, or the time is up. Returns what remains.
+    fn settle(&mut self, max_ms: u64) -> Vec<Violation> {
+        let (start, mut pause) = (self.now, 500);
+        loop {
+            self.wait(pause.min(start + max_ms - self.now));
+            let (remaining, waited) = (self.remaining(), self.now - start);
+            if remaining.is_empty() {
+                return remaining;
+            }
+            let is_explained = |it: &Violation| refusal(it).is_some() || it.known_as().is_some();
+            if waited == max_ms || waited >= WATCH_MS && remaining.iter().all(is_explained) {
+                // A periodic retry hides its document's error while it runs, so it gets the time to end.
+                if !remaining.iter().all(is_explained) {
+                    self.wait(1_500);
+                }
+                return self.remaining();
+            }
+            pause = (pause * 2).min(16_000);
+        }
+    }
+
+    fn check_refusals(&mut self, refused: Vec<Violation>) {
+        self.log(format_args!("END: the devices reconnect"));
+        for index in 0..self.devices.len() {
+            self.cut_links(End::Device(index), false);
+        }
+        let remaining = self.settle(RECONNECT_MS);
+        for violation in refused {
+            let (Some(code), Some((index, _)), Some(name)) =
+                (refusal(&violation), violation.device, &violation.document)
+            else {
+                unreachable!("a refusal has a code, a device and a document");
+            };
+            let is_same = |other: &Violation| {
+                matches!(other.kind, Kind::NotUploaded(..))
+                    && other.document.as_ref() == Some(name)
+                    && other.device.is_some_and(|(other, _)| other == index)
+            };
+            let kind = if !remaining.iter().any(is_same) {
+                Kind::StaleRefusal(code)
+            } else if code != ErrorCode::Forbidden && self.is_discarded_and_new(index, name) {
+                Kind::RefusedAfterDiscard(code)
+            } else {
+                continue;
+            };
+            self.report(Violation { kind, ..violation });
+        }
+    }
+
+    fn is_discarded_and_new(&self, index: usize, name: &DocumentName) -> bool {
+        let host = &self.devices[index].host;
+        let is_discarded = host.disk.copy(host.user, name).is_some_and(|copy| {
+            let doc = copy.load(ReplicaId::new(0));
+            self.monitor.ledger.is_deleted(name, &copy.version)
+                && text(&doc).is_empty()
+                && doc.root().is_empty()
+        });
+        is_discarded && self.server_of(index).holds.of(name).is_empty()
+    }
+
+    /// Returns the violations that there would be if nothing more happened.
+    fn remaining(&self) -> Vec<Violation> {
+        let mut all = Vec::new();
+        for index in 0..self.devices.len() {
+            let (device, before) = (&self.devices[index], all.len());
+            let (host, shell) = (
+                &device.host,
+                device.shell().expect("the client has started"),
+            );
+            let unsent = shell.unsent(host);
+            for name in &host.notebook().notes {
+                let kind = self.remaining_of(index, name);
+                // Without access, a client cannot learn that the relay has its changes.
+                let is_listed = unsent.contains(name) && host.right().is_some();
+                let kind = kind.or(is_listed.then_some(Kind::NeverSynced));
+                all.extend(kind.map(|kind| self.violation(kind, Some(index), Some(name))));
+            }
+            if all.len() == before && host.right().is_some() && shell.is_synced(host) == Some(false)
+            {
+                let failed = host.notebook().notes.iter().find(|name| {
+                    shell
+                        .core()
+                        .status(name)
+                        .is_some_and(|it| it.fault.is_some())
+                });
+                let has_documents =
+                    host.setup.has_workspace || shell.core().node().document_count() > 0;
+                let kind = match failed {
+                    _ if shell.is_login_refused() => Kind::LingeringLoginRefusal { has_documents },
+                    Some(_) => Kind::LingeringError,
+                    None => Kind::NeverSynced,
+                };
+                all.push(self.violation(kind, Some(index), failed));
+            }
+        }
+        for name in self.monitor.notebooks.iter().flat_map(|it| &it.notes) {
+            if self
+                .servers
+                .iter()
+                .any(|it| it.holds.of(name) != self.servers[0].holds.of(name))
+            {
+                all.push(self.violation(Kind::NotReplicated, None, Some(name)));
+            }
+        }
+        all
+    }
+
+    fn remaining_of(&self, index: usize, name: &DocumentName) -> Option<Kind> {
+        let (host, shell) = (&self.devices[index].host, self.devices[index].shell()?);
+        let (stored, held) = (
+            host.disk.version(host.user, name),
+            self.server_of(index).holds.of(name),
+        );
+        let open: Option<&VersionVector> = shell.document(name).map(|doc| doc.version());
+        let is_followed = host.setup.profile == Profile::Native && !stored.is_empty();
+        let downloads =
+            host.right().is_some() && (host.setup.has_workspace || open.is_some() || is_followed);
+        if open.is_some_and(|version| !stored.includes(version)) {
+            Some(Kind::NotStored)
+        } else if !held.includes(&stored) {
+            Some(Kind::NotUploaded(
+                self.lack(index, name, &stored),
+                shell.refusal(host, name),
+            ))
+        } else if downloads && !stored.includes(&held) {
+            Some(Kind::NotDownloaded)
+        } else {
+            (downloads && self.is_listed_wrongly(index, name)).then_some(Kind::WrongListing)
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! Checks after each event of a device that its status is true.
+
+use driftwood_crdt::{Dot, VersionVector};
+use driftwood_sync::{DocumentName, Level};
+
+use crate::device::Shell;
+use crate::violation::{Claim, Kind, Lack};
+use crate::world::World;
+
+/// After this long on a connection, a client must know what the relay has lost. Until then, it may rely on earlier answers.
+const HEARD_AFTER_MS: u64 = 5_000;
+
+/// The longest wait for the acknowledgement of changes that the relay holds. It is many round trips.
+const ACKNOWLEDGEMENT_MAX_MS: u64 = 1_000;
+
+impl World {
+    pub(crate) fn check_status(&mut self, index: usize) {
+        let device = &self.devices[index];
+        let Some(shell) = device.shell() else {
+            return;
+        };
+        let (unsent, is_synced) = (shell.unsent(&device.host), shell.is_synced(&device.host));
+        let names = device.host.notebook().notes.clone();
+        let mut found = Vec::new();
+        for name in &names {
+            let claims = [
+                (Claim::NotUnsent, !unsent.contains(name)),
+                (Claim::Synced, is_synced == Some(true)),
+            ];
+            let kinds = self.false_claims(index, shell, name, claims);
+            found.extend(kinds.into_iter().map(|kind| (kind, name)));
+        }
+        for (kind, name) in found {
+            self.report_on(kind, index, name);
+        }
+        for name in &names {
+            self.check_acknowledgement(index, name);
+        }
+        self.check_accounts(index);
+    }
+
+    fn is_connected(&self, index: usize) -> bool {
+        let link = self.devices[index].link();
+        link.is_some_and(|link| self.network.is_open(link))
+    }
+
+    /// `claims` are those about the whole stored copy, and whether the client makes them.
+    fn false_claims(
+        &self,
+        index: usize,
+        shell: &dyn Shell,
+        name: &DocumentName,
+        claims: [(Claim, bool); 2],
+    ) -> Vec<Kind> {
+        let (host, watch) = (&self.devices[index].host, &self.monitor.watches[index]);
+        let has_heard = self.is_connected(index) && self.now >= watch.connected_at + HEARD_AFTER_MS;
+        let server = self.server_of(index);
+        let held = if has_heard {
+            &server.holds
+        } else {
+            &server.has_held
+        }
+        .of(name);
+        let (stored, mut found) = (host.disk.version(host.user, name), Vec::new());
+        if !stored.includes(&shell.saved(host, name, Level::Local)) {
+            found.push(Kind::NotStored);
+        }
+        let saved = shell.saved(host, name, Level::Relay);
+        let made = claims.into_iter().filter(|(_, is_made)| *is_made);
+        let made = made.map(|(claim, _)| (claim, &stored));
+        for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
+            if !held.includes(version) {
+                found.push(Kind::FalseClaim(claim, self.lack(index, name, version)));
+            }
+        }
+        let replicated = shell.saved(host, name, Level::Replicated);
+        let holders = self
+            .servers
+            .iter()
+            .filter(|it| it.has_held.of(name).includes(&replicated));
+        if !replicated.is_empty() && holders.count() < 2 {
+            let lack = Lack::NeverReceived;
+            found.push(Kind::FalseClaim(Claim::Saved(Level::Replicated), lack));
+        }
+        let present = match shell.document(name) {
+            Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
+            None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
+                .then_some(&stored),
+        };
+        if present.is_some_and(|it| !it.includes(&watch.held_at_connection.of(name))) {
+            found.push(Kind::SyncedTooEarly);
+        }
+        found
+    }
+
+    /// Returns the changes of an open document that the relay holds and has not acknowledged on a working connection.
+    fn unacknowledged(&self, index: usize, name: &DocumentName) -> Option<VersionVector> {
+        let device = &self.devices[index];
+        let shell = device.shell().filter(|_| self.is_connected(index))?;
+        let (version, core) = (shell.document(name)?.version(), shell.core());
+        let is_due = core.node().is_synced(name)
+            && core.progress(name)?.fault.is_none()
+            && core.progress(name)?.local.includes(version)
+            && self.server_of(index).holds.of(name).includes(version);
+        let saved = shell.saved(&device.host, name, Level::Relay);
+        (is_due && !saved.includes(version)).then(|| version.difference(&saved).collect())
+    }
+
+    fn check_acknowledgement(&mut self, index: usize, name: &DocumentName) {
+        let (now, current) = (self.now, self.unacknowledged(index, name));
+        let is_open = self.devices[index]
+            .shell()
+            .is_some_and(|it| it.document(name).is_some());
+        let is_waiting = is_open && self.is_connected(index);
+        let waits = &mut self.monitor.watches[index].unacknowledged;
+        let before = waits.remove(name).filter(|_| is_waiting);
+        if let Some(current) = current {
+            let is_same = |(_, changes): &&(u64, VersionVector)| *changes == current;
+            let since = before
+                .as_ref()
+                .filter(is_same)
+                .map_or(now, |(since, _)| *since);
+            waits.insert(name.clone(), (since, current));
+        }
+        if let Some((_, changes)) = before.filter(|(since, _)| now > since + ACKNOWLEDGEMENT_MAX_MS)
+        {
+            let ledger = &self.monitor.ledger;
+            // A relay that has lost this client's changes may have got them back from another one.
+            let is_sender = !self.monitor.history.had_data_loss;
+            let own = (index, self.devices[index].host.user);
+            let are_own_changes = is_sender
+                && changes.iter().all(|(replica, seq)| {
+                    let mut authors = ledger.authors(name, Dot::new(replica, seq));
+                    authors.all(|author| author == own)
+                });
+            self.report_on(Kind::SlowAcknowledgement { are_own_changes }, index, name);
+        }
+    }
+}

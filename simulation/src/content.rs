@@ -1,0 +1,94 @@
+//! The content of the simulated documents.
+//!
+//! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
+
+use driftwood_client_core::Action;
+use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
+use driftwood_sync::deletion;
+
+use crate::rng::Rng;
+
+/// A change that a user makes to a document.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Edit {
+    /// Inserts a letter, and this many bytes that do not compress well.
+    Insert(char, usize),
+    /// Removes a letter, if there is one.
+    Erase,
+    /// Removes all content.
+    Clear,
+    /// Deletes or restores the document.
+    Mark(Action),
+}
+
+/// What an [`Edit`] did.
+#[derive(Clone, Debug)]
+pub(crate) struct Change {
+    pub(crate) edit: Edit,
+    /// The version that was edited.
+    pub(crate) base: VersionVector,
+    pub(crate) last: Dot,
+    pub(crate) removed: Vec<char>,
+    /// The time on the device's clock.
+    pub(crate) made_ms: u64,
+}
+
+/// Returns the letter of a story's step. It takes one UTF-16 code unit.
+pub(crate) fn letter(step: usize) -> char {
+    char::from_u32(u32::from('A') + step as u32).expect("stories are short")
+}
+
+pub(crate) fn text(doc: &Doc) -> String {
+    doc.text("body").to_string()
+}
+
+/// Applies and commits an edit, unless it changes nothing.
+pub(crate) fn apply(doc: &mut Doc, edit: Edit, now_ms: u64, rng: &Rng) -> Option<(Delta, Change)> {
+    const FITS: &str = "the document is far below every limit";
+    let (base, before) = (doc.version().clone(), text(doc));
+    let length = before.chars().count();
+    let delta = match edit {
+        Edit::Insert(letter, bytes) => {
+            let (mut edits, letter) = (doc.edit(now_ms), letter.to_string());
+            let offset = rng.below(length + 1);
+            edits
+                .text("body")
+                .insert_utf16(offset, &letter)
+                .expect(FITS);
+            if bytes > 0 {
+                let noise = (0..bytes).map(|_| char::from(b'!' + rng.below(94) as u8));
+                let noise: String = noise.collect();
+                edits.map("data").set(&letter, noise.as_str()).expect(FITS);
+            }
+            edits.commit()
+        }
+        Edit::Erase if length == 0 => return None,
+        Edit::Erase => {
+            let (mut edits, offset) = (doc.edit(now_ms), rng.below(length));
+            edits
+                .text("body")
+                .delete_utf16(offset..offset + 1)
+                .expect(FITS);
+            edits.commit()
+        }
+        Edit::Clear => {
+            deletion::clear(doc, now_ms).expect(FITS);
+            doc.edit(now_ms).commit()
+        }
+        Edit::Mark(action) => {
+            let marker = action.marker(&base)?;
+            doc.merge(&marker).expect(FITS);
+            marker
+        }
+    };
+    let (replica, seq) = doc.version().difference(&base).next()?;
+    let after = text(doc);
+    let change = Change {
+        edit,
+        last: Dot::new(replica, seq),
+        removed: before.chars().filter(|it| !after.contains(*it)).collect(),
+        base,
+        made_ms: now_ms,
+    };
+    Some((delta, change))
+}

@@ -1,0 +1,142 @@
+//! The durable storage of a device. Writes are queued, and become durable together or not at all.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use driftwood_client_core::account::Destination;
+use driftwood_client_core::gc::Scan;
+use driftwood_client_core::Acks;
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_sync::{DocumentName, WorkspaceEntry};
+
+use crate::story::{DiskFault, User};
+
+/// One user's copy of a document.
+#[derive(Clone, Default)]
+pub(crate) struct StoredCopy {
+    snapshot: Option<Vec<u8>>,
+    deltas: Vec<Arc<[u8]>>,
+    pub(crate) version: VersionVector,
+    pub(super) acks: Acks,
+    /// The salt of the replica IDs. Only the browser stores one.
+    pub(super) salt: Option<u64>,
+    pub(super) outbox: Option<Destination>,
+    pub(super) journal: Option<Vec<u8>>,
+    pub(super) scan: Scan,
+}
+
+impl StoredCopy {
+    pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
+        let mut doc = match &self.snapshot {
+            Some(snapshot) => Doc::load(replica, snapshot).expect("a stored snapshot loads"),
+            None => Doc::new(replica),
+        };
+        doc.keep_tombstones(true);
+        for delta in &self.deltas {
+            let merged = doc.merge_without_events(delta);
+            merged.expect("a device's log can always be loaded");
+        }
+        doc
+    }
+}
+
+pub(super) enum Write {
+    /// A delta, and the version entries that it raises.
+    Delta(Arc<[u8]>, VersionVector),
+    /// A saved document that replaces all earlier records.
+    Snapshot(Vec<u8>),
+    Acks(Acks),
+    Salt(u64),
+    Outbox(Option<Destination>),
+    Journal(Vec<u8>),
+    Scan(Scan),
+}
+
+/// The changes that a commit has made durable.
+pub(super) type Flushed = BTreeMap<(User, DocumentName), VersionVector>;
+
+#[derive(Default)]
+pub(crate) struct Disk {
+    pub(crate) copies: BTreeMap<(User, DocumentName), StoredCopy>,
+    /// The reusable replica ID of a user's folder, or with `None` of the browser's database.
+    pub(super) pool: BTreeMap<Option<User>, ReplicaId>,
+    pub(super) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
+    queue: Vec<(User, DocumentName, Write)>,
+    /// The last fault, and when it ends.
+    pub(crate) fault: Option<(DiskFault, u64)>,
+}
+
+impl Disk {
+    pub(super) fn fault(&self, now: u64) -> Option<DiskFault> {
+        let (fault, until) = self.fault?;
+        (now < until).then_some(fault)
+    }
+
+    pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<&StoredCopy> {
+        self.copies.get(&(user, name.clone()))
+    }
+
+    pub(crate) fn version(&self, user: User, name: &DocumentName) -> VersionVector {
+        let copy = self.copy(user, name);
+        copy.map(|copy| copy.version.clone()).unwrap_or_default()
+    }
+
+    /// Returns the documents of which a user has content.
+    pub(super) fn names(&self, user: User) -> Vec<DocumentName> {
+        let all = self.copies.iter();
+        let own = all.filter(|((owner, _), copy)| *owner == user && !copy.version.is_empty());
+        own.map(|((_, name), _)| name.clone()).collect()
+    }
+
+    /// Returns a user's stored listing, with the versions of the stored copies.
+    pub(super) fn listing(&self, user: User) -> Vec<WorkspaceEntry> {
+        let mut entries = self.listings.get(&user).cloned().unwrap_or_default();
+        for name in self.names(user) {
+            if entries.iter().all(|entry| *entry.name() != name) {
+                entries.push(WorkspaceEntry::new(name));
+            }
+        }
+        for entry in &mut entries {
+            entry.set_stored(&self.version(user, entry.name()));
+        }
+        entries
+    }
+
+    pub(super) fn put(&mut self, user: User, name: &DocumentName, write: Write) {
+        self.queue.push((user, name.clone(), write));
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.queue.is_empty()
+    }
+
+    /// Makes the queued writes durable. After a failure they stay queued.
+    pub(super) fn commit(&mut self, now: u64) -> Option<Flushed> {
+        if self.fault(now).is_some() && !self.is_idle() {
+            return None;
+        }
+        let mut flushed = Flushed::new();
+        for (user, name, write) in self.queue.drain(..) {
+            let copy = self.copies.entry((user, name.clone())).or_default();
+            match write {
+                Write::Delta(delta, to) => {
+                    copy.deltas.push(delta);
+                    copy.version.merge(&to);
+                    flushed.entry((user, name)).or_default().merge(&to);
+                }
+                Write::Snapshot(saved) => (copy.snapshot, copy.deltas) = (Some(saved), Vec::new()),
+                Write::Acks(acks) => copy.acks = acks,
+                Write::Salt(salt) => copy.salt = Some(salt),
+                Write::Outbox(entry) => copy.outbox = entry,
+                Write::Journal(journal) => copy.journal = Some(journal),
+                Write::Scan(scan) => copy.scan = scan,
+            }
+        }
+        Some(flushed)
+    }
+
+    /// Loses the queued writes.
+    pub(super) fn cut_power(&mut self) {
+        self.queue.clear();
+    }
+}

@@ -1,0 +1,188 @@
+//! What a device offers to the client that runs on it: a clock, a disk, randomness and the app's token function.
+
+use driftwood_client_core::gc::{self, Peers};
+use driftwood_client_core::Settings;
+use driftwood_crdt::{Delta, Doc, VersionVector};
+use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, Time};
+use serde_json::json;
+
+use super::disk::{Disk, Write};
+use crate::content::{self, Change, Edit};
+use crate::rng::Rng;
+use crate::story::{DeviceSetup, Notebook, Profile, Setup, User};
+
+/// The longest time that a transaction or a read takes.
+const DISK_LATENCY_MAX_MS: u64 = 50;
+
+/// Something that a client did, for the network or for the checks.
+pub(crate) enum Effect {
+    /// Sends a message, or with `None` closes the connection.
+    Send(LinkId, Option<Frame>),
+    Changed(User, DocumentName, Change),
+    /// The document reached this version, and the app had it open or not.
+    Reached(DocumentName, VersionVector, bool),
+    /// A request for a stored document's changes got an empty answer, because another document could not be stored.
+    DroppedExport,
+    /// Tombstones were dropped.
+    Collected,
+}
+
+#[derive(Clone)]
+pub(super) struct Login {
+    pub(super) user: User,
+    pub(super) right: Option<Right>,
+    pub(super) token: Vec<u8>,
+    pub(super) expires: Time,
+}
+
+pub(crate) struct Host {
+    pub(crate) setup: DeviceSetup,
+    /// The true time.
+    pub(super) now: u64,
+    pub(crate) skew_ms: i64,
+    /// The client's monotonic time, in eighths of a millisecond.
+    monotonic: u64,
+    pub(crate) disk: Disk,
+    pub(super) rng: Rng,
+    pub(crate) user: User,
+    notebooks: [Notebook; 2],
+    /// What the next tokens of each user grant.
+    pub(crate) rights: [Option<Right>; 2],
+    token_lifetime_ms: u64,
+    last_login: Option<Login>,
+    pub(crate) stale_tokens_until: u64,
+    pub(crate) effects: Vec<Effect>,
+}
+
+impl Host {
+    pub(super) fn new(world: &Setup, setup: DeviceSetup, rng: Rng) -> Self {
+        Self {
+            setup,
+            now: 0,
+            skew_ms: 0,
+            monotonic: 0,
+            disk: Disk::default(),
+            rng,
+            user: setup.user,
+            notebooks: world.notebooks(),
+            rights: [Some(Right::Write); 2],
+            token_lifetime_ms: world.token_lifetime_ms,
+            last_login: None,
+            stale_tokens_until: 0,
+            effects: Vec::new(),
+        }
+    }
+
+    /// Returns the documents of the user who is signed in.
+    pub(crate) fn notebook(&self) -> &Notebook {
+        &self.notebooks[self.user as usize]
+    }
+
+    pub(crate) fn right(&self) -> Option<Right> {
+        self.rights[self.user as usize]
+    }
+
+    /// Advances the clocks. As in both real shells, the monotonic one runs an eighth slower while it is ahead.
+    pub(crate) fn set_time(&mut self, now: u64) {
+        let passed = now - std::mem::replace(&mut self.now, now);
+        self.monotonic = (self.monotonic + passed * 7).max(self.wall_ms() * 8);
+    }
+
+    /// Restarts the monotonic clock for a new process.
+    pub(super) fn reset_clock(&mut self) {
+        self.monotonic = self.wall_ms() * 8;
+    }
+
+    pub(super) fn wall_ms(&self) -> u64 {
+        self.now.saturating_add_signed(self.skew_ms)
+    }
+
+    /// Returns the time for the core.
+    pub(super) fn time(&self) -> Time {
+        Time::from_millis(self.monotonic / 8)
+    }
+
+    /// Returns the true time at which the core's time reaches a deadline.
+    pub(super) fn true_time(&self, deadline: Time) -> u64 {
+        let by_monotonic = (deadline.as_millis() * 8).saturating_sub(self.monotonic);
+        let by_wall = deadline.as_millis().saturating_sub(self.wall_ms());
+        self.now + by_monotonic.div_ceil(7).min(by_wall)
+    }
+
+    /// Returns when a disk operation that starts now ends.
+    pub(super) fn after_disk_latency(&self) -> u64 {
+        self.now + self.rng.within(1..=DISK_LATENCY_MAX_MS)
+    }
+
+    pub(super) fn config(&self) -> Config {
+        Config::new(Role::Client, NodeId(self.rng.next()))
+    }
+
+    pub(super) fn settings(&self) -> Settings {
+        let mut settings = match self.setup.profile {
+            Profile::Browser => Settings::BROWSER,
+            Profile::Native => Settings::NATIVE,
+        };
+        if self.setup.has_narrow_window {
+            (settings.window, settings.wide_window) = (1, 2);
+        }
+        settings
+    }
+
+    /// Calls the app's token function.
+    pub(super) fn login(&mut self) -> Login {
+        let is_stale = |last: &&Login| last.user == self.user && self.now < self.stale_tokens_until;
+        if let Some(last) = self.last_login.as_ref().filter(is_stale) {
+            return last.clone();
+        }
+        let (prefix, right) = (self.notebook().prefix, self.right());
+        let grant = |right| {
+            let right = if right == Right::Read {
+                "read"
+            } else {
+                "write"
+            };
+            json!({ "prefix": prefix, "right": right })
+        };
+        let expires_s = (self.now + self.token_lifetime_ms) / 1_000;
+        let docs = Vec::from_iter(right.map(grant));
+        let claims = json!({ "sub": self.user.name(), "exp": expires_s, "docs": docs });
+        let token = driftwood_relay::simulation::token(claims).expect("the claims are valid");
+        let login = Login {
+            user: self.user,
+            right,
+            token: token.into_bytes(),
+            expires: Time::from_millis(expires_s * 1_000),
+        };
+        self.last_login.insert(login).clone()
+    }
+
+    /// Edits a document of the current user, and returns the delta unless nothing changed.
+    pub(super) fn edit(&mut self, name: &DocumentName, doc: &mut Doc, edit: Edit) -> Option<Delta> {
+        let (delta, change) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
+        self.effects
+            .push(Effect::Changed(self.user, name.clone(), change));
+        Some(delta)
+    }
+
+    /// Scans the tombstones of a document that was just read, and drops the expired ones, if the core finds that due.
+    pub(super) fn collect_garbage(&mut self, name: &DocumentName, doc: &mut Doc) {
+        let is_current = self.disk.is_idle() && self.disk.fault(self.now).is_none();
+        let Some(copy) = self.disk.copy(self.user, name).filter(|_| is_current) else {
+            return;
+        };
+        let (mut scan, now_ms) = (copy.scan.clone(), self.wall_ms());
+        if !scan.is_due(now_ms, doc.version(), false) {
+            return;
+        }
+        if scan.begin(doc, now_ms, false, &self.settings())
+            && gc::is_safe(Peers::Relay(&copy.acks.relay), doc.version())
+            && gc::collect(doc, now_ms, &[])
+        {
+            self.disk.put(self.user, name, Write::Snapshot(doc.save()));
+            self.effects.push(Effect::Collected);
+        }
+        scan.finish(doc, now_ms, &[]);
+        self.disk.put(self.user, name, Write::Scan(scan));
+    }
+}

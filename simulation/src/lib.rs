@@ -1,0 +1,23 @@
+//! A seeded simulation of the whole system: devices, relays, their disks and the network between them.
+//!
+//! A seed generates a [`Story`] of user actions and faults, and [`run`] plays it on one thread. The devices run the real
+//! client core, and the relays run the real event loop, committer and log. Every run checks the four [`Promise`]s.
+
+mod checks;
+mod content;
+mod device;
+mod dialler;
+mod known;
+mod ledger;
+mod network;
+mod rng;
+mod search;
+mod server;
+mod story;
+mod violation;
+mod world;
+
+pub use known::{KnownFault, KNOWN_FAULTS};
+pub use search::{run, shrink, Run};
+pub use story::Story;
+pub use violation::{Promise, Violation};

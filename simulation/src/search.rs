@@ -1,0 +1,81 @@
+//! Runs a story, and shrinks one that fails.
+
+use std::hash::Hasher as _;
+use std::mem::discriminant;
+use std::panic::{catch_unwind, AssertUnwindSafe};
+
+use crate::story::Story;
+use crate::violation::{Kind, Violation};
+use crate::world::World;
+
+/// The result of a story.
+pub struct Run {
+    /// The broken promises, in the order in which they were found.
+    pub violations: Vec<Violation>,
+    /// A hash of every message and its time.
+    pub digest: u64,
+    /// How often a device dropped tombstones.
+    pub collections: usize,
+}
+
+impl Run {
+    /// Returns the first violation that no known fault explains.
+    pub fn failure(&self) -> Option<&Violation> {
+        self.violations.iter().find(|it| it.known_as().is_none())
+    }
+}
+
+/// Plays a story and checks the promises. `prints_trace` prints each step and message.
+pub fn run(story: &Story, prints_trace: bool) -> Run {
+    let mut world = World::new(story);
+    world.trace.is_printed = prints_trace;
+    let played = catch_unwind(AssertUnwindSafe(|| {
+        world.wait(0);
+        for step in &story.steps {
+            world.play(step);
+            if world.monitor.has_diverged() {
+                return;
+            }
+        }
+        world.finish();
+    }));
+    if let Err(panic) = played {
+        let message = panic.downcast_ref::<String>().map(String::as_str);
+        let message = message
+            .or(panic.downcast_ref::<&str>().copied())
+            .unwrap_or("panic");
+        world.report(world.violation(Kind::Crash(message.to_owned()), None, None));
+    }
+    Run {
+        digest: world.trace.digest.finish(),
+        collections: world.monitor.collections,
+        violations: world.monitor.violations,
+    }
+}
+
+/// Removes steps while the story still has a violation like this one. Returns the story and its violation.
+pub fn shrink(story: &Story, violation: &Violation) -> (Story, Violation) {
+    let is_like = |other: &Violation| {
+        discriminant(&other.kind) == discriminant(&violation.kind)
+            && other.known_as() == violation.known_as()
+    };
+    let (mut story, mut found) = (story.clone(), violation.clone());
+    let mut length = story.steps.len().div_ceil(2).max(1);
+    loop {
+        let (before, mut start) = (story.steps.len(), 0);
+        while start < story.steps.len() {
+            let mut shorter = story.clone();
+            shorter
+                .steps
+                .drain(start..(start + length).min(story.steps.len()));
+            match run(&shorter, false).violations.into_iter().find(is_like) {
+                Some(violation) => (story, found) = (shorter, violation),
+                None => start += length,
+            }
+        }
+        if length == 1 && story.steps.len() == before {
+            return (story, found);
+        }
+        length = length.div_ceil(2);
+    }
+}

@@ -1,0 +1,188 @@
+//! The machine of a relay: its disk, its backup, and the relay while it runs.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use driftwood_crdt::{Doc, VersionVector};
+use driftwood_relay::config::Options;
+use driftwood_relay::simulation::{token, Relay};
+use driftwood_store::{LogStore, SimulatedDisk, Store};
+use driftwood_sync::{Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
+use serde_json::json;
+
+use crate::dialler::Dialler;
+use crate::rng::Rng;
+use crate::story::Quota;
+
+/// The longest time that one step of a store thread takes.
+const STORAGE_LATENCY_MAX_MS: u64 = 8;
+
+/// The version of each document.
+#[derive(Clone, Default)]
+pub(crate) struct Versions(BTreeMap<DocumentName, VersionVector>);
+
+impl Versions {
+    pub(crate) fn of(&self, name: &DocumentName) -> VersionVector {
+        self.0.get(name).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn add(&mut self, name: &DocumentName, version: &VersionVector) {
+        self.0.entry(name.clone()).or_default().merge(version);
+    }
+}
+
+pub(crate) struct Process {
+    pub(crate) relay: Relay,
+    store: Arc<LogStore>,
+    /// The connection to the first relay, which only the second one dials.
+    pub(crate) dialler: Option<Dialler>,
+    storage_due: Option<u64>,
+}
+
+pub(crate) struct Server {
+    rng: Rng,
+    id: RelayId,
+    dials: bool,
+    disk: SimulatedDisk,
+    backup: SimulatedDisk,
+    /// When the data folder was last found to be a copy.
+    rollback: Option<Time>,
+    pub(crate) process: Option<Process>,
+    pub(crate) quota: Option<Quota>,
+    pub(crate) down_until: u64,
+    pub(crate) full_until: u64,
+    /// The changes that are durable on this relay.
+    pub(crate) holds: Versions,
+    /// `holds`, and the changes that a restore or a wipe has removed.
+    pub(crate) has_held: Versions,
+}
+
+impl Server {
+    pub(crate) fn new(rng: Rng, dials: bool, quota: Option<Quota>) -> Self {
+        Self {
+            id: RelayId(rng.next()),
+            rng,
+            dials,
+            disk: SimulatedDisk::default(),
+            backup: SimulatedDisk::default(),
+            rollback: None,
+            process: None,
+            quota,
+            down_until: 0,
+            full_until: 0,
+            holds: Versions::default(),
+            has_held: Versions::default(),
+        }
+    }
+
+    fn start(&mut self, now: u64) {
+        let (rng, mut options) = (&self.rng, Options::default());
+        options.quota.extend(self.quota.map(|quota| match quota {
+            Quota::Bytes(bytes) => format!("*/:bytes={bytes}"),
+            Quota::Documents(count) => format!("*/:documents={count}"),
+        }));
+        let docs = json!([{ "prefix": "", "right": "admin" }]);
+        let peer = token(json!({ "sub": "peer", "role": "relay", "exp": u32::MAX, "docs": docs }));
+        let config = Config {
+            token: Some(peer.expect("the claims are valid").into_bytes()),
+            secret: [rng.next(), rng.next()],
+            relay: self.id,
+            ..Config::new(Role::Relay, NodeId(rng.next()))
+        };
+        let store = Arc::new(self.disk.open().expect("the log opens after any power cut"));
+        let relay = Relay::start(config, &options, store.clone(), self.rollback);
+        let dialler = || Dialler::new(Backoff::between_relays(rng.next()), now);
+        self.process = Some(Process {
+            relay: relay.expect("the relay starts"),
+            store,
+            dialler: self.dials.then(dialler),
+            storage_due: None,
+        });
+        let before = std::mem::take(&mut self.holds);
+        self.read_versions();
+        for (name, version) in &before.0 {
+            let is_kept = self.holds.of(name).includes(version);
+            assert!(is_kept, "a power cut lost durable changes of {name}");
+        }
+    }
+
+    fn read_versions(&mut self) {
+        let store = &self.process.as_ref().expect("the relay runs").store;
+        for stored in store.documents().expect("the log is intact") {
+            self.holds.add(&stored.name, &stored.version);
+            self.has_held.add(&stored.name, &stored.version);
+        }
+    }
+
+    /// Cuts the power at a random point of the next group commit.
+    pub(crate) fn cut_power(&mut self) {
+        let Some(Process { relay, store, .. }) = self.process.take() else {
+            return;
+        };
+        let before = self.disk.operations() as u64;
+        relay.kill_during_commit();
+        let point = self.rng.within(before..=self.disk.operations() as u64);
+        self.disk = self.disk.after_power_cut(point as usize, self.rng.next());
+        // The store writes its index when it is dropped, which must not reach the new disk.
+        drop(store);
+    }
+
+    pub(crate) fn back_up(&mut self) {
+        self.backup = self.disk.copy();
+    }
+
+    pub(crate) fn restore(&mut self, now: u64) {
+        (self.process, self.holds) = (None, Versions::default());
+        (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
+    }
+
+    pub(crate) fn wipe(&mut self) {
+        (self.process, self.holds) = (None, Versions::default());
+        (self.disk, self.rollback) = (SimulatedDisk::default(), None);
+        self.id = RelayId(self.rng.next());
+    }
+
+    /// Reads a document from the log of the running relay.
+    pub(crate) fn read(&self, name: &DocumentName) -> Option<Doc> {
+        let store = &self.process.as_ref()?.store;
+        Some(store.merged(name).expect("the log is intact"))
+    }
+
+    /// Schedules the store's work. Call it after each event of the relay.
+    pub(crate) fn schedule(&mut self, now: u64) {
+        if let Some(process) = &mut self.process {
+            if process.storage_due.is_none() && process.relay.has_storage_work() {
+                process.storage_due = Some(now + self.rng.within(0..=STORAGE_LATENCY_MAX_MS));
+            }
+        }
+    }
+
+    pub(crate) fn next_wake(&self) -> Option<u64> {
+        let Some(process) = &self.process else {
+            return Some(self.down_until);
+        };
+        let deadline = process.relay.node().next_deadline().map(Time::as_millis);
+        let dial = process.dialler.as_ref().and_then(|dialler| dialler.due);
+        [deadline, dial, process.storage_due]
+            .into_iter()
+            .flatten()
+            .min()
+    }
+
+    /// Does the work that is due, except dialling.
+    pub(crate) fn wake(&mut self, now: u64) {
+        let Some(process) = &mut self.process else {
+            return self.start(now);
+        };
+        let deadline = process.relay.node().next_deadline();
+        if deadline.is_some_and(|due| due.as_millis() <= now) {
+            process.relay.tick();
+        }
+        if process.storage_due.take_if(|due| *due <= now).is_some() {
+            self.disk.set_full(now < self.full_until);
+            let result = process.relay.do_storage_work(self.rng.next() as usize);
+            result.expect("a full disk does not break the store");
+            self.read_versions();
+        }
+    }
+}

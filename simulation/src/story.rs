@@ -1,0 +1,201 @@
+//! A story: the devices and relays of a run, and what happens to them.
+//!
+//! Every step is valid in any state, and a fault carries its own duration. Any subset of the steps is therefore a story too.
+
+mod display;
+mod generate;
+
+use driftwood_sync::{DocumentName, Right};
+
+/// The number of documents in a workspace.
+pub(crate) const NOTES: usize = 4;
+
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum User {
+    Ann,
+    Bob,
+}
+
+impl User {
+    pub(crate) const ALL: [Self; 2] = [Self::Ann, Self::Bob];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Ann => "ann",
+            Self::Bob => "bob",
+        }
+    }
+
+    pub(crate) fn other(self) -> Self {
+        match self {
+            Self::Ann => Self::Bob,
+            Self::Bob => Self::Ann,
+        }
+    }
+}
+
+/// The documents that a user works on.
+#[derive(Clone, Debug)]
+pub(crate) struct Notebook {
+    pub(crate) prefix: &'static str,
+    pub(crate) notes: [DocumentName; NOTES],
+}
+
+impl Notebook {
+    fn new(prefix: &'static str) -> Self {
+        let name = |note| DocumentName::new(&format!("{prefix}{note}")).expect("a valid name");
+        let notes = std::array::from_fn(name);
+        Self { prefix, notes }
+    }
+}
+
+/// The real shell that a device imitates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Profile {
+    /// The npm package.
+    Browser,
+    /// `driftwood-client`.
+    Native,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DeviceSetup {
+    pub(crate) profile: Profile,
+    /// The user who is signed in at first.
+    pub(crate) user: User,
+    pub(crate) relay: usize,
+    pub(crate) has_workspace: bool,
+    pub(crate) has_journal: bool,
+    /// Whether the window of background documents is smaller than the workspace, as it is in a large one.
+    pub(crate) has_narrow_window: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Setup {
+    pub(crate) devices: Vec<DeviceSetup>,
+    pub(crate) relays: usize,
+    /// Whether both users work on the same documents.
+    pub(crate) is_shared: bool,
+    pub(crate) token_lifetime_ms: u64,
+    pub(crate) quota: Option<Quota>,
+}
+
+impl Setup {
+    /// Returns the documents of each of [`User::ALL`].
+    pub(crate) fn notebooks(&self) -> [Notebook; 2] {
+        let prefixes = if self.is_shared {
+            ["notes/", "notes/"]
+        } else {
+            ["ann/", "bob/"]
+        };
+        prefixes.map(Notebook::new)
+    }
+}
+
+/// The limit of each workspace on every relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Quota {
+    Bytes(u64),
+    Documents(u64),
+}
+
+/// What a user does with a document.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Use {
+    Open,
+    Close,
+    /// Inserts a letter and this many bytes of other content. A closed document is opened, or created, and closed again.
+    Write(usize),
+    /// Removes a letter.
+    Erase,
+    Delete,
+    /// Deletes the document and its content.
+    Discard,
+    Restore,
+    /// Writes offline with the first release of the npm package, which has no outbox, and then upgrades.
+    WriteWithFirstRelease,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskFault {
+    /// Writes fail.
+    Full,
+    /// Reads fail too.
+    Broken,
+}
+
+/// What happens to a device. Each number is a duration in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum DeviceEvent {
+    SwitchUser,
+    Offline(u64),
+    /// As `Offline`, but neither end of the connection is told.
+    SilentlyOffline(u64),
+    PowerCut(u64),
+    Disk(DiskFault, u64),
+    /// The app's token function keeps returning its last token.
+    StaleTokens(u64),
+    /// Sets the clock's error, which may be 0.
+    Clock(i64),
+}
+
+/// What happens to a relay. Each number is a duration in milliseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RelayEvent {
+    PowerCut(u64),
+    DiskFull(u64),
+    /// The link to the other relay is down.
+    Partition(u64),
+    Backup,
+    /// Restores the last backup, which is empty at first.
+    Restore,
+    Wipe,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Op {
+    /// A device, a document's index in the [`Notebook`], and what is done with it.
+    Note(usize, usize, Use),
+    Device(usize, DeviceEvent),
+    Relay(usize, RelayEvent),
+    /// Changes what a user's next tokens grant.
+    Right(User, Option<Right>),
+    /// Restarts the relays with another quota.
+    Quota(Option<Quota>),
+    /// Everything sleeps for longer than tombstones are kept.
+    Hibernate,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step {
+    /// The position in the generated story, which shrinking preserves.
+    pub(crate) number: usize,
+    pub(crate) op: Op,
+    /// The time until the next step.
+    pub(crate) pause_ms: u64,
+}
+
+/// The input of one run.
+#[derive(Clone, Debug)]
+pub struct Story {
+    pub(crate) seed: u64,
+    pub(crate) setup: Setup,
+    pub(crate) steps: Vec<Step>,
+}
+
+impl Story {
+    /// Returns the numbers of the steps.
+    pub fn numbers(&self) -> Vec<usize> {
+        self.steps.iter().map(|step| step.number).collect()
+    }
+
+    /// Returns the story with only the steps that have these numbers.
+    #[must_use]
+    pub fn only(&self, numbers: &[usize]) -> Self {
+        let mut story = self.clone();
+        story.steps.retain(|step| numbers.contains(&step.number));
+        story
+    }
+}

@@ -1,0 +1,161 @@
+//! A broken promise, with the circumstances that tell one fault from another.
+
+use std::fmt::{self, Display, Formatter};
+
+use driftwood_sync::{DocumentName, ErrorCode, Level};
+
+use crate::story::DeviceSetup;
+
+/// What the system guarantees.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Promise {
+    /// What was saved on a device reaches every device, unless its user discarded it.
+    NothingIsLost,
+    /// When faults stop, that happens in a bounded time and without reopening anything, or an error names the document and the cause.
+    NothingIsStuck,
+    /// No status claims more than the relay holds.
+    StatusIsTrue,
+    /// No dot is reused, nothing deleted returns without an edit, and nothing crosses from one account to another.
+    CopiesAgree,
+}
+
+/// A statement that a client makes to its app.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Claim {
+    /// `saved()`, or the status, confirms this level.
+    Saved(Level),
+    /// `unsent()` leaves the document out.
+    NotUnsent,
+    /// `synced()` succeeds.
+    Synced,
+}
+
+/// Why a relay lacks changes that a device has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Lack {
+    /// It held all of them before a restore or a wipe.
+    Forgotten,
+    /// The first release stored the ones that it never held.
+    FirstRelease,
+    /// One was made at a time that the relay considers too far ahead.
+    FromTheFuture,
+    /// Some have never reached it.
+    NeverReceived,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// The claim covers changes that the relay lacks.
+    FalseClaim(Claim, Lack),
+    /// Changes are reported as saved on the device, and are not.
+    NotStored,
+    /// The document is reported as synced, and lacks changes that the relay had when the connection began.
+    SyncedTooEarly,
+    /// `saved()` still waits a second after the relay has all changes.
+    SlowAcknowledgement {
+        are_own_changes: bool,
+    },
+    /// An edit got another replica ID than the document showed before.
+    ReplicaIdChanged,
+    /// The journal lacks a version that the device had.
+    JournalGap {
+        was_open: bool,
+    },
+    /// The relay lacks changes. The error is the one that the app got.
+    NotUploaded(Lack, Option<ErrorCode>),
+    NotDownloaded,
+    /// The client reports remaining work, although there is none.
+    NeverSynced,
+    /// A document that is in sync keeps its error.
+    LingeringError,
+    /// The client still reports a refused login, although it has a connection with a valid token.
+    LingeringLoginRefusal {
+        has_documents: bool,
+    },
+    /// The linked relays hold different changes.
+    NotReplicated,
+    /// The refusal's cause had ended, and only a new connection retried the upload.
+    StaleRefusal(ErrorCode),
+    /// The refusal remains after the user has discarded a document that the relay never accepted.
+    RefusedAfterDiscard(ErrorCode),
+    DotReused,
+    /// The text is not the one that the version stands for.
+    WrongContent(String),
+    /// The workspace lists a deleted document, or hides a live one.
+    WrongListing,
+    /// A user has changes of the other user that no relay gave them.
+    CrossedAccounts,
+    /// The run ended with a panic, or never came to rest.
+    Crash(String),
+}
+
+/// What had happened before a violation.
+#[derive(Clone, Copy, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub(crate) struct History {
+    /// Whether there was a quota, or a user could not write.
+    pub(crate) had_restriction: bool,
+    /// Whether a relay was restored or wiped.
+    pub(crate) had_data_loss: bool,
+    /// Whether the disk of the violation's device failed or was full.
+    pub(crate) had_disk_fault: bool,
+    /// Whether that device has withheld a stored document on its current connection, because storage failed for another one.
+    pub(crate) had_dropped_export: bool,
+    /// Whether that device's copy of the document has changes of the other user.
+    pub(crate) has_foreign_changes: bool,
+    /// Whether the app has opened and closed the document while its stored copy lacked changes that the same client had made.
+    pub(crate) had_incomplete_visit: bool,
+}
+
+/// A broken promise.
+#[derive(Clone, Debug)]
+pub struct Violation {
+    pub(crate) kind: Kind,
+    /// The device's index and setup, unless a relay is at fault.
+    pub(crate) device: Option<(usize, DeviceSetup)>,
+    pub(crate) document: Option<DocumentName>,
+    /// Whether the app had the document open.
+    pub(crate) is_open: bool,
+    pub(crate) history: History,
+    /// The time since the story began.
+    pub(crate) at_ms: u64,
+}
+
+impl Violation {
+    /// Returns the promise that was broken.
+    pub fn promise(&self) -> Promise {
+        match self.kind {
+            Kind::NotStored | Kind::JournalGap { .. } | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::NotUploaded(..)
+            | Kind::NotDownloaded
+            | Kind::NeverSynced
+            | Kind::LingeringError
+            | Kind::LingeringLoginRefusal { .. }
+            | Kind::NotReplicated
+            | Kind::StaleRefusal(_)
+            | Kind::RefusedAfterDiscard(_)
+            | Kind::SlowAcknowledgement { .. } => Promise::NothingIsStuck,
+            Kind::FalseClaim(..) | Kind::SyncedTooEarly | Kind::ReplicaIdChanged => {
+                Promise::StatusIsTrue
+            }
+            Kind::DotReused
+            | Kind::WrongContent(_)
+            | Kind::WrongListing
+            | Kind::CrossedAccounts => Promise::CopiesAgree,
+        }
+    }
+}
+
+impl Display for Violation {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} is broken: {:?}", self.promise(), self.kind)?;
+        if let Some((index, setup)) = &self.device {
+            write!(f, ", on device {index} ({:?})", setup.profile)?;
+        }
+        if let Some(document) = &self.document {
+            let state = if self.is_open { "open" } else { "closed" };
+            write!(f, ", in the {state} document {document}")?;
+        }
+        write!(f, ", after {} ms", self.at_ms)
+    }
+}

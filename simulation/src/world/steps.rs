@@ -1,0 +1,188 @@
+//! Plays the steps of a story.
+
+use driftwood_client_core::Action;
+use driftwood_crdt::Doc;
+use driftwood_sync::{DocumentName, Right};
+
+use super::World;
+use crate::content::{letter, Edit};
+use crate::network::End;
+use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
+
+impl World {
+    pub(crate) fn play(&mut self, step: &Step) {
+        self.log(format_args!("STEP {step}"));
+        let history = &mut self.monitor.history;
+        history.had_restriction |= matches!(
+            step.op,
+            Op::Quota(Some(_)) | Op::Right(_, None | Some(Right::Read))
+        );
+        history.had_data_loss |= matches!(
+            step.op,
+            Op::Relay(_, RelayEvent::Restore | RelayEvent::Wipe)
+        );
+        self.apply(step.op, letter(step.number));
+        self.wait(step.pause_ms);
+    }
+
+    /// Applies an operation, which inserts `letter` if it writes.
+    pub(crate) fn apply(&mut self, op: Op, letter: char) {
+        match op {
+            Op::Note(index, note, usage) => {
+                let name = self.devices[index].host.notebook().notes[note].clone();
+                self.use_note(index, &name, usage, letter);
+                self.after_device(index);
+            }
+            Op::Device(index, event) => {
+                self.disturb_device(index, event);
+                self.after_device(index);
+            }
+            Op::Relay(index, event) => self.disturb_server(index, event),
+            Op::Right(user, right) => {
+                for device in &mut self.devices {
+                    device.host.rights[user as usize] = right;
+                }
+            }
+            Op::Quota(quota) => {
+                for index in 0..self.servers.len() {
+                    self.servers[index].quota = quota;
+                    self.disturb_server(index, RelayEvent::PowerCut(0));
+                }
+            }
+            Op::Hibernate => {
+                for index in 0..self.servers.len() {
+                    self.cut_links(End::Relay(index), false);
+                }
+                self.set_time(self.now + 8 * DAY_MS);
+            }
+        }
+    }
+
+    fn use_note(&mut self, index: usize, name: &DocumentName, usage: Use, letter: char) {
+        let (device, setup) = (&mut self.devices[index], self.monitor.setup(index));
+        let (action, discards) = match usage {
+            Use::Open => return self.open(index, name),
+            Use::Close => return device.with(|shell, host| shell.close(host, name)),
+            Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
+            Use::Erase => return self.edit(index, name, Edit::Erase),
+            Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
+            Use::WriteWithFirstRelease => {
+                self.disturb_device(index, DeviceEvent::PowerCut(0));
+                let device = &mut self.devices[index];
+                let before = device.host.disk.version(device.host.user, name);
+                device.edit_with_first_release(name, Edit::Insert(letter, 0));
+                let after = device.host.disk.version(device.host.user, name);
+                return self
+                    .monitor
+                    .first_release
+                    .add(name, &after.difference(&before).collect());
+            }
+            Use::Delete => (Action::Delete, false),
+            Use::Discard => (Action::Delete, true),
+            Use::Restore => (Action::Restore, false),
+        };
+        if setup.has_workspace {
+            device.with(|shell, host| shell.act(host, name, action, discards));
+        }
+    }
+
+    fn document(&self, index: usize, name: &DocumentName) -> Option<&Doc> {
+        self.devices[index].shell()?.document(name)
+    }
+
+    fn open(&mut self, index: usize, name: &DocumentName) {
+        if self.document(index, name).is_none() {
+            self.devices[index].with(|shell, host| shell.open(host, name));
+            self.note_visit(index, name);
+        }
+        self.after_device(index);
+        self.check_opened(index, name);
+    }
+
+    fn edit(&mut self, index: usize, name: &DocumentName, edit: Edit) {
+        let was_open = self.document(index, name).is_some();
+        self.open(index, name);
+        let shown = self.document(index, name).map(Doc::replica);
+        self.devices[index].with(|shell, host| shell.edit(host, name, edit));
+        self.after_device(index);
+        self.check_edited(index, name, shown);
+        if !was_open {
+            self.devices[index].with(|shell, host| shell.close(host, name));
+        }
+    }
+
+    fn disturb_device(&mut self, index: usize, event: DeviceEvent) {
+        let (now, device) = (self.now, &mut self.devices[index]);
+        match event {
+            DeviceEvent::SwitchUser => {
+                device.switch_user();
+                self.monitor.interrupted(index);
+            }
+            DeviceEvent::Offline(ms) | DeviceEvent::SilentlyOffline(ms) => {
+                device.offline_until = now + ms;
+                let is_silent = matches!(event, DeviceEvent::SilentlyOffline(_));
+                self.cut_links(End::Device(index), is_silent);
+            }
+            DeviceEvent::PowerCut(ms) => {
+                device.cut_power();
+                device.down_until = now + ms;
+                self.monitor.killed(index);
+            }
+            DeviceEvent::Disk(fault, ms) => {
+                device.host.disk.fault = Some((fault, now + ms));
+                self.monitor.interrupted(index);
+            }
+            DeviceEvent::StaleTokens(ms) => device.host.stale_tokens_until = now + ms,
+            DeviceEvent::Clock(skew_ms) => {
+                device.host.skew_ms = skew_ms;
+                device.host.set_time(now);
+            }
+        }
+    }
+
+    fn disturb_server(&mut self, index: usize, event: RelayEvent) {
+        let (now, server) = (self.now, &mut self.servers[index]);
+        match event {
+            RelayEvent::DiskFull(ms) => return server.full_until = now + ms,
+            RelayEvent::Backup => return server.back_up(),
+            RelayEvent::Partition(ms) => {
+                self.partitioned_until = now + ms;
+                let others = self.network.links_of(End::Relay(1));
+                for link in self.network.links_of(End::Relay(0)) {
+                    if others.contains(&link) {
+                        self.network.cut(now, link, false);
+                    }
+                }
+                return;
+            }
+            RelayEvent::PowerCut(ms) => {
+                server.cut_power();
+                server.down_until = now + ms;
+            }
+            RelayEvent::Restore => server.restore(now),
+            RelayEvent::Wipe => server.wipe(),
+        }
+        self.cut_links(End::Relay(index), false);
+    }
+
+    pub(crate) fn cut_links(&mut self, end: End, is_silent: bool) {
+        for link in self.network.links_of(end) {
+            self.network.cut(self.now, link, is_silent);
+        }
+    }
+
+    /// Ends every fault. Rights and quotas stay as they are.
+    pub(crate) fn heal(&mut self) {
+        self.partitioned_until = 0;
+        for server in &mut self.servers {
+            (server.down_until, server.full_until) = (0, 0);
+        }
+        for device in &mut self.devices {
+            (device.down_until, device.offline_until) = (0, 0);
+            let host = &mut device.host;
+            host.disk.fault = host.disk.fault.map(|(fault, _)| (fault, 0));
+            (host.stale_tokens_until, host.skew_ms) = (0, 0);
+            host.set_time(self.now);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! Runs random stories against the whole system.
+//!
+//! | Variable | Meaning | Default |
+//! |---|---|---|
+//! | `DRIFTWOOD_STORIES` | the number of stories | 100 |
+//! | `DRIFTWOOD_SEED` | the seed of the first story; later ones count up from it | 1 |
+//! | `DRIFTWOOD_STEPS` | play only the steps with these numbers, separated by commas | all |
+//! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing story | 1 |
+//! | `DRIFTWOOD_TRACE` | 1: print every step and message | 0 |
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Mutex;
+use std::{env, thread};
+
+use driftwood_simulation::{run, shrink, Story, Violation, KNOWN_FAULTS};
+
+/// The number of stories that the gate runs.
+const GATE_STORIES: u64 = 1_000;
+
+fn number_of(name: &str) -> Option<u64> {
+    let value = env::var(name).ok()?;
+    Some(
+        value
+            .parse()
+            .unwrap_or_else(|_| panic!("{name} must be a number")),
+    )
+}
+
+fn story_of(seed: u64) -> Story {
+    let story = Story::generate(seed);
+    let Ok(steps) = env::var("DRIFTWOOD_STEPS") else {
+        return story;
+    };
+    let number = |text: &str| text.parse().expect("DRIFTWOOD_STEPS must list numbers");
+    story.only(&steps.split_terminator(',').map(number).collect::<Vec<_>>())
+}
+
+fn print_failure(seed: u64, violation: &Violation) {
+    let (mut story, mut violation) = (story_of(seed), violation.clone());
+    if number_of("DRIFTWOOD_SHRINK") != Some(0) {
+        (story, violation) = shrink(&story, &violation);
+    }
+    let steps: Vec<_> = story.numbers().iter().map(usize::to_string).collect();
+    println!("{story}\n{violation}");
+    println!(
+        "replay: DRIFTWOOD_SEED={seed} DRIFTWOOD_STORIES=1 DRIFTWOOD_STEPS={} DRIFTWOOD_TRACE=1 DRIFTWOOD_SHRINK=0 \
+         cargo test -p driftwood-simulation --test stories -- --nocapture random_stories",
+        steps.join(",")
+    );
+}
+
+#[test]
+fn random_stories_keep_the_promises() {
+    let first = number_of("DRIFTWOOD_SEED").unwrap_or(1);
+    let count = number_of("DRIFTWOOD_STORIES").unwrap_or(100);
+    let prints_trace = number_of("DRIFTWOOD_TRACE") == Some(1);
+    let (next, failures) = (AtomicU64::new(first), Mutex::new(BTreeMap::new()));
+    let known = Mutex::new(BTreeMap::<&str, u64>::new());
+    // Each story runs on one thread. Every seed below a failing one has been started, so the lowest failure is reproducible.
+    let search = || {
+        while failures.lock().unwrap().is_empty() {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= first + count {
+                return;
+            }
+            let result = run(&story_of(seed), prints_trace);
+            let names: BTreeSet<_> = result
+                .violations
+                .iter()
+                .filter_map(Violation::known_as)
+                .collect();
+            for name in names {
+                *known.lock().unwrap().entry(name).or_default() += 1;
+            }
+            if let Some(violation) = result.failure() {
+                failures.lock().unwrap().insert(seed, violation.clone());
+            }
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
+            scope.spawn(search);
+        }
+    });
+    if let Some((seed, violation)) = failures.into_inner().unwrap().pop_first() {
+        println!("stories: FAILED after {}: {violation}", seed - first + 1);
+        print_failure(seed, &violation);
+        panic!("seed {seed} breaks a promise");
+    }
+    println!(
+        "stories: {count} passed, seeds {first} to {}",
+        first + count - 1
+    );
+    for (name, stories) in known.into_inner().unwrap() {
+        println!("  expected failure {name}: {stories} stories");
+    }
+}
+
+#[test]
+fn search_finds_every_known_fault_within_the_seeds_of_the_gate() {
+    let mut missing: BTreeSet<_> = KNOWN_FAULTS.iter().map(|fault| fault.name).collect();
+    for seed in 1..=GATE_STORIES {
+        for violation in run(&Story::generate(seed), false).violations {
+            violation.known_as().map(|name| missing.remove(name));
+        }
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no story shows {missing:?}; if they are fixed, remove them from KNOWN_FAULTS");
+}
+
+#[test]
+fn same_seed_gives_the_same_messages_at_the_same_times() {
+    let digest = |seed| run(&Story::generate(seed), false).digest;
+    let first: Vec<_> = (1..=20).map(digest).collect();
+    let second = thread::spawn(move || (1..=20).map(digest).collect::<Vec<_>>());
+    assert_eq!(first, second.join().unwrap());
+    assert_eq!(BTreeSet::from_iter(&first).len(), first.len());
+}
+
+#[test]
+fn some_story_of_the_gate_drops_tombstones() {
+    assert!((1..=GATE_STORIES).any(|seed| run(&Story::generate(seed), false).collections > 0));
+}
+
+#[test]
+fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
+    let violating = (1..=GATE_STORIES).find_map(|seed| {
+        let violation = run(&Story::generate(seed), false).violations.pop()?;
+        Some((seed, violation))
+    });
+    let (seed, violation) = violating.expect("a known fault occurs");
+    let (story, shrunk) = shrink(&Story::generate(seed), &violation);
+    let replay = |numbers: &[usize]| run(&Story::generate(seed).only(numbers), false).violations;
+    let numbers = story.numbers();
+    assert!(numbers.len() <= 8, "{story}");
+    assert!(replay(&numbers)
+        .iter()
+        .any(|it| it.to_string() == shrunk.to_string()));
+    for left_out in &numbers {
+        let fewer: Vec<_> = numbers
+            .iter()
+            .copied()
+            .filter(|it| it != left_out)
+            .collect();
+        assert!(replay(&fewer)
+            .iter()
+            .all(|it| it.to_string() != shrunk.to_string()));
+    }
+}
