@@ -23,6 +23,7 @@ mod rustflags;
 mod schedules;
 mod servers;
 mod setup;
+mod simulation;
 mod size;
 mod system;
 mod tally;
@@ -71,7 +72,7 @@ enum Command {
     Soak(schedules::Args),
     /// Repeatedly kill a relay under load and check that no acknowledged write is lost
     Crash(crash::Args),
-    /// Inject known bugs into the engine and check that the random schedules detect each one
+    /// Inject bugs into the engine and the client core, and check that the random tests detect each one
     Mutants(mutants::Args),
     /// Benchmark Driftwood against other engines and servers
     Bench(bench::Args),

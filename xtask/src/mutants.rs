@@ -1,10 +1,11 @@
-//! `cargo xtask mutants`: checks that the random schedules detect known bugs in the engine.
+//! `cargo xtask mutants`: checks that the random tests detect deliberate bugs.
 //!
 //! Each `mutants/*.toml` names a file, a string that occurs in it exactly once, its replacement, and the property that this
-//! breaks. The replacement is applied to a copy of the crate, and the schedules must then fail.
+//! breaks. The replacement is applied to a copy of the source. The simulation must then fail if the file is in the client
+//! core, and the engine's schedules otherwise.
 
-use crate::schedules;
 use crate::workspace::Workspace;
+use crate::{schedules, simulation};
 use anyhow::{bail, ensure, Context, Result};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,12 +21,15 @@ pub(crate) struct Args {
     /// Number of schedules after which a mutant counts as not caught
     #[arg(long, default_value_t = SCHEDULES)]
     schedules: u64,
+    /// Number of the simulation's stories after which a mutant of the client core counts as not caught
+    #[arg(long, default_value_t = simulation::STORIES)]
+    stories: u64,
     /// List the mutants without running them
     #[arg(long)]
     list: bool,
 }
 
-/// A deliberate bug: a text replacement in one source file of the engine.
+/// A deliberate bug: a text replacement in one source file.
 struct Mutant {
     name: String,
     file: String,
@@ -34,7 +38,51 @@ struct Mutant {
     breaks: String,
 }
 
-/// The result of running the schedules against one build of the engine.
+impl Mutant {
+    fn subject(&self) -> Subject {
+        if self.file.starts_with("client-core/") {
+            Subject::ClientCore
+        } else {
+            Subject::Engine
+        }
+    }
+}
+
+/// A crate that has mutants. It determines the test that must catch them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Subject {
+    Engine,
+    ClientCore,
+}
+
+impl Subject {
+    /// Returns the name of the test binary.
+    fn test(self) -> &'static str {
+        match self {
+            Self::Engine => "schedules",
+            Self::ClientCore => "stories",
+        }
+    }
+
+    /// Returns the folders of the crates that the test needs.
+    fn crates(self) -> &'static [&'static str] {
+        match self {
+            Self::Engine => &["crdt"],
+            Self::ClientCore => &[
+                "crdt",
+                "sync",
+                "client-core",
+                "net",
+                "store",
+                "client",
+                "relay",
+                "simulation",
+            ],
+        }
+    }
+}
+
+/// The result of running the test against one build.
 enum Verdict {
     Caught { after: u64, by: String },
     Passed,
@@ -51,18 +99,48 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         return Ok(());
     }
     check_aim(workspace, &mutants)?;
-    let copy = Copy::make(workspace)?;
+    let mut escaped = Vec::new();
+    println!("{:<28} {:<14} by", "mutant", "caught after");
+    for (subject, runs) in [
+        (Subject::Engine, args.schedules),
+        (Subject::ClientCore, args.stories),
+    ] {
+        let own: Vec<_> = mutants
+            .iter()
+            .filter(|it| it.subject() == subject)
+            .collect();
+        if !own.is_empty() {
+            escaped.extend(run_all(
+                workspace,
+                &Copy::make(workspace, subject)?,
+                &own,
+                runs,
+            )?);
+        }
+    }
+    let caught = mutants.len() - escaped.len();
+    println!("\nmutants: {caught} of {} caught", mutants.len());
+    ensure!(escaped.is_empty(), "not caught: {}", escaped.join(", "));
+    Ok(())
+}
+
+/// Tests the mutants of one subject with up to `runs` schedules or stories. Returns the names of those that were not caught.
+fn run_all(
+    workspace: &Workspace,
+    copy: &Copy,
+    mutants: &[&Mutant],
+    runs: u64,
+) -> Result<Vec<String>> {
     let mut escaped = Vec::new();
     let mut slowest = 1;
-    println!("{:<28} {:<14} by", "mutant", "caught after");
-    for mutant in &mutants {
-        let (after, by) = match copy.with(workspace, mutant, args.schedules)? {
+    for mutant in mutants {
+        let (after, by) = match copy.with(workspace, mutant, runs)? {
             Verdict::Caught { after, by } => {
                 slowest = slowest.max(after);
                 (after.to_string(), by)
             }
             missed => {
-                escaped.push(mutant.name.as_str());
+                escaped.push(mutant.name.clone());
                 match missed {
                     Verdict::DoesNotBuild => ("DOES NOT BUILD".to_owned(), mutant.file.clone()),
                     _ => ("NOT CAUGHT".to_owned(), mutant.breaks.clone()),
@@ -71,10 +149,8 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         };
         println!("{:<28} {after:<14} {by}", mutant.name);
     }
-    let caught = mutants.len() - escaped.len();
-    println!("\nmutants: {caught} of {} caught", mutants.len());
-    ensure!(escaped.is_empty(), "not caught: {}", escaped.join(", "));
-    copy.passes_without(workspace, slowest)
+    copy.passes_without(workspace, slowest)?;
+    Ok(escaped)
 }
 
 /// Runs all mutants with the default options.
@@ -82,6 +158,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let args = Args {
         names: Vec::new(),
         schedules: SCHEDULES,
+        stories: simulation::STORIES,
         list: false,
     };
     run(workspace, &args)
@@ -152,29 +229,35 @@ fn check_aim(workspace: &Workspace, mutants: &[Mutant]) -> Result<()> {
     Ok(())
 }
 
-/// A copy of the engine and its tests, as a separate workspace in Cargo's target folder.
+/// A copy of a subject and its test, as a separate workspace in Cargo's target folder.
 struct Copy {
+    subject: Subject,
     root: PathBuf,
     target: PathBuf,
 }
 
 impl Copy {
-    fn make(workspace: &Workspace) -> Result<Self> {
+    fn make(workspace: &Workspace, subject: Subject) -> Result<Self> {
         let folder = workspace.cache().join("mutants");
         let copy = Self {
-            root: folder.join("copy"),
+            subject,
+            root: folder.join(subject.test()),
             target: folder.join("target"),
         };
         if copy.root.exists() {
-            fs::remove_dir_all(&copy.root).context("removing the last copy of the engine")?;
+            fs::remove_dir_all(&copy.root).context("removing the last copy of the source")?;
         }
-        let from = workspace.path("crdt");
-        copy_folder(&from.join("src"), &copy.root.join("crdt/src"))?;
-        copy_folder(&from.join("tests"), &copy.root.join("crdt/tests"))?;
+        for name in subject.crates() {
+            copy_folder(&workspace.path(name), &copy.root.join(name))?;
+            copy.write_manifest(&format!("{name}/Cargo.toml"), workspace, |manifest| {
+                // Neither test needs dev-dependencies.
+                manifest.remove("dev-dependencies");
+                Ok(())
+            })?;
+        }
         fs::copy(workspace.path("Cargo.lock"), copy.root.join("Cargo.lock"))?;
-        fs::copy(from.join("README.md"), copy.root.join("crdt/README.md"))?;
         copy.write_manifest("Cargo.toml", workspace, |manifest| {
-            let only: toml::Table = "members = [\"crdt\"]".parse()?;
+            let only: toml::Table = format!("members = {:?}", subject.crates()).parse()?;
             let workspace = manifest["workspace"]
                 .as_table_mut()
                 .context("no workspace")?;
@@ -185,11 +268,6 @@ impl Copy {
             let quick = "[release]\nincremental = true\nopt-level = 0\ndebug-assertions = true";
             let quick: toml::Table = quick.parse()?;
             manifest.insert("profile".to_owned(), quick.into());
-            Ok(())
-        })?;
-        copy.write_manifest("crdt/Cargo.toml", workspace, |manifest| {
-            // The schedules test needs no dev-dependencies.
-            manifest.remove("dev-dependencies");
             Ok(())
         })?;
         Ok(copy)
@@ -207,38 +285,42 @@ impl Copy {
         Ok(())
     }
 
-    /// Applies one mutant, runs the schedules and restores the file.
-    fn with(&self, workspace: &Workspace, mutant: &Mutant, schedules: u64) -> Result<Verdict> {
+    /// Applies one mutant, runs the test and restores the file.
+    fn with(&self, workspace: &Workspace, mutant: &Mutant, runs: u64) -> Result<Verdict> {
         let file = self.root.join(&mutant.file);
         let source =
             fs::read_to_string(&file).with_context(|| format!("reading {}", mutant.file))?;
         fs::write(&file, source.replacen(&mutant.find, &mutant.replace, 1))?;
-        let verdict = self.test(workspace, schedules);
+        let verdict = self.test(workspace, runs);
         fs::write(&file, source)?;
         verdict
     }
 
-    /// Checks that the unmodified engine passes. Otherwise a failure would not show that a mutant was caught.
-    fn passes_without(&self, workspace: &Workspace, schedules: u64) -> Result<()> {
-        match self.test(workspace, schedules)? {
+    /// Checks that the unmodified source passes. Otherwise a failure would not show that a mutant was caught.
+    fn passes_without(&self, workspace: &Workspace, runs: u64) -> Result<()> {
+        let test = self.subject.test();
+        match self.test(workspace, runs)? {
             Verdict::Passed => {
-                println!("unmodified engine: {schedules} schedules passed");
+                println!("without a mutant: {runs} {test} passed");
                 Ok(())
             }
             Verdict::Caught { after, by } => {
-                bail!("the engine fails without any mutant, after {after}: {by}")
+                bail!("the {test} fail without any mutant, after {after}: {by}")
             }
-            Verdict::DoesNotBuild => bail!("the copy of the engine does not build"),
+            Verdict::DoesNotBuild => bail!("the copy of the source does not build"),
         }
     }
 
-    fn test(&self, workspace: &Workspace, schedules: u64) -> Result<Verdict> {
+    fn test(&self, workspace: &Workspace, runs: u64) -> Result<Verdict> {
         // No `--locked`: Cargo must remove unused packages from the copied lock file.
-        let mut command = schedules::command(workspace, false);
+        let mut command = match self.subject {
+            Subject::Engine => schedules::command(workspace, false),
+            Subject::ClientCore => simulation::release_command(workspace, false, runs),
+        };
         let output = command
             .current_dir(&self.root)
             .env("CARGO_TARGET_DIR", &self.target)
-            .env("DRIFTWOOD_SCHEDULES", schedules.to_string())
+            .env("DRIFTWOOD_SCHEDULES", runs.to_string())
             .env("DRIFTWOOD_SHRINK", "0")
             .stdin(Stdio::null())
             .output()
@@ -246,11 +328,11 @@ impl Copy {
         let said = String::from_utf8_lossy(&output.stdout);
         let lines: Vec<String> = said.lines().map(str::to_owned).collect();
         if output.status.success() {
-            ensure!(schedules::closing(&lines).is_some(), "no schedule was run");
+            ensure!(schedules::closing(&lines).is_some(), "the test ran nothing");
             return Ok(Verdict::Passed);
         }
         let errors = String::from_utf8_lossy(&output.stderr);
-        if !errors.contains("Running tests/schedules.rs") {
+        if !errors.contains(&format!("Running tests/{}.rs", self.subject.test())) {
             println!("{errors}");
             return Ok(Verdict::DoesNotBuild);
         }
@@ -259,7 +341,7 @@ impl Copy {
             .and_then(|(_, rest)| rest.split_once(": "))
             .unwrap_or(("0", "the process crashed"));
         Ok(Verdict::Caught {
-            after: after.parse().context("invalid schedule number")?,
+            after: after.parse().context("invalid number in the result line")?,
             by: shortened(by),
         })
     }
@@ -278,6 +360,9 @@ fn copy_folder(from: &Path, to: &Path) -> Result<()> {
     for entry in fs::read_dir(from).with_context(|| format!("reading {}", from.display()))? {
         let entry = entry?;
         let target = to.join(entry.file_name());
+        if entry.file_name() == "node_modules" {
+            continue;
+        }
         if entry.file_type()?.is_dir() {
             copy_folder(&entry.path(), &target)?;
         } else {

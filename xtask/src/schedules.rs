@@ -61,12 +61,13 @@ pub(crate) fn suites(lines: &[String]) -> Vec<Suite> {
     suites
 }
 
-/// Finds the result line in the schedules' output.
+/// Finds the result line in the output of the schedules or of the simulation's stories.
 pub(crate) fn closing(lines: &[String]) -> Option<&str> {
     let ends = |line: &&String| line.contains(" passed, seeds ") || line.contains("FAILED after ");
     let line = lines.iter().find(ends)?;
     // The test runner's own output may precede the result on the same line.
-    line.find("schedules: ").map(|at| &line[at..])
+    let start = line.find("schedules: ").or(line.find("stories: "))?;
+    Some(&line[start..])
 }
 
 /// Derives a seed from the clock. Each second gets 100,000 seeds, so successive soak runs do not overlap.

@@ -10,7 +10,7 @@ use crate::tally::{self, Suite};
 use crate::workspace::Workspace;
 use crate::{
     bench, browser, build, deny, dist, docs, fuzz, hygiene, mutants, native, process, schedules,
-    setup, size, system,
+    setup, simulation, size, system,
 };
 use anyhow::{ensure, Context, Result};
 use std::process::Command;
@@ -284,6 +284,13 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(schedules::suites),
         ..STEP
     },
+    Step {
+        name: "simulation",
+        about: "1,000 random stories of devices and relays with faults",
+        run: simulation::check,
+        suites: Some(tally::cargo),
+        ..STEP
+    },
     // All background steps end before this one. Even at low priority, the random-schedule tests would double the time
     // of the Firefox tests.
     Step {
@@ -407,7 +414,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "mutants",
-        about: "the random schedules detect each known bug",
+        about: "the random schedules and the simulation detect each deliberate bug",
         tier: Tier::Full,
         run: mutants::check,
         ..STEP

@@ -1,0 +1,40 @@
+//! The commands that run the simulation's *stories*: random uses of devices and relays, with faults.
+
+use crate::workspace::Workspace;
+use crate::{native, process, system};
+use anyhow::Result;
+use std::process::Command;
+
+/// The number of stories in the gate.
+pub(crate) const STORIES: u64 = 1_000;
+
+const STORIES_AT_FULL_SCALE: u64 = 100_000;
+
+/// Runs the stories of the gate in the build of the native tests, or at full scale in a release build.
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    if system::is_full_scale() {
+        return process::run(&mut release_command(workspace, true, STORIES_AT_FULL_SCALE));
+    }
+    let mut cargo = workspace.cargo("test", &native::CRATES);
+    // The filter matches none of xtask's tests. `native::binaries` explains why they are selected.
+    cargo.args(["--bin", "xtask"]);
+    process::run(&mut with_stories(cargo, STORIES))
+}
+
+/// Returns the command that runs this many stories in a release build.
+pub(crate) fn release_command(workspace: &Workspace, locked: bool, count: u64) -> Command {
+    let mut cargo = workspace.command("cargo");
+    cargo.args(["test", "--release", "--package", "driftwood-simulation"]);
+    cargo.args(["--config", "profile.release.lto=false"]);
+    cargo.args(locked.then_some("--locked"));
+    with_stories(cargo, count)
+}
+
+fn with_stories(mut cargo: Command, count: u64) -> Command {
+    cargo.args(["--test", "stories", "--", "--nocapture", "random_stories"]);
+    for name in ["SEED", "STEPS", "SHRINK", "TRACE"] {
+        cargo.env_remove(format!("DRIFTWOOD_{name}"));
+    }
+    cargo.env("DRIFTWOOD_STORIES", count.to_string());
+    cargo
+}
