@@ -102,7 +102,7 @@ fn search_finds_every_known_fault_within_the_seeds_of_the_gate() {
     let mut missing: BTreeSet<_> = KNOWN_FAULTS.iter().map(|fault| fault.name).collect();
     for seed in 1..=GATE_STORIES {
         for violation in run(&Story::generate(seed), false).violations {
-            violation.known_as().map(|name| missing.remove(name));
+            missing.retain(|name| violation.known_as() != Some(*name));
         }
         if missing.is_empty() {
             return;

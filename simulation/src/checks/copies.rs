@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use driftwood_crdt::{Doc, Dot, ReplicaId};
-use driftwood_sync::{DocumentName, DocumentState};
+use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
 use super::Visit;
 use crate::content::text;
@@ -51,8 +51,8 @@ impl World {
     /// Compares a copy's text with the letters that its version stands for.
     fn wrong_content(&self, name: &DocumentName, doc: &Doc) -> Option<Kind> {
         let (text, expected) = (text(doc), self.monitor.ledger.letters(name, doc.version()));
-        let is_right =
-            text.chars().count() == expected.len() && BTreeSet::from_iter(text.chars()) == expected;
+        let is_right = text.chars().count() == expected.len()
+            && text.chars().collect::<BTreeSet<_>>() == expected;
         (!is_right).then(|| Kind::WrongContent(format!("{text:?} instead of {expected:?}")))
     }
 
@@ -180,7 +180,7 @@ impl World {
             false => DocumentState::Live,
         };
         node.workspace_entry(host.notebook().prefix, name)
-            .map(|it| it.state())
+            .map(WorkspaceEntry::state)
             != Some(expected)
     }
 }

@@ -3,7 +3,7 @@
 //! A right or a quota may still refuse an upload. Such a refusal is true if a new connection gets it too. Afterwards the
 //! rights and quotas are lifted, and every change must arrive everywhere.
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{DocumentName, ErrorCode, Right};
 
 use crate::content::text;
@@ -195,7 +195,7 @@ impl World {
             host.disk.version(host.user, name),
             self.server_of(index).holds.of(name),
         );
-        let open: Option<&VersionVector> = shell.document(name).map(|doc| doc.version());
+        let open = shell.document(name).map(Doc::version);
         let is_followed = host.setup.profile == Profile::Native && !stored.is_empty();
         let downloads =
             host.right().is_some() && (host.setup.has_workspace || open.is_some() || is_followed);
