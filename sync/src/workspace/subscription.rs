@@ -287,7 +287,13 @@ impl Workspace {
 
     pub(super) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
         self.changed = true;
-        if self.downloads.end_job(name) && self.is_stale(name) {
+        if !self.downloads.end_job(name) || !self.is_stale(name) {
+            return;
+        }
+        if self.phase == Phase::Refused(ErrorCode::Forbidden) {
+            // Access ended while the download was being stored. No retry would reveal that, because none runs.
+            self.on_open_result(name, Some(ErrorCode::Forbidden));
+        } else {
             self.downloads.retry_later(now, name, !ok);
         }
     }

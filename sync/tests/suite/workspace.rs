@@ -430,6 +430,28 @@ fn workspace_encodings_match_the_test_vectors() {
 
 /// `Host` checks every listing and download against the receiver's rights as it is sent.
 #[test]
+fn a_download_that_is_stored_after_access_has_ended_is_not_listed() {
+    let mut world = shared_note("bob read notes/", Keep::All);
+    world.write(ADA, "notes/a/2", "text");
+    // Bob receives the new document, but does not store it yet.
+    let is_fetched = |event: &_| matches!(event, driftwood_sync::Event::Fetched { .. });
+    for _ in 0..3 {
+        world.run(Duration::from_secs(1));
+        world.serve(RELAY);
+    }
+    assert!(world.hosts[BOB].events.iter().any(is_fetched));
+    log_in(&mut world, BOB, "bob read other/");
+    world.run(Duration::from_secs(1));
+    world.call(BOB, |node, _| {
+        node.take_workspace_changes(PREFIX);
+        Vec::new()
+    });
+    world.serve_for(1);
+    assert!(!world.hosts[BOB].durable(&name("notes/a/2")).is_empty());
+    assert_eq!(world.names(BOB), [""; 0]);
+}
+
+#[test]
 fn workspaces_converge_despite_disconnects_crashes_access_changes_and_deletions() {
     const TOKENS: [&str; 4] = [
         "dee read notes/a/",
