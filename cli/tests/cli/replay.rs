@@ -74,7 +74,7 @@ fn replay_rate_below_the_minimum_is_a_usage_error() {
 }
 
 #[test]
-fn replay_streams_to_the_relay() {
+fn a_replayed_editing_session_reaches_another_device_through_the_relay() {
     for name in ["one-writer.json.gz", "two-writers.json.gz"] {
         let relay = Relay::start();
         let (here, there) = (Device::new(), Device::new());

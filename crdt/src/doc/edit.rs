@@ -581,8 +581,8 @@ impl NodeEdit<'_> {
 impl NodeEdit<'_> {
     /// Deletes list elements or tree nodes with their contents, as one change. `remove` removes them from the sequence.
     ///
-    /// The `kept` elements are already deleted, and stay visible only because they contain concurrent writes. The
-    /// list or tree itself may be visible only because of those writes, so they are cleared last.
+    /// The `kept` elements are already deleted, and stay visible only because they contain concurrent writes. Those
+    /// writes may also be all that keeps the list or tree itself visible, so the `kept` elements are emptied last.
     pub(super) fn delete_cells(
         &mut self,
         cells: &DotSet,

@@ -153,7 +153,7 @@ impl Replicated<DocState> {
     }
 }
 
-/// Returns the content that the dots `made` created, if it is a single run of elements or a single value.
+/// `made` holds the dots of one operation. Returns what it wrote, if that is a single run of elements or a single value.
 fn op_content_of(body: &Body, made: DotRun) -> Option<OpContent<'_>> {
     let one = (made.len == 1).then_some(made.start);
     match body {

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use super::public_error;
 use crate::access::{Interruption, RunningRequest};
 
-/// A response up to this size fits into a socket's buffer, so it is not watched for interruption.
+/// A response up to this size is written to the socket at once. Only a larger one is cut off if its caller loses access.
 const SMALL_RESPONSE_BYTES: u64 = 16 << 10;
 
 /// The state that the requests of one connection share. HTTP/1 runs one handler at a time.
