@@ -44,7 +44,9 @@ impl World {
             .settle(SETTLE_MAX_MS)
             .into_iter()
             .partition(|it| refusal(it).is_some());
-        stuck.into_iter().for_each(|it| self.report(it));
+        for violation in stuck {
+            self.report(violation);
+        }
         if !refused.is_empty() {
             self.check_refusals(refused);
         }

@@ -335,13 +335,13 @@ impl Native {
                 self.open_in_core(host, &document);
             }
             Command::Unload { document, .. } => self.unloading.push(document),
-            Command::Notify(notice) => self.on_notice(host, notice),
+            Command::Notify(notice) => self.on_notice(host, &notice),
             _ => {}
         }
     }
 
-    fn on_notice(&mut self, host: &mut Host, notice: Notice) {
-        match notice {
+    fn on_notice(&mut self, host: &mut Host, notice: &Notice) {
+        match *notice {
             Notice::Saved { level, .. } if level > Level::Local => self.uplink.accepted(),
             Notice::Synced { .. } => self.uplink.accepted(),
             Notice::Workspace => {
