@@ -52,6 +52,8 @@ pub struct Opening<'a> {
 pub struct PreviousIds {
     /// The last sequence number under each of those IDs.
     wrote: VersionVector,
+    /// See [`Identity::missing`].
+    missing: VersionVector,
     /// The leased ID, if a relay confirmed it.
     verified: Option<ReplicaId>,
     private: Option<ReplicaId>,
@@ -83,6 +85,9 @@ pub struct Identity {
     spare: Option<ReplicaId>,
     /// For a document in memory, the last change that this process made when the document was open before.
     resumable: Option<Dot>,
+    /// The last sequence number of each ID whose changes from an earlier open were missing when the document was opened.
+    /// Those changes may have reached a peer although storing them failed, so the ID must not continue.
+    missing: VersionVector,
     /// Whether the app wrote before that change was downloaded again, which cost a new ID.
     pub writes_before_sync: bool,
 }
@@ -99,6 +104,7 @@ impl Identity {
             unverified_lease: None,
             spare: None,
             resumable: None,
+            missing: VersionVector::new(),
             writes_before_sync: false,
         }
     }
@@ -107,7 +113,15 @@ impl Identity {
     pub fn open(opening: &Opening<'_>, previous: &PreviousIds, fresh: Fresh<'_>) -> Self {
         // An ID may continue only from a state that has all of its earlier changes.
         let is_complete = !opening.is_volatile && opening.version.includes(&previous.wrote);
-        let lease = opening.lease.filter(|_| is_complete && !opening.is_damaged);
+        let mut missing = VersionVector::new();
+        for (id, seq) in previous.missing.iter().chain(previous.wrote.iter()) {
+            if opening.version.get(id) < seq {
+                missing.advance(id, seq);
+            }
+        }
+        let lease = opening.lease.filter(|&lease| {
+            is_complete && !opening.is_damaged && missing.get(salted(lease, opening.salt)) == 0
+        });
         let current = lease.map_or_else(fresh, |lease| salted(lease, opening.salt));
         let is_trusted = match opening.trust {
             Trust::Always => true,
@@ -123,6 +137,7 @@ impl Identity {
             is_lease_trusted: is_trusted || is_complete && previous.verified == Some(current),
             spare: previous.private.filter(|_| is_complete),
             resumable: written.map(|id| Dot::new(id, previous.wrote.get(id))),
+            missing,
             ..Self::trusted(current)
         }
     }
@@ -206,7 +221,10 @@ impl Identity {
 
     /// Switches to a newly leased ID. The document must have every stored change, because the last holder may have written some.
     pub fn use_lease(&mut self, lease: ReplicaId) {
-        self.switch(salted(lease, self.salt), false);
+        let leased = salted(lease, self.salt);
+        if self.missing.get(leased) == 0 {
+            self.switch(leased, false);
+        }
     }
 
     /// Makes sure that no earlier ID writes again, because the document has lost changes or passed to another user.
@@ -235,6 +253,7 @@ impl Identity {
             let wrote = [(last.replica, last.seq)].into_iter().collect();
             return PreviousIds {
                 wrote,
+                missing: self.missing.clone(),
                 verified,
                 private: Some(last.replica),
             };
@@ -242,6 +261,7 @@ impl Identity {
         let ids = self.used.iter().copied().chain(self.spare);
         PreviousIds {
             wrote: ids.map(|id| (id, version.get(id))).collect(),
+            missing: self.missing.clone(),
             verified,
             private: Some(self.current)
                 .filter(|_| self.is_private)
@@ -413,6 +433,26 @@ mod tests {
             ..opening(&stored)
         };
         assert_eq!(edited(&trusted, &previous, OTHER).used(), [OTHER]);
+    }
+
+    #[test]
+    fn a_lease_whose_changes_were_not_stored_stays_unused_through_further_opens() {
+        let (stored, repaired) = (version(&[(LEASE, 1)]), version(&[(LEASE, 2)]));
+        let trusted = |version| Opening {
+            trust: Trust::Always,
+            ..opening(version)
+        };
+        let mut previous = Identity::trusted(LEASE).close(&repaired, true);
+        for _ in 0..3 {
+            let mut identity = edited(&trusted(&stored), &previous, PRIVATE);
+            identity.use_lease(LEASE);
+            assert_eq!(identity.used(), [PRIVATE]);
+            previous = identity.close(&stored, true);
+        }
+        assert_eq!(
+            edited(&trusted(&repaired), &previous, OTHER).used(),
+            [LEASE]
+        );
     }
 
     #[test]

@@ -15,20 +15,10 @@ use crate::story::{DeviceSetup, Notebook, Setup};
 use crate::violation::{History, Kind, Lack, Violation};
 use crate::world::{World, START_MS};
 
-/// The state of an `open()` that read a stored copy without the client's own last changes.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Visit {
-    Running,
-    Ended,
-}
-
 /// What the checks remember about a device.
 #[derive(Default)]
 struct Watch {
     connected_at: u64,
-    /// The changes that the running client has made for each user.
-    written: [Versions; 2],
-    incomplete_visits: BTreeMap<DocumentName, Visit>,
     /// See [`History::had_dropped_export`].
     had_dropped_export: bool,
     /// What the relay held when the connection began.
@@ -154,9 +144,6 @@ impl World {
                     self.monitor
                         .ledger
                         .has_changes_by(name, &version, host.user.other())
-                }),
-                had_incomplete_visit: device.zip(name).is_some_and(|(index, name)| {
-                    self.monitor.watches[index].incomplete_visits.get(name) == Some(&Visit::Ended)
                 }),
                 ..self.monitor.history
             },

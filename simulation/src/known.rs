@@ -52,14 +52,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             is_refused && it.history.had_data_loss && it.history.has_foreign_changes
         },
     },
-    // While storage fails, a reopened document lacks its last changes, so it writes under a private ID. `Identity::close`
-    // then forgets those changes, and the next `open()` continues the leased ID without them.
-    KnownFault {
-        name: "dot-reused-while-storage-fails",
-        matches: |it| {
-            it.kind == Kind::DotReused && is_browser(it) && it.history.had_incomplete_visit
-        },
-    },
     // The Rust client learns that a login has succeeded only from an answer about a document or a workspace.
     KnownFault {
         name: "login-refusal-lingers",

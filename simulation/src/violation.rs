@@ -103,8 +103,6 @@ pub(crate) struct History {
     pub(crate) had_dropped_export: bool,
     /// Whether that device's copy of the document has changes of the other user.
     pub(crate) has_foreign_changes: bool,
-    /// Whether the app has opened and closed the document while its stored copy lacked changes that the same client had made.
-    pub(crate) had_incomplete_visit: bool,
 }
 
 /// A broken promise.

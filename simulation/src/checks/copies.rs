@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use driftwood_crdt::{Doc, Dot, ReplicaId};
 use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
-use super::Visit;
 use crate::content::text;
 use crate::device::Effect;
 use crate::ledger::Entry;
@@ -19,10 +18,6 @@ impl World {
         match effect {
             Effect::Changed(user, name, change) => {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
-                let made = [(change.last.replica, change.last.seq)]
-                    .into_iter()
-                    .collect();
-                self.monitor.watches[device].written[user as usize].add(&name, &made);
                 let entry = Entry {
                     device,
                     user,
@@ -54,17 +49,6 @@ impl World {
         let is_right = text.chars().count() == expected.len()
             && text.chars().collect::<BTreeSet<_>>() == expected;
         (!is_right).then(|| Kind::WrongContent(format!("{text:?} instead of {expected:?}")))
-    }
-
-    /// Records that the app has opened a document that it did not have open.
-    pub(crate) fn note_visit(&mut self, index: usize, name: &DocumentName) {
-        let (host, watch) = (&self.devices[index].host, &mut self.monitor.watches[index]);
-        let written = watch.written[host.user as usize].of(name);
-        if let Some(visit) = watch.incomplete_visits.get_mut(name) {
-            *visit = Visit::Ended;
-        } else if !host.disk.version(host.user, name).includes(&written) {
-            watch.incomplete_visits.insert(name.clone(), Visit::Running);
-        }
     }
 
     /// Checks a document that the app is about to use.

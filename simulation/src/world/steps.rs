@@ -93,7 +93,6 @@ impl World {
     fn open(&mut self, index: usize, name: &DocumentName) {
         if self.document(index, name).is_none() {
             self.devices[index].with(|shell, host| shell.open(host, name));
-            self.note_visit(index, name);
         }
         self.after_device(index);
         self.check_opened(index, name);
