@@ -142,6 +142,9 @@ pub enum Notice {
     DownloadFailed(DocumentName, ProtocolError),
     /// A workspace's entries or status may have changed, or [`Core::take_fetched`](crate::Core::take_fetched) has documents.
     Workspace,
+    /// The connected relay may lack data that a relay has acknowledged. Later sessions repeat this notice, until the stored
+    /// documents have been compared with the relay's.
+    RelayLostData,
     /// Any other event of the protocol.
     Event(Event),
 }

@@ -99,6 +99,7 @@ impl Engine {
                     });
                 }
             }
+            Notice::RelayLostData => {}
             // A failed transfer needs no event, because its cause was reported as a `Notice::Problem`.
             Notice::UploadFailed(..) | Notice::DownloadFailed(..) | Notice::Event(_) => {}
         }
