@@ -55,7 +55,3 @@ pub use settings::Settings;
 pub use status::{Goal, Status};
 pub use token::renewal_delay;
 pub use workspace::{Action, Deletion, Outcome, Readiness};
-
-use driftwood_sync::DocumentName;
-
-type Names = driftwood_crdt::ordered::BTreeSet<DocumentName>;

@@ -8,7 +8,7 @@ mod review;
 
 use std::sync::Arc;
 
-use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_sync::{DocumentName, Level, Time};
 
 use crate::command::Command;
@@ -16,7 +16,6 @@ use crate::outbox::{Outbox, OutboxEntry};
 use crate::progress::{Fault, LocalCopy, Progress};
 use crate::session::{earliest, Session};
 use crate::status::{Goal, Status};
-use crate::Names;
 
 /// The command that the shell has yet to complete for a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,9 +52,9 @@ impl Job {
 pub(crate) struct Scheduler {
     jobs: BTreeMap<DocumentName, Box<Job>>,
     /// The closed documents that wait for a place in the window.
-    queued: Names,
+    queued: BTreeSet<DocumentName>,
     /// The documents in the window: opened by the scheduler, and not settled yet.
-    in_flight: Names,
+    in_flight: BTreeSet<DocumentName>,
     pub(crate) outbox: Outbox,
     is_reachable: bool,
     has_wide_window: bool,

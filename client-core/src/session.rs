@@ -10,7 +10,7 @@ mod sending;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Node, Output, Time, WorkspaceEntry,
@@ -23,7 +23,6 @@ use crate::command::Command;
 use crate::progress::{Fault, LocalCopy, Progress};
 use crate::settings::Settings;
 use crate::status::Status;
-use crate::Names;
 
 /// A queued call of one of the node's methods.
 #[derive(Debug)]
@@ -51,7 +50,7 @@ pub(crate) struct Session {
     now: Time,
     documents: BTreeMap<DocumentName, Box<Document>>,
     /// The documents whose status may have changed since the scheduler last looked.
-    pub(crate) changed: Names,
+    pub(crate) changed: BTreeSet<DocumentName>,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent although storage is failing.
     bypasses_storage: bool,
@@ -72,7 +71,7 @@ impl Session {
             settings,
             now: Time::default(),
             documents: BTreeMap::default(),
-            changed: Names::default(),
+            changed: BTreeSet::default(),
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
