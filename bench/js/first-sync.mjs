@@ -14,6 +14,7 @@ import { build } from "rolldown";
 import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
+import { measureRefill } from "./first-sync/refill.mjs";
 import { startRelay, startServer, stopServers } from "./servers.mjs";
 import { table } from "./table.mjs";
 import { inTurns } from "./turns.mjs";
@@ -38,9 +39,9 @@ globalThis.WebSocket ??= WebSocket;
 mkdirSync(here("../../target/bench"), { recursive: true });
 const scratch = mkdtempSync(here("../../target/bench/first-sync-"));
 
-/** @param {number} count */
-async function startFilledRelay(count) {
-  const relay = await startRelay(scratch);
+/** @param {number} count @param {string} data */
+async function startFilledRelay(count, data) {
+  const relay = await startRelay(scratch, { data });
   await forEachNote(count, 64, async (index) => {
     const doc = await open(nameOf(index), { relay, storage: "memory" });
     await doc.text("body").insert(0, textOf(index)).saved("relay");
@@ -82,16 +83,33 @@ async function measure(pageUrl, job) {
   }
 }
 
+/** Downloads all notes to a new profile, and measures its reconnect and refill. @param {string} pageUrl @param {{ url: string, count: number, data: string }} relay */
+async function measureDevice(pageUrl, relay) {
+  const browser = await chromium.launchPersistentContext(mkdtempSync(join(scratch, "profile-")), { executablePath: process.env.CHROMIUM_PATH });
+  try {
+    const page = browser.pages()[0];
+    await page.goto(pageUrl);
+    await page.evaluate((given) => globalThis.bench.download(given), relay);
+    return await measureRefill(page, { ...relay, scratch });
+  } finally {
+    await browser.close();
+  }
+}
+
 try {
   const pageUrl = await servePage();
   const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start. Yjs syncs ${options.width} notes at a time.\n`;
   const report = ["# Results of `cargo xtask bench workspace`\n", machine, readFileSync(here("first-sync/NOTES.md"), "utf8")];
   console.log(machine);
   for (const count of options.notes.split(",").map(Number)) {
-    const urls = { driftwood: await startFilledRelay(count), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
+    const data = mkdtempSync(join(scratch, "relay-"));
+    const urls = { driftwood: await startFilledRelay(count, data), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
     const rounds = Number(options.rounds ?? (count <= 1_000 ? 3 : 1));
     const results = await inTurns(STACKS, rounds, (stack) => measure(pageUrl, { stack, url: urls[stack], count }));
     report.push(table(`${count.toLocaleString("en")} notes, ${rounds === 1 ? "one run" : `median of ${rounds} runs`}`, STACKS, results).markdown);
+    console.log(report.at(-1));
+    const device = await inTurns(["driftwood"], 1, () => measureDevice(pageUrl, { url: urls.driftwood, count, data }));
+    report.push(table(`A device that stores ${count.toLocaleString("en")} closed notes, one run`, ["driftwood"], device).markdown);
     console.log(report.at(-1));
     stopServers();
   }

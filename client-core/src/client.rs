@@ -9,6 +9,8 @@ use driftwood_sync::{
 };
 
 use crate::command::{Command, Notice};
+use crate::comparison::Comparison;
+use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
 use crate::problem::{Impact, MergeRefusal};
 use crate::progress::{Acks, Fault, LocalCopy, Progress};
@@ -17,6 +19,7 @@ use crate::session::{earliest, Call, Session};
 use crate::settings::Settings;
 use crate::status::{Goal, Status};
 use crate::token::Renewal;
+use crate::withheld::Withheld;
 use crate::workspace::{Deletion, Outcome, Readiness, Workspaces};
 
 /// A client's protocol node with the policies around it. The [crate documentation](crate) shows how a shell drives it.
@@ -25,6 +28,8 @@ pub struct Core {
     session: Session,
     scheduler: Scheduler,
     workspaces: Workspaces,
+    comparison: Comparison,
+    withheld: Withheld,
     renewal: Renewal,
 }
 
@@ -36,6 +41,8 @@ impl Core {
             session: Session::new(config, settings),
             scheduler: Scheduler::default(),
             workspaces: Workspaces::default(),
+            comparison: Comparison::default(),
+            withheld: Withheld::default(),
             renewal: Renewal::default(),
         }
     }
@@ -68,6 +75,17 @@ impl Core {
                 Command::Notify(Notice::Event(Event::Refresh { document })) => {
                     self.workspaces.to_refresh.push(document);
                 }
+                Command::Notify(Notice::Event(Event::RelayEpoch { link, epoch })) => {
+                    self.comparison.on_epoch(link, epoch);
+                }
+                Command::Notify(Notice::Event(Event::RelayVersion { document, version })) => {
+                    self.comparison
+                        .on_relay_version(&mut self.session, &document, &version);
+                }
+                Command::Notify(Notice::Saved { ref document, .. }) => {
+                    self.comparison.on_saved(&self.session, document);
+                    return Some(command);
+                }
                 Command::Notify(Notice::Event(Event::Fetched { documents })) => {
                     self.workspaces.fetched.extend(documents);
                     return Some(Command::Notify(Notice::Workspace));
@@ -99,6 +117,9 @@ impl Core {
         {
             return Impact::None;
         }
+        if error.code == ErrorCode::Purged {
+            self.comparison.on_purged(&mut self.session, name);
+        }
         if let Some(progress) = self.session.update(name) {
             progress.fault = Some(Fault::Protocol(error));
         }
@@ -111,6 +132,8 @@ impl Core {
         let session = &mut self.session;
         session.advance(now);
         self.workspaces.advance(session, &mut self.scheduler);
+        self.comparison
+            .advance(session, &mut self.scheduler, &self.workspaces, now);
         self.scheduler.advance(session, now);
         if self.renewal.advance(now, &session.settings) {
             session.commands.push_back(Command::RenewToken);
@@ -121,6 +144,7 @@ impl Core {
     /// Returns when the shell must next pass [`Input::Tick`], poll and advance.
     pub fn next_deadline(&self) -> Option<Time> {
         let policies = earliest(self.scheduler.next_deadline(), self.renewal.due);
+        let policies = earliest(policies, self.comparison.retry_at);
         earliest(self.session.next_deadline(), policies)
     }
 
@@ -141,6 +165,7 @@ impl Core {
     pub fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
         self.session.open(name, copy, own);
         self.scheduler.opened(name);
+        self.comparison.on_opened(&mut self.session, name);
     }
 
     /// Stops syncing a document, and returns its last progress.
@@ -148,6 +173,7 @@ impl Core {
         let status = self.session.status(name);
         let progress = self.session.close(name);
         self.scheduler.closed(&mut self.session, name, status?);
+        self.withheld.on_closed(name, progress.as_ref()?);
         progress
     }
 
@@ -254,11 +280,13 @@ impl Core {
     /// Keeps a document in sync from now on, with all changes confirmed at `level`.
     pub fn follow(&mut self, name: &DocumentName, level: Level, copy: &LocalCopy) {
         self.scheduler.follow(&mut self.session, name, level, copy);
+        self.keep_doubt(name);
     }
 
     /// Reports that another process has changed or removed the copy of a closed document.
     pub fn copy_changed(&mut self, name: &DocumentName, copy: &LocalCopy) {
         self.scheduler.copy_changed(&mut self.session, name, copy);
+        self.keep_doubt(name);
     }
 
     /// Sets whether a relay is connected. Closed documents are opened only while one is.
@@ -279,11 +307,15 @@ impl Core {
 
     /// Answers [`Command::ReadOutbox`].
     pub fn outbox_read(&mut self, entries: Vec<OutboxEntry>) {
+        let mut entries = self.comparison.add_to_outbox(&self.scheduler, entries);
+        self.withheld
+            .retry(&mut self.scheduler.outbox, &mut entries);
         self.scheduler.outbox_read(&mut self.session, entries);
     }
 
     /// Updates the outbox for [`Self::outcome`] and [`Self::unsent`], without starting uploads. Another tab may be doing those.
     pub fn outbox_observed(&mut self, entries: Vec<OutboxEntry>) {
+        let entries = self.comparison.add_to_outbox(&self.scheduler, entries);
         let is_open = |name: &DocumentName| self.session.progress(name).is_some();
         self.scheduler.outbox.replace(entries, &is_open);
     }
@@ -310,13 +342,14 @@ impl Core {
 
     /// Returns whether uploads or downloads remain that will end by themselves.
     pub fn has_background_work(&self) -> bool {
-        self.scheduler.has_background_work()
+        self.scheduler.has_background_work() || self.comparison.is_busy()
     }
 
     /// Returns the state of the documents under a prefix, and of the workspace with exactly this prefix. O(documents).
     pub fn outcome(&self, prefix: &str) -> Outcome {
         match Outcome::of_listing(&self.session, prefix) {
             listing @ (Outcome::Pending | Outcome::Refused(_)) => listing,
+            _ if self.comparison.is_busy() => Outcome::Pending,
             listing => listing.and(Outcome::of_documents(
                 &self.session,
                 &self.scheduler,
@@ -346,6 +379,51 @@ impl Core {
             .keys()
             .filter(|name| name.as_str().starts_with(prefix));
         tracked.chain(closed).cloned().collect()
+    }
+}
+
+/// Refilling a relay that has lost data.
+impl Core {
+    /// Answers [`Command::ReadComparison`]. `None` means that no state is stored.
+    pub fn comparison_read(&mut self, state: Option<ComparisonState>) {
+        self.comparison.on_read(&mut self.session, state);
+        // The outcome of each workspace was pending during the read.
+        let notice = Command::Notify(Notice::Workspace);
+        self.session.commands.push_back(notice);
+    }
+
+    /// Answers [`Command::ListCopies`]. `is_complete` is false if failing storage holds back changes to closed documents. The
+    /// shell must then call [`Self::storage_recovered`] later.
+    pub fn copies_listed(&mut self, names: Vec<DocumentName>, is_complete: bool) {
+        self.comparison
+            .on_listed(&mut self.session, names, is_complete);
+    }
+
+    /// Reports that [`Command::ReadComparison`] or [`Command::ListCopies`] has failed. It is repeated later.
+    pub fn comparison_failed(&mut self, now: Time) {
+        self.comparison.on_failure(now);
+    }
+
+    /// Reports that the writes which had failed are now durable.
+    pub fn storage_recovered(&mut self) {
+        self.comparison.on_storage_recovered();
+    }
+
+    /// Forgets the comparison, because another user has signed in. The shell drops the answers to earlier commands.
+    pub fn reset_comparison(&mut self) {
+        self.comparison = Comparison::default();
+    }
+
+    /// Returns the documents that a relay may have lost, and has not acknowledged again. They count as unsent.
+    pub fn doubted(&self) -> impl Iterator<Item = &DocumentName> {
+        self.comparison.doubted()
+    }
+
+    /// Keeps a closed document unsent after the shell has passed acknowledgements that may be false.
+    fn keep_doubt(&mut self, name: &DocumentName) {
+        if self.comparison.is_queued(name) && self.session.progress(name).is_none() {
+            self.scheduler.mark_unsent(&mut self.session, name);
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use driftwood_sync::{
     Channel, DocumentName, ErrorCode, Event, Frame, Level, LinkId, PeerId, ProtocolError,
 };
 
+use crate::comparison_state::ComparisonState;
 use crate::problem::Impact;
 use crate::status::Goal;
 
@@ -82,6 +83,19 @@ pub enum Command {
         /// Why it was open.
         goal: Goal,
     },
+    /// Read the state that [`Command::StoreComparison`] stored for the current user and relays. Then call
+    /// [`Core::comparison_read`](crate::Core::comparison_read) or [`Core::comparison_failed`](crate::Core::comparison_failed).
+    ReadComparison,
+    /// List the current user's stored documents that belong to these relays. Then call
+    /// [`Core::copies_listed`](crate::Core::copies_listed) or [`Core::comparison_failed`](crate::Core::comparison_failed).
+    ListCopies {
+        /// Only the documents that are [pending](ComparisonState::is_pending) in this state are needed.
+        state: ComparisonState,
+        /// Whether the device had no stored state. Nothing then suggests that older copies came from these relays.
+        is_first: bool,
+    },
+    /// Store this state, no earlier than the writes that [`Notice::AcksWithdrawn`] has caused.
+    StoreComparison(ComparisonState),
     /// Ask the app for a new token, and then call [`Core::renew_token_before`](crate::Core::renew_token_before) again.
     RenewToken,
     /// Tell the app, if it is interested.
@@ -145,6 +159,9 @@ pub enum Notice {
     /// The connected relay may lack data that a relay has acknowledged. Later sessions repeat this notice, until the stored
     /// documents have been compared with the relay's.
     RelayLostData,
+    /// The acknowledgements of an open document were withdrawn, because a relay may have lost those changes. The shell replaces
+    /// the stored ones with those of [`Core::progress`](crate::Core::progress), and adds an outbox entry if changes are unsent.
+    AcksWithdrawn(DocumentName),
     /// Any other event of the protocol.
     Event(Event),
 }

@@ -4,6 +4,7 @@
 //! their [`Goal`]. A *followed* document instead stays open to receive live changes. It is closed after all if a workspace
 //! reports its changes, or if the relay limits the documents per connection; it then gets a turn in each round.
 
+mod refill;
 mod review;
 
 use std::sync::Arc;

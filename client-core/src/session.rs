@@ -6,6 +6,7 @@
 mod deferral;
 mod outputs;
 mod sending;
+mod withdrawal;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(crate) enum Call {
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
     JobDone(DocumentName, bool),
+    WithdrawAcks(DocumentName),
 }
 
 #[derive(Debug, Default)]
@@ -40,6 +42,10 @@ struct Document {
     progress: Progress,
     deferred: Deferred,
     exports: Vec<Export>,
+    /// What was acknowledged before the document was opened on the newest link to a relay. The relay must still have it.
+    expected: VersionVector,
+    /// The acknowledgements that were withdrawn since the document was opened.
+    withdrawn: VersionVector,
 }
 
 #[derive(Debug)]
@@ -66,8 +72,10 @@ pub(crate) struct Session {
 
 impl Session {
     pub(crate) fn new(config: Config, settings: Settings) -> Self {
+        let mut node = Node::new(config);
+        node.watch_relays();
         Self {
-            node: Node::new(config),
+            node,
             settings,
             now: Time::default(),
             documents: BTreeMap::default(),
@@ -138,6 +146,7 @@ impl Session {
                 keep(&mut node.workspace_stored(now, &name, &version));
             }
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
+            Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
         }
         self.events.extend(self.node.events());
     }
@@ -159,6 +168,11 @@ impl Session {
                         .fault
                         .take_if(|fault| matches!(fault, Fault::Protocol(_)));
                 }
+            }
+        }
+        if kind == LinkKind::Up {
+            for document in self.documents.values_mut() {
+                document.expected.clone_from(&document.progress.acks.relay);
             }
         }
         self.links.push((link, kind));
@@ -205,6 +219,7 @@ impl Session {
     pub(crate) fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
         let document = self.documents.entry(name.clone()).or_default();
         document.progress.include(copy, self.settings.has_relay);
+        document.expected.merge(&copy.acks.relay);
         self.announce(name, own);
     }
 

@@ -92,6 +92,26 @@ impl Workspaces {
         }
     }
 
+    /// Returns whether a workspace still waits for the relay's listing.
+    pub(crate) fn is_listing(&self, session: &Session) -> bool {
+        self.open.iter().any(|it| {
+            let status = session.node.workspace_status(&it.prefix);
+            status.is_some_and(|it| !it.listed && it.error.is_none())
+        })
+    }
+
+    /// Returns a document's entry in the first workspace that has one, and whether that workspace's listing is current.
+    pub(crate) fn find<'a>(
+        &self,
+        session: &'a Session,
+        name: &DocumentName,
+    ) -> Option<(&'a WorkspaceEntry, bool)> {
+        self.open.iter().find_map(|it| {
+            let entry = it.entry(session, name)?;
+            Some((entry, session.node.workspace_status(&it.prefix)?.listed))
+        })
+    }
+
     pub(crate) fn advance(&mut self, session: &mut Session, scheduler: &mut Scheduler) {
         if take(&mut self.has_changed) {
             let status = |prefix| session.node.workspace_status(prefix);

@@ -6,6 +6,7 @@
 mod attachments;
 mod cache;
 mod commands;
+mod comparison;
 mod documents;
 mod journals;
 mod queries;

@@ -372,7 +372,7 @@ impl Server {
         if let Some(folder) = self.folder.filter(|_| served.is_ok()) {
             // Refresh the folder's `identity` file. A copy of the folder that was made while the relay ran then has an
             // outdated file, so restoring that copy is detected as a rollback.
-            rollback::check_folder(&folder);
+            let _already_logged = rollback::check_folder(&folder);
         }
         // Drop this reference first. Closing the store blocks, so the last reference must be dropped on one of the
         // store's threads.

@@ -78,9 +78,7 @@ impl Relay {
         node.set_capacity(capacity);
         node.set_memory_limits(memory.limits);
         let unfinished = startup::restore(&mut node, &*store)?;
-        if let Some(detected) = rollback {
-            rollback::report(&mut node, detected).for_each(drop);
-        }
+        rollback::report_at_start(&mut node, rollback);
         let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
         let builds = Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside));
         let metrics = Arc::new(Metrics::default());

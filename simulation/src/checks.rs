@@ -51,10 +51,7 @@ impl Monitor {
             ledger: Ledger::default(),
             watches: setup.devices.iter().map(|_| Watch::default()).collect(),
             first_release: Versions::default(),
-            history: History {
-                had_restriction: setup.quota.is_some(),
-                ..History::default()
-            },
+            history: History::default(),
             violations: Vec::new(),
             collections: 0,
         }
@@ -127,7 +124,6 @@ impl World {
         name: Option<&DocumentName>,
     ) -> Violation {
         let shell = device.and_then(|index| self.devices[index].shell());
-        let host = device.map(|index| &self.devices[index].host);
         Violation {
             kind,
             device: device.map(|index| (index, self.monitor.setup(index))),
@@ -136,15 +132,8 @@ impl World {
                 .zip(name)
                 .is_some_and(|(shell, name)| shell.document(name).is_some()),
             history: History {
-                had_disk_fault: host.is_some_and(|it| it.disk.fault.is_some()),
                 had_dropped_export: device
                     .is_some_and(|it| self.monitor.watches[it].had_dropped_export),
-                has_foreign_changes: host.zip(name).is_some_and(|(host, name)| {
-                    let version = host.disk.version(host.user, name);
-                    self.monitor
-                        .ledger
-                        .has_changes_by(name, &version, host.user.other())
-                }),
                 ..self.monitor.history
             },
             at_ms: self.now - START_MS,

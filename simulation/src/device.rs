@@ -159,8 +159,11 @@ impl Device {
         if let Some(delta) = host.edit(name, &mut copy.load(host.rng.replica()), edit) {
             let write = Write::Delta(delta.encode().into(), delta.to().clone());
             host.disk.put(host.user, name, write);
-            host.disk.commit(host.now);
+            let is_stored = host.disk.commit(host.now).is_some();
             host.disk.cut_power();
+            if is_stored {
+                host.disk.mark_first_release(host.user, name);
+            }
         }
     }
 

@@ -6,7 +6,7 @@
 use driftwood_sync::ErrorCode;
 
 use crate::story::Profile;
-use crate::violation::{Claim, Kind, Lack, Violation};
+use crate::violation::{Kind, Lack, Violation};
 
 /// A fault that does not fail the simulation.
 pub struct KnownFault {
@@ -17,41 +17,6 @@ pub struct KnownFault {
 
 /// All expected failures. The first that matches a violation explains it.
 pub const KNOWN_FAULTS: &[KnownFault] = &[
-    // The outbox trusts its stored acknowledgements. A workspace notices the difference, but gives up after a refusal,
-    // and does not compare a copy that failing storage writes only after the listing has arrived.
-    KnownFault {
-        name: "restore-closed-documents",
-        matches: |it| {
-            let is_missed = is_outside_workspace(it)
-                || it.history.had_restriction
-                || is_browser(it) && it.history.had_disk_fault;
-            it.kind == Kind::NotUploaded(Lack::Forgotten, None) && !it.is_open && is_missed
-        },
-    },
-    // Acknowledgements still count after the relay has lost the changes. The status therefore claims too much, and the
-    // acknowledgement of a second upload is no news, so it does not clear an error.
-    KnownFault {
-        name: "saved-after-restore",
-        matches: |it| match it.kind {
-            Kind::FalseClaim(_, Lack::Forgotten) => true,
-            Kind::LingeringError => it.history.had_data_loss,
-            _ => false,
-        },
-    },
-    // A relay that has lost one user's changes may refuse them from another user, and with them that user's later edits.
-    // The client does not try again when the reason has ended.
-    KnownFault {
-        name: "lost-changes-of-others-refused",
-        matches: |it| {
-            let is_refused = matches!(
-                it.kind,
-                Kind::StaleRefusal(ErrorCode::Forbidden)
-                    | Kind::NotUploaded(_, Some(ErrorCode::Forbidden))
-                    | Kind::NotUploaded(Lack::Forgotten, None)
-            );
-            is_refused && it.history.had_data_loss && it.history.has_foreign_changes
-        },
-    },
     // The Rust client learns that a login has succeeded only from an answer about a document or a workspace.
     KnownFault {
         name: "login-refusal-lingers",
@@ -109,17 +74,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
                 }
         },
     },
-    // The first release stored no outbox entries.
-    KnownFault {
-        name: "old-unsent-edits",
-        matches: |it| match it.kind {
-            Kind::FalseClaim(Claim::NotUnsent, Lack::FirstRelease) => is_browser(it),
-            Kind::NotUploaded(Lack::FirstRelease, None) => {
-                is_outside_workspace(it) || it.history.had_restriction
-            }
-            _ => false,
-        },
-    },
     // A document that is opened in the background has no journal.
     KnownFault {
         name: "journal-misses-changes",
@@ -131,14 +85,6 @@ fn is_browser(violation: &Violation) -> bool {
     violation
         .device
         .is_some_and(|(_, setup)| setup.profile == Profile::Browser)
-}
-
-/// Returns whether only the browser's outbox looks after the document.
-fn is_outside_workspace(violation: &Violation) -> bool {
-    let has_workspace = violation
-        .device
-        .is_some_and(|(_, setup)| setup.has_workspace);
-    is_browser(violation) && !has_workspace && !violation.is_open
 }
 
 impl Violation {

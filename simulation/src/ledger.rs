@@ -52,15 +52,6 @@ impl Ledger {
         times.max().unwrap_or(0)
     }
 
-    pub(crate) fn has_changes_by(
-        &self,
-        name: &DocumentName,
-        version: &VersionVector,
-        user: User,
-    ) -> bool {
-        self.within(name, version).any(|entry| entry.user == user)
-    }
-
     /// Returns the letters of the text at a version.
     pub(crate) fn letters(&self, name: &DocumentName, version: &VersionVector) -> BTreeSet<char> {
         let mut letters = BTreeSet::new();

@@ -91,18 +91,11 @@ pub(crate) enum Kind {
 
 /// What had happened before a violation.
 #[derive(Clone, Copy, Debug, Default)]
-#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 pub(crate) struct History {
-    /// Whether there was a quota, or a user could not write.
-    pub(crate) had_restriction: bool,
     /// Whether a relay was restored or wiped.
     pub(crate) had_data_loss: bool,
-    /// Whether the disk of the violation's device failed or was full.
-    pub(crate) had_disk_fault: bool,
-    /// Whether that device has withheld a stored document on its current connection, because storage failed for another one.
+    /// Whether the violation's device has withheld a stored document on its current connection, because storage failed for another one.
     pub(crate) had_dropped_export: bool,
-    /// Whether that device's copy of the document has changes of the other user.
-    pub(crate) has_foreign_changes: bool,
 }
 
 /// A broken promise.

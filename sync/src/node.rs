@@ -1,6 +1,7 @@
 //! [`Node`]: the public API, and the handlers that coordinate several of its components.
 
 mod connection;
+mod epoch;
 mod ingest;
 mod memory;
 mod purge;

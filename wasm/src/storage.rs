@@ -1,8 +1,10 @@
 //! Durable storage: the record format, the key layout, group commit and the replica ID pool.
 
 pub(crate) mod adapter;
+pub(crate) mod comparison;
 pub(crate) mod database;
 pub(crate) mod fence;
+pub(crate) mod first_release;
 pub(crate) mod indexeddb;
 pub(crate) mod layout;
 pub(crate) mod listing;

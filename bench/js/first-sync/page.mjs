@@ -2,7 +2,7 @@
 import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
 import { IndexeddbPersistence } from "y-indexeddb";
 import * as Y from "yjs";
-import { open, workspace } from "../../../wasm/dist/index.js";
+import { open, unsent, workspace } from "../../../wasm/dist/index.js";
 import { forEachNote, nameOf, textOf } from "./notes.mjs";
 
 const CHECKED_NOTES = 50;
@@ -60,6 +60,25 @@ globalThis.bench = {
     // The last task is reported only after it has ended.
     await new Promise((resolve) => { setTimeout(resolve); });
     return { ...result, longTasks: [...tasks, ...observer.takeRecords()].map(({ duration }) => duration) };
+  },
+
+  download: stacks.driftwood.sync,
+
+  /** Opens one empty document, without a workspace, and waits until nothing is unsent. @param {{ url: string, expectsLoss: boolean }} job */
+  async reconnect({ url, expectsLoss }) {
+    const pause = (/** @type {number} */ ms) => new Promise((resolve) => { setTimeout(resolve, ms); });
+    const start = performance.now();
+    const home = await open("home", { relay: url });
+    await home.synced();
+    if (expectsLoss) while ((await unsent()).length === 0) await pause(5);
+    else await pause(2_000);
+    // During a refill, `unsent()` reads the metadata of every note. It is therefore called only when the traffic pauses.
+    for (let before = -1; ; await pause(100)) {
+      const { sentBytes, receivedBytes } = home.stats().traffic.relay;
+      const [bytes, ms] = [sentBytes + receivedBytes, performance.now() - start];
+      if (bytes === before && (await unsent()).length === 0) return { bytes, ms };
+      before = bytes;
+    }
   },
 
   /** Reads a sample of the notes from IndexedDB, without a server. @param {{ stack: string, count: number }} job */

@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_client_core::{self as core, Acks, Command, LocalCopy, MergeRefusal};
+use driftwood_client_core::{
+    self as core, Acks, Command, ComparisonState, LocalCopy, MergeRefusal,
+};
 use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
 use driftwood_sync::{DocumentName, ErrorCode, Level, LinkId};
 
@@ -78,8 +80,8 @@ pub(super) struct Entry {
     /// Whether garbage-collected tombstones were requested from the relay, and its answer is not stored yet.
     restores_tombstones: bool,
     pub(super) acknowledged: Acks,
-    /// Whether the relay has permanently deleted the document, which invalidates the stored acknowledgements.
-    purged: bool,
+    /// Whether the stored acknowledgements are invalid, because the relay has purged the document or may have lost it.
+    replaces_acks: bool,
     pub(super) received: u64,
     pub(super) sent: u64,
 }
@@ -152,6 +154,8 @@ pub(super) struct Cache {
     dirty: BTreeSet<DocumentName>,
     /// A relay URL to record with the next write.
     pub(super) reached: Option<String>,
+    /// The state of the comparison with the relay, to record with the next write.
+    pub(super) comparison: Option<ComparisonState>,
     pub(super) reports: Vec<Report>,
     /// The error of the last failed write, until a write succeeds.
     pub(super) failure: Option<Error>,
@@ -168,6 +172,7 @@ impl Cache {
             entries: BTreeMap::new(),
             dirty: BTreeSet::new(),
             reached: None,
+            comparison: None,
             reports: Vec::new(),
             failure: None,
         }
@@ -210,6 +215,14 @@ impl Cache {
         self.dirty.contains(name)
     }
 
+    /// Replaces the acknowledgements of a cached document, instead of adding to them.
+    pub(super) fn replace_acks(&mut self, name: &DocumentName, acks: Acks) {
+        if let Some(entry) = self.entries.get_mut(name) {
+            (entry.acknowledged, entry.replaces_acks) = (acks, true);
+            self.dirty.insert(name.clone());
+        }
+    }
+
     /// Merges the changes that other processes stored.
     pub(super) fn refresh(&mut self, name: &DocumentName) -> Result<External> {
         let transaction = self.disk.open()?;
@@ -249,7 +262,7 @@ impl Cache {
 
     /// Makes all pending deltas and acknowledgements durable.
     pub(super) fn write_back(&mut self) -> Result<()> {
-        if self.dirty.is_empty() && self.reached.is_none() {
+        if self.dirty.is_empty() && self.reached.is_none() && self.comparison.is_none() {
             return Ok(());
         }
         let result = self.write_dirty();
@@ -266,7 +279,7 @@ impl Cache {
                     // The engine removes erased content from an open journal, and keeps each change as its own version.
                     transaction.redactions.due.remove(name);
                 }
-                if entry.purged {
+                if entry.replaces_acks {
                     transaction.sync_state.clear_acknowledged(name);
                 }
                 transaction
@@ -277,14 +290,17 @@ impl Cache {
         if let Some(url) = &self.reached {
             transaction.sync_state.set_relay(url);
         }
+        if let Some(state) = &self.comparison {
+            transaction.sync_state.set_comparison(state);
+        }
         self.disk.flush()?;
-        self.reached = None;
+        (self.reached, self.comparison) = (None, None);
         for name in take(&mut self.dirty) {
             if let Some(entry) = self.entries.get_mut(&name) {
                 entry.pending.clear();
                 entry.stored.merge(&entry.version);
                 entry.restores_tombstones &= !take(&mut entry.has_remote);
-                entry.purged = false;
+                entry.replaces_acks = false;
             }
         }
         Ok(())
@@ -414,10 +430,7 @@ impl Host for Cache {
                 error,
                 ..
             }) if error.code == ErrorCode::Purged => {
-                if let Some(entry) = self.entries.get_mut(document) {
-                    (entry.acknowledged, entry.purged) = (Acks::default(), true);
-                    self.dirty.insert(document.clone());
-                }
+                self.replace_acks(document, Acks::default());
             }
             _ => {}
         }

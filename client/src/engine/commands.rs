@@ -6,7 +6,7 @@ use driftwood_client_core::{Command, Impact, Notice};
 use driftwood_sync::{DocumentName, ErrorCode, Level, ProtocolError};
 
 use super::cache::Report;
-use super::Engine;
+use super::{comparison, Engine};
 use crate::error::Error;
 use crate::event::Event;
 
@@ -31,6 +31,13 @@ impl Engine {
             }
             Report::Command(Command::Unload { document, .. }) => {
                 self.documents.unloading.push(document);
+            }
+            Report::Command(Command::ReadComparison) => comparison::read_state(&mut self.client),
+            Report::Command(Command::ListCopies { state, .. }) => {
+                comparison::list_copies(&mut self.client, &state);
+            }
+            Report::Command(Command::StoreComparison(state)) => {
+                self.client.host_mut().comparison = Some(state);
             }
             Report::Command(Command::Notify(notice)) => self.on_notice(notice),
             // `driver::Client` executes the other commands, and its connection task renews tokens.
@@ -99,9 +106,14 @@ impl Engine {
                     });
                 }
             }
-            Notice::RelayLostData => {}
+            Notice::AcksWithdrawn(document) => {
+                comparison::store_withdrawal(&mut self.client, &document);
+            }
             // A failed transfer needs no event, because its cause was reported as a `Notice::Problem`.
-            Notice::UploadFailed(..) | Notice::DownloadFailed(..) | Notice::Event(_) => {}
+            Notice::UploadFailed(..)
+            | Notice::DownloadFailed(..)
+            | Notice::RelayLostData
+            | Notice::Event(_) => {}
         }
     }
 

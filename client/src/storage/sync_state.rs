@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
 
-use driftwood_client_core::Acks;
+use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_store::sync_folder;
 use driftwood_sync::DocumentName;
@@ -24,6 +24,9 @@ pub(crate) struct SyncState {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) relay: Option<String>,
     documents: BTreeMap<String, Entry>,
+    /// The relay stores that the acknowledgements refer to. Earlier releases drop this field, which costs one comparison.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    comparison: Option<Comparison>,
     /// The inode, creation time and boot ID of the file when it was written. `None` if they no longer match, as in a copied
     /// folder.
     file: Option<String>,
@@ -39,6 +42,14 @@ struct Entry {
     changed_ms: u64,
     relay: BTreeMap<String, u64>,
     replicated: BTreeMap<String, u64>,
+}
+
+/// The stored form of a [`ComparisonState`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Comparison {
+    epochs: Vec<u64>,
+    resume_at: Option<String>,
 }
 
 impl SyncState {
@@ -74,6 +85,18 @@ impl SyncState {
 
     pub(crate) fn set_relay(&mut self, url: &str) {
         self.dirty |= self.relay.replace(url.to_owned()).as_deref() != Some(url);
+    }
+
+    pub(crate) fn comparison(&self) -> Option<ComparisonState> {
+        self.comparison.as_ref().map(|it| ComparisonState {
+            epochs: it.epochs.clone(),
+            resume_at: it.resume_at.clone(),
+        })
+    }
+
+    pub(crate) fn set_comparison(&mut self, state: &ComparisonState) {
+        let ComparisonState { epochs, resume_at } = state.clone();
+        (self.comparison, self.dirty) = (Some(Comparison { epochs, resume_at }), true);
     }
 
     /// Returns when a document was last written on this device, in Unix milliseconds.

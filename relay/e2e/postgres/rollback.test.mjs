@@ -1,6 +1,8 @@
 // Authenticated users restore each other's changes after the database has been rolled back.
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
+import { open, workspace } from "../../../wasm/dist/index.node.js";
+import { fileStorage } from "../../../wasm/dist/file-storage.js";
 import { run, scratch, signingKey, until } from "../support.mjs";
 import { client, freePort, readyRelay, startPair, startServer, storeFlags, suite } from "./support.mjs";
 
@@ -61,6 +63,25 @@ await suite("rollback", 3, (test) => {
       await assertRecoveryWithoutAuthors(team);
     });
   }
+
+  test("a connected device refills closed documents after a dump is restored under a running relay", async (t, server) => {
+    const database = await server.createDatabase();
+    const relay = await readyRelay(t, database.flags);
+    const restore = await database.dump();
+    const options = { relay: relay.url, storage: fileStorage(scratch()) };
+    const notes = await workspace("notes/", options);
+    t.after(() => notes.close());
+    const names = ["notes/listed", "outside"];
+    for (const name of names) {
+      const doc = await open(name, options);
+      await doc.map("m").set("value", 1).saved("relay");
+      await doc.close();
+    }
+    await notes.synced();
+    await restore();
+    for (const name of names) await until(`${name} is back`, async () => (await relay.read(name)).status === 200);
+    await notes.synced();
+  });
 
   test("one user restores what a backup lacks", async (t, server) => {
     const [database, restored, file] = [await server.createDatabase(), await server.createDatabase(), scratch()];

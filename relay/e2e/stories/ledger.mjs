@@ -42,6 +42,8 @@ export class Ledger {
   #claims = new Map();
   /** The texts and file hashes that a relay lost with its store. @type {Set<string>} */
   #forgotten = new Set();
+  /** The step in which each relay last lost its store, and the accounts that have since shown that they know. @type {Map<number, { at: number, aware: Account[] }>} */
+  #losses = new Map();
 
   /** @param {Account} author @param {import("./story.mjs").Step} step @param {string} seen */
   begin(author, { op, name, bytes }, seen = "") {
@@ -81,13 +83,16 @@ export class Ledger {
 
   /**
    * Records an account's statement that its relay holds some writes. The statement covers only the account's own files.
+   * After a loss, a device relies on earlier acknowledgements until it has heard from the relay.
    * @param {Account} account @param {string} source @param {Action[]} writes
    */
   claim(account, source, writes, { withFiles = true } = {}) {
     const { relay, label } = account;
+    const isUnaware = this.#losses.get(relay)?.aware.every((it) => !isSame(it, account));
     for (const write of writes) {
       const hasFile = withFiles && write.file && isSame(write.author, account);
       for (const item of hasFile ? [write.text, write.file.sha256] : [write.text]) {
+        if (isUnaware && this.#forgotten.has(item)) continue;
         const key = `${relay} ${item}`;
         if (!this.#claims.has(key)) this.#claims.set(key, { relay, item, write, source: `${source} on ${label} in step ${this.now}` });
       }
@@ -96,6 +101,9 @@ export class Ledger {
 
   /** Records a statement about the whole workspace. @param {Account} account @param {string} source @param {Action[]} writes */
   claimWorkspace(account, source, writes) {
+    // The acknowledgement of a write from after the loss proves that the device has heard from the relay.
+    const loss = this.#losses.get(account.relay);
+    if (loss && source.includes("synced") && writes.some(({ began }) => began > loss.at)) loss.aware.push({ ...account });
     this.claim(account, source, writes, { withFiles: account.profile === "rust" || !tolerates("synced-without-file") });
   }
 
@@ -120,7 +128,7 @@ export class Ledger {
       const { relay, item, write, source } = claim;
       const [isText, { text, files }] = [item === write.text, holdings[write.name]];
       if (isText ? text.includes(item) || this.#mayBeDiscarded(write) : files.includes(item)) continue;
-      if (this.#forgotten.has(item) && tolerates("saved-after-restore")) continue;
+      if (!isText && this.#forgotten.has(item) && tolerates("file-lost-after-restore")) continue;
       yield violation(STATUS, `${source} covered the ${isText ? "text" : "file of"} ${write.text} in ${write.name}, which relay ${relay} lacks`);
     }
   }
@@ -129,6 +137,7 @@ export class Ledger {
   forget(relays, before, after) {
     const items = (/** @type {Holdings[]} */ holdings) => holdings.flatMap(Object.values).flatMap(({ text, files }) => [...insertions(text), ...files]);
     for (const item of items(before)) if (!items(after).includes(item)) this.#forgotten.add(item);
+    for (const relay of relays) this.#losses.set(relay, { at: this.now, aware: [] });
     for (const [key, { relay }] of this.#claims) if (relays.includes(relay)) this.#claims.delete(key);
   }
 

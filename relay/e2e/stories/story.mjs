@@ -1,6 +1,5 @@
 // Generates a story from a seed: the devices and relays of a run, and what happens to them.
 import { createHash } from "node:crypto";
-import { tolerates } from "./known.mjs";
 
 /** @typedef {"node" | "chromium" | "rust"} Profile */
 /** @typedef {"embedded" | "linked" | "postgres"} Store One relay, two linked relays, or two relays on one database. */
@@ -35,12 +34,9 @@ export function generate(seed) {
   const store = ["embedded", "linked", "postgres"][seed % 3];
   const losesData = seed % 2 === 1;
   const relays = store === "embedded" ? 1 : 2;
-  const users = losesData && tolerates("lost-changes-of-others-refused") ? ["ann"] : USERS;
-  const devices = ["node", "chromium", "rust", pick(["node", "rust"])].map((profile) => ({ profile, user: pick(users), relay: below(relays) }));
+  const devices = ["node", "chromium", "rust", pick(["node", "rust"])].map((profile) => ({ profile, user: pick(USERS), relay: below(relays) }));
   const faults = {
-    offline: 3, silentlyOffline: 2, kill: 4, expireToken: 2, killRelay: 2,
-    ...(users.length > 1 && { switchUser: 2 }),
-    ...(!(losesData && tolerates("restore-closed-documents")) && { diskFull: 3, relayDiskFull: 1, right: 2, quota: 1 }),
+    offline: 3, silentlyOffline: 2, kill: 4, expireToken: 2, killRelay: 2, switchUser: 2, diskFull: 3, relayDiskFull: 1, right: 2, quota: 1,
     ...(losesData && { backup: 2, restoreRelay: 2, wipeRelay: 2 }),
   };
 
@@ -66,7 +62,7 @@ export function generate(seed) {
 
   /** @param {number} device */
   function addFault(device) {
-    const [op, relay, user] = [weighted(faults), below(relays), pick(users)];
+    const [op, relay, user] = [weighted(faults), below(relays), pick(USERS)];
     const isDisturbed = (/** @type {string} */ kind) => [...current.keys()].some((subject) => subject.startsWith(kind));
     if (op === "right") begin(user, { op, user, right: pick(["read", "none"]) }, { op, user, right: "write" });
     else if (op === "quota") begin(op, { op, quota: pick(["bytes=20kB", "documents=2"]) }, { op, quota: "none" });
@@ -74,7 +70,7 @@ export function generate(seed) {
     else if (op === "offline" || op === "silentlyOffline") begin(`link ${device}`, { op, device }, { op: ENDINGS[op], device });
     else if (op in ENDINGS) begin(`device ${device}`, { op, device }, { op: ENDINGS[op], device });
     else if (op !== "switchUser") steps.push(...(isDisturbed("relay") ? [] : [{ op, relay }]));
-    else if (!current.has(`device ${device}`)) steps.push({ op, device, user: (signedIn[device] = users.find((it) => it !== signedIn[device])) });
+    else if (!current.has(`device ${device}`)) steps.push({ op, device, user: (signedIn[device] = USERS.find((it) => it !== signedIn[device])) });
   }
 
   while (steps.length < STEPS || current.size > 0) {

@@ -70,6 +70,8 @@ pub(crate) enum Answer {
     Listed(Option<Vec<(DocumentName, Summary)>>),
     /// A rollback of the database was detected at this time.
     RolledBack(Time),
+    /// The database has this new epoch, because it was rolled back or replaced.
+    Epoch(u64),
     /// This relay has purged a document or lifted its purge. `existed` is true if any content was deleted.
     Purged {
         document: DocumentName,
@@ -85,6 +87,8 @@ pub(crate) struct Connections {
     pub(crate) health: Health,
     /// The last rollback that had been detected at start-up.
     pub(crate) rollback: Option<Time>,
+    /// The database's epoch at start-up, if it could be read.
+    pub(crate) epoch: Option<u64>,
 }
 
 impl Connections {
@@ -107,6 +111,7 @@ impl Connections {
         let _ = database.track_identity().await;
         Ok(Self {
             rollback: database.detect_rollback().await.ok().flatten(),
+            epoch: database.epoch().await.ok().flatten(),
             store: Arc::new(PostgresStore::new(database.clone(), Handle::current())),
             database,
             bus,
@@ -187,12 +192,18 @@ impl Executor {
             .await
             .is_none()
         {}
-        let mut known = self.connections().rollback;
+        let (mut known, mut known_epoch) = (self.connections().rollback, self.connections().epoch);
         loop {
             let detected = self.or_pause(database.detect_rollback().await).await;
             if let Some(time) = detected.flatten().filter(|&it| known < Some(it)) {
                 known = Some(time);
                 self.answer(Answer::RolledBack(time));
+            }
+            // A database that has lost its identifying row was emptied, which counts as epoch 0.
+            let epoch = self.or_pause(database.epoch().await).await;
+            let epoch = epoch.map(Option::unwrap_or_default);
+            if let Some(epoch) = epoch.filter(|&it| known_epoch.replace(it) != Some(it)) {
+                self.answer(Answer::Epoch(epoch));
             }
             sleep(ROLLBACK_CHECK_INTERVAL).await;
         }

@@ -62,15 +62,21 @@ impl<'a> Place<'a> {
         match self {
             Self::Store(store, folder) => {
                 let unfinished = restore(node, &*store)?;
-                if let Some(detected) = folder.and_then(rollback::check_folder) {
-                    // There are no links yet, so there are no outputs.
-                    rollback::report(node, detected).for_each(drop);
+                match folder.map_or(Ok(None), rollback::check_folder) {
+                    Ok(detected) => rollback::report_at_start(node, detected),
+                    // The folder may be a copy, so a new epoch makes the clients compare their documents.
+                    Err(_) => node
+                        .set_store_epoch(clock::now(), driftwood_net::random())
+                        .for_each(drop),
                 }
                 Ok(Opened::Store(store, unfinished))
             }
             Self::Database(url) => {
                 let connections = setup::database(url, options, node.config().node, access).await?;
                 node.share_store(clock::now());
+                if let Some(epoch) = connections.epoch {
+                    node.set_store_epoch(clock::now(), epoch).for_each(drop);
+                }
                 if let Some(detected) = connections.rollback {
                     rollback::report(node, detected).for_each(drop);
                 }

@@ -1,5 +1,6 @@
 //! Calls the core as `wasm/src/runtime` does in a single tab. It keeps a stored outbox, and all users share one database.
 
+mod comparison;
 mod documents;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,8 @@ struct Storage {
     retry: Option<(u64, u64)>,
     acks_due: Option<u64>,
     reads_outbox: bool,
+    /// The running read for the comparison with the relay.
+    comparison: Option<comparison::Read>,
     loads: Vec<(User, DocumentName)>,
     /// The documents whose entry in the workspace's index is out of date.
     written: BTreeSet<DocumentName>,
@@ -70,6 +73,7 @@ struct Storage {
 impl Storage {
     fn is_busy(&self) -> bool {
         self.reads_outbox
+            || self.comparison.is_some()
             || self.wakes_workspace
             || !(self.loads.is_empty() && self.written.is_empty())
     }
@@ -158,6 +162,7 @@ impl Browser {
             let home = DocumentName::new(&format!("{prefix}home")).expect("a valid name");
             self.load(host, &home, true);
         }
+        self.open_first_release_drafts(host);
         self.run(host);
     }
 
@@ -279,6 +284,11 @@ impl Browser {
                 self.storage.loads.push((self.login.user, document));
             }
             Command::Unload { document, goal } => self.unload(host, &document, goal),
+            Command::ReadComparison => self.storage.comparison = Some(comparison::Read::State),
+            Command::ListCopies { .. } => self.storage.comparison = Some(comparison::Read::Copies),
+            Command::StoreComparison(state) => {
+                host.disk.queued_comparisons.insert(self.login.user, state);
+            }
             Command::RenewToken => self.renews_token = true,
             Command::Notify(notice) => self.on_notice(host, notice),
         }
@@ -324,6 +334,7 @@ impl Browser {
             Notice::UploadFailed(name, error) | Notice::DownloadFailed(name, error) => {
                 self.errors.insert(name, (error.code, true));
             }
+            Notice::AcksWithdrawn(name) => self.store_withdrawal(host, &name),
             Notice::Workspace => self.storage.wakes_workspace = true,
             _ => {}
         }
@@ -383,7 +394,9 @@ impl Browser {
             }
             return self.pump(host);
         };
-        self.storage.retry = None;
+        if self.storage.retry.take().is_some() {
+            self.core.storage_recovered();
+        }
         self.storage.wakes_workspace = true;
         for ((owner, name), version) in flushed {
             if owner == self.login.user {
@@ -398,8 +411,12 @@ impl Browser {
             take(&mut self.storage.reads_outbox),
             take(&mut self.storage.loads),
         );
+        let comparison = self.storage.comparison.take();
         if !self.is_failing() {
             self.commit(host);
+        }
+        if let Some(read) = comparison {
+            self.complete_comparison_read(host, read);
         }
         if reads_outbox {
             self.core.outbox_read(self.outbox_entries(host));
@@ -583,6 +600,8 @@ impl Shell for Browser {
             self.core.close_workspace(prefix);
         }
         self.storage.written.clear();
+        self.storage.comparison = None;
+        self.core.reset_comparison();
         self.errors.clear();
         self.socket.is_first_attempt = true;
         self.set_login(host);
@@ -636,10 +655,8 @@ impl Shell for Browser {
     }
 
     fn unsent(&self, host: &Host) -> Vec<DocumentName> {
-        self.outbox(host)
-            .into_iter()
-            .map(|(name, _)| name)
-            .collect()
+        let outbox = self.outbox(host).into_iter().map(|(name, _)| name);
+        outbox.chain(self.unconfirmed(host)).collect()
     }
 
     fn is_synced(&self, host: &Host) -> Option<bool> {

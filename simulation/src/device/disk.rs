@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::gc::Scan;
-use driftwood_client_core::Acks;
+use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
@@ -21,6 +21,8 @@ pub(crate) struct StoredCopy {
     /// The salt of the replica IDs. Only the browser stores one.
     pub(super) salt: Option<u64>,
     pub(super) outbox: Option<Destination>,
+    /// Whether the first release has stored changes, and no later one has opened the copy since.
+    pub(super) is_from_first_release: bool,
     pub(super) journal: Option<Vec<u8>>,
     pub(super) scan: Scan,
 }
@@ -61,6 +63,9 @@ pub(crate) struct Disk {
     /// The reusable replica ID of a user's folder, or with `None` of the browser's database.
     pub(super) pool: BTreeMap<Option<User>, ReplicaId>,
     pub(super) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
+    pub(super) comparisons: BTreeMap<User, ComparisonState>,
+    /// The comparison states that become durable together with `queue`.
+    pub(super) queued_comparisons: BTreeMap<User, ComparisonState>,
     queue: Vec<(User, DocumentName, Write)>,
     /// The last fault, and when it ends.
     pub(crate) fault: Option<(DiskFault, u64)>,
@@ -107,7 +112,7 @@ impl Disk {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.queued_comparisons.is_empty()
     }
 
     /// Makes the queued writes durable. After a failure they stay queued.
@@ -115,6 +120,7 @@ impl Disk {
         if self.fault(now).is_some() && !self.is_idle() {
             return None;
         }
+        self.comparisons.append(&mut self.queued_comparisons);
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
             let copy = self.copies.entry((user, name.clone())).or_default();
@@ -127,7 +133,7 @@ impl Disk {
                 Write::Snapshot(saved) => (copy.snapshot, copy.deltas) = (Some(saved), Vec::new()),
                 Write::Acks(acks) => copy.acks = acks,
                 Write::Salt(salt) => copy.salt = Some(salt),
-                Write::Outbox(entry) => copy.outbox = entry,
+                Write::Outbox(entry) => (copy.outbox, copy.is_from_first_release) = (entry, false),
                 Write::Journal(journal) => copy.journal = Some(journal),
                 Write::Scan(scan) => copy.scan = scan,
             }
@@ -135,8 +141,17 @@ impl Disk {
         Some(flushed)
     }
 
+    /// Records that the first release has written a copy. The next start is an upgrade, which finds no comparison state.
+    pub(super) fn mark_first_release(&mut self, user: User, name: &DocumentName) {
+        self.comparisons.remove(&user);
+        if let Some(copy) = self.copies.get_mut(&(user, name.clone())) {
+            copy.is_from_first_release = true;
+        }
+    }
+
     /// Loses the queued writes.
     pub(super) fn cut_power(&mut self) {
         self.queue.clear();
+        self.queued_comparisons.clear();
     }
 }

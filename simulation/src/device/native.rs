@@ -335,6 +335,20 @@ impl Native {
                 self.open_in_core(host, &document);
             }
             Command::Unload { document, .. } => self.unloading.push(document),
+            Command::ReadComparison => {
+                let state = host.disk.comparisons.get(&host.user).cloned();
+                self.core.comparison_read(state);
+            }
+            Command::ListCopies { .. } => self.core.copies_listed(host.disk.names(host.user), true),
+            Command::StoreComparison(state) => {
+                host.disk.queued_comparisons.insert(host.user, state);
+            }
+            Command::Notify(Notice::AcksWithdrawn(name)) => {
+                let acks = self.core.progress(&name).map(|it| it.acks.clone());
+                let acks = acks.unwrap_or_default();
+                host.disk.put(host.user, &name, Write::Acks(acks.clone()));
+                self.acks.insert(name, acks);
+            }
             Command::Notify(notice) => self.on_notice(host, &notice),
             _ => {}
         }

@@ -2,7 +2,7 @@
 
 use driftwood_client_core::Action;
 use driftwood_crdt::Doc;
-use driftwood_sync::{DocumentName, Right};
+use driftwood_sync::DocumentName;
 
 use super::World;
 use crate::content::{letter, Edit};
@@ -13,10 +13,6 @@ impl World {
     pub(crate) fn play(&mut self, step: &Step) {
         self.log(format_args!("STEP {step}"));
         let history = &mut self.monitor.history;
-        history.had_restriction |= matches!(
-            step.op,
-            Op::Quota(Some(_)) | Op::Right(_, None | Some(Right::Read))
-        );
         history.had_data_loss |= matches!(
             step.op,
             Op::Relay(_, RelayEvent::Restore | RelayEvent::Wipe)

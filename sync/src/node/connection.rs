@@ -207,6 +207,7 @@ impl Node {
                 opens::queue_open(&mut self.cx, link, key);
             }
         }
+        self.exchange_epoch(link);
         self.cx.arm_link(link);
     }
 
@@ -243,6 +244,7 @@ impl Node {
                     });
                 }
             }
+            Control::Epoch { epoch } => self.report_epoch(link, Some(epoch)),
             Control::Notice {
                 id,
                 ttl_ms,

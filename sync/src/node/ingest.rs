@@ -474,6 +474,11 @@ impl Node {
         }
         document.version = document.durable.clone();
         document.unsent.clear();
+        if RELAY && document.durable.is_empty() && !document.lost {
+            // The failed write would have created the document, so its replica IDs have no owner yet. Otherwise no other user
+            // could refill an emptied relay with those changes.
+            document.authors.clear();
+        }
         document.failed_until = Some(self.cx.now + self.cx.config.limits.store_retry_time);
         for (&link, peer) in &document.peers {
             let about = peer.their_channel;

@@ -12,6 +12,7 @@ use crate::base::error::{Denial, ErrorCode};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Right;
 use crate::node::Node;
+use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::relay::{access, idle, ownership, recovery};
@@ -352,6 +353,12 @@ impl Node {
             && !session.is_mesh()
             && document.version.is_empty()
             && version.is_empty();
+        if self.cx.watches_relays && session.kind == LinkKind::Up {
+            let (document, version) = (name.clone(), version.clone());
+            self.cx
+                .events
+                .push(Event::RelayVersion { document, version });
+        }
         peer.target = Some(version.clone());
         peer.theirs = Some(version.into());
         if peer.own != own {

@@ -1,4 +1,4 @@
-//! The control messages of protocol version 3, and their encoding.
+//! The control messages of protocol versions 3 and 5, and their encoding.
 
 use std::sync::Arc;
 
@@ -14,10 +14,13 @@ use crate::protocol::wire::read_code;
 
 /// The newest protocol version that a [`Node`](crate::Node) speaks. A program that announces it must
 /// decode [`Control`] and [`WorkspaceMessage`](crate::WorkspaceMessage) as well as [`Message`](crate::Message).
-pub const PROTOCOL_VERSION_MAX: u64 = 4;
+pub const PROTOCOL_VERSION_MAX: u64 = 5;
 
 /// The first version with control messages.
 pub(crate) const VERSION_OF_CONTROL: u64 = 3;
+
+/// The first version with [`Control::Epoch`].
+pub(crate) const VERSION_OF_EPOCHS: u64 = 5;
 
 /// The largest payload of a [`Control::Notice`], in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4 << 10;
@@ -25,6 +28,7 @@ pub const NOTICE_BYTES_MAX: usize = 4 << 10;
 const STATUS: u8 = 0x16;
 const WARNING: u8 = 0x17;
 const NOTICE: u8 = 0x18;
+const EPOCH: u8 = 0x1e;
 
 /// Access levels by their byte on the wire.
 const RIGHTS: [Option<Right>; 4] = [
@@ -34,7 +38,7 @@ const RIGHTS: [Option<Right>; 4] = [
     Some(Right::Admin),
 ];
 
-/// A message that a relay sends only to peers that speak protocol version 3.
+/// A message that a relay sends only to peers that speak protocol version 3 or later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Control {
@@ -67,6 +71,11 @@ pub enum Control {
         ttl_ms: u64,
         /// The notice's content, at most [`NOTICE_BYTES_MAX`] bytes.
         payload: Arc<[u8]>,
+    },
+    /// The epoch of the relay's store; see [`Node::set_store_epoch`](crate::Node::set_store_epoch). Needs protocol version 5.
+    Epoch {
+        /// An opaque number that changes when the store may have lost acknowledged data.
+        epoch: u64,
     },
 }
 
@@ -106,6 +115,10 @@ impl Control {
                 out.varint(*ttl_ms);
                 out.bytes(payload);
             }
+            Self::Epoch { epoch } => {
+                out.byte(EPOCH);
+                out.u64_le(*epoch);
+            }
         }
         out.into_vec().into()
     }
@@ -141,6 +154,9 @@ impl Control {
                     payload: payload.into(),
                 }
             }
+            EPOCH => Self::Epoch {
+                epoch: input.u64_le()?,
+            },
             _ => return Ok(None),
         };
         input.finish()?;

@@ -62,6 +62,20 @@ pub enum Event {
         /// How long to wait; at most a minute.
         wait: Duration,
     },
+    /// A relay has stated the epoch of its store. Emitted once per link, after [`Node::watch_relays`](crate::Node::watch_relays).
+    RelayEpoch {
+        /// The link to the relay.
+        link: LinkId,
+        /// `None` for a relay below protocol version 5.
+        epoch: Option<u64>,
+    },
+    /// A relay has stated its version of an open document. Emitted after [`Node::watch_relays`](crate::Node::watch_relays).
+    RelayVersion {
+        /// The document.
+        document: DocumentName,
+        /// The version in the relay's `Open` message.
+        version: VersionVector,
+    },
     /// A client's `Open` message waits for [`Node::set_access`](crate::Node::set_access). Relays only.
     AccessRequest {
         /// The link to the client.

@@ -142,6 +142,15 @@ pub(crate) fn on_ack(
     let Some(key) = cx.key_of(link, channel) else {
         return;
     };
+    if let Some(peer) = cx.peer_mut(link, key).filter(|_| kind == LinkKind::Up) {
+        let [relay, replicated] = &mut peer.subscription.get_or_insert_default().acknowledged;
+        if level >= Level::Relay {
+            relay.merge(version);
+        }
+        if level == Level::Replicated {
+            replicated.merge(version);
+        }
+    }
     match (cx.config.role(), kind, level) {
         (Role::Relay, LinkKind::Mesh, Level::Relay) => saved_elsewhere(cx, key, version),
         (Role::Client, LinkKind::Up | LinkKind::Tab, Level::Relay) => {
@@ -273,6 +282,23 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
             }
         }
     }
+}
+
+/// Makes a client forget its acknowledgements, except those that arrived on the current links to relays.
+pub(crate) fn withdraw(cx: &mut Context, key: DocumentKey) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    (document.elsewhere, document.replicated) = Default::default();
+    let (mut relay, mut replicated) = (VersionVector::new(), VersionVector::new());
+    for peer in document.peers.values() {
+        if let Some(uplink) = &peer.subscription {
+            relay.merge(&uplink.acknowledged[0]);
+            replicated.merge(&uplink.acknowledged[1]);
+        }
+    }
+    raise(cx, key, Level::Relay, &relay);
+    raise(cx, key, Level::Replicated, &replicated);
 }
 
 /// Records an acknowledgement on a client, and forwards it to the other tabs.

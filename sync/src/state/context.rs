@@ -43,6 +43,10 @@ pub(crate) struct Context {
     pub(crate) shared: Option<Box<SharedStore>>,
     /// When a relay's store was last found to be rolled back.
     pub(crate) rollback: Option<Time>,
+    /// The epoch that a relay states to its clients.
+    pub(crate) store_epoch: Option<u64>,
+    /// Whether a client emits `Event::RelayEpoch` and `Event::RelayVersion`.
+    pub(crate) watches_relays: bool,
     /// The memory limits. This field and `download_budget` are set only on a relay that limits its memory.
     pub(crate) memory: Option<MemoryLimits>,
     pub(crate) download_budget: Option<Box<DownloadBudget>>,
@@ -63,6 +67,8 @@ impl Context {
             defers_opens: false,
             shared: None,
             rollback: None,
+            store_epoch: None,
+            watches_relays: false,
             memory: None,
             download_budget: None,
         }

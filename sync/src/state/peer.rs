@@ -212,6 +212,8 @@ pub(super) struct PendingAck {
 
 #[derive(Debug, Default)]
 pub(crate) struct UplinkState {
+    /// What the relay has acknowledged on this link, at the levels `Relay` and `Replicated`.
+    pub(crate) acknowledged: [VersionVector; 2],
     pub(crate) right: Option<Right>,
     pub(crate) download: Download,
     /// Whether the relay has sent an `UNDELIVERABLE` error for the document, and no `Status` message since.

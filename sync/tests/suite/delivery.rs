@@ -192,6 +192,21 @@ fn control_messages_match_test_vectors_and_reject_wrong_lengths() {
 }
 
 #[test]
+fn the_epoch_message_matches_its_test_vector() {
+    let message = Control::Epoch {
+        epoch: 0x0102_0304_0506_0708,
+    };
+    let bytes = message.encode();
+    let hex = bytes
+        .iter()
+        .fold(String::new(), |hex, it| hex + &format!("{it:02x}"));
+    let vectors = include_str!("../../../vectors/messages-v5.txt");
+    assert_eq!(vectors.lines().nth(1), Some(&*format!("Epoch {hex}")));
+    assert_eq!(Control::decode(&bytes), Ok(Some(message)));
+    assert!((0..bytes.len()).all(|end| Control::decode(&bytes[..end]).is_err()));
+}
+
+#[test]
 fn a_corrupt_document_is_not_mistaken_for_an_empty_one() {
     let mut world = World::new(1);
     let relay = world.relay();

@@ -12,8 +12,8 @@ use crate::runtime::client::{documents, eviction, lifetime};
 use crate::runtime::retained;
 use crate::setup::{Owner, Setup};
 use crate::storage::database::{has_backend, Database};
-use crate::storage::layout;
 use crate::storage::removal::Removal;
+use crate::storage::{comparison, first_release, layout};
 
 /// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last.
 async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
@@ -91,6 +91,8 @@ pub fn list_unsent(setup: JsValue) -> Promise {
             (database, user) = connect(&setup).await?;
             entries = layout::outbox(&database, user.as_deref()).await?;
             unsent = layout::unsent_attachments(&database, user.as_deref()).await?;
+            let unconfirmed = unconfirmed(&setup, &database, user.as_deref()).await?;
+            unsent.extend(unconfirmed.iter().map(|name| name.as_str().to_owned()));
         }
         let is_visible =
             |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
@@ -104,4 +106,25 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         unsent.extend(names.map(|name| name.as_str().to_owned()));
         Ok(serialize(&unsent))
     })
+}
+
+/// The stored documents whose changes a relay may lack, although they have no outbox entry.
+async fn unconfirmed(
+    setup: &Setup,
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<DocumentName>, Failure> {
+    let mut names = comparison::pending(database, user).await?;
+    let old = first_release::unsent(database, user).await?;
+    names.extend(old.into_iter().map(|copy| copy.name));
+    // While storage fails, only the running clients know what a relay has lost.
+    for client in lifetime::clients_of(&setup.database()) {
+        let store = client.storage.store();
+        if store.is_some_and(|it| it.failure().is_some())
+            && client.setup.borrow().owner().as_deref() == user
+        {
+            names.extend(client.driver.core().doubted().cloned());
+        }
+    }
+    Ok(names)
 }

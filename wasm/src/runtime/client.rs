@@ -7,6 +7,7 @@ pub(crate) mod account;
 pub(crate) mod activity;
 pub(crate) mod background;
 pub(crate) mod commands;
+pub(crate) mod comparison;
 pub(crate) mod documents;
 pub(crate) mod driver;
 pub(crate) mod durability;

@@ -14,6 +14,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use driftwood_client_core::account::Destination;
 use driftwood_client_core::identity::Identity;
 use driftwood_client_core::undo::UndoManagers;
 use driftwood_client_core::{LocalCopy, Progress};
@@ -68,6 +69,8 @@ pub(crate) struct Stored {
     pub(crate) repaired: bool,
     /// Whether the document's metadata record is stored, which makes it appear in the list of stored documents.
     pub(crate) listed: bool,
+    /// The origin that this tab last read or wrote.
+    pub(crate) origin: Option<Destination>,
     /// Whether the stored records may still contain content that was erased.
     pub(crate) has_erased: bool,
     /// The record count at the last compaction if it failed, otherwise 0.

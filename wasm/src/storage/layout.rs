@@ -11,12 +11,15 @@
 //! ["rev", name]            the revision marker, replaced by every write         (layout 2)
 //! ["idx", name, prefix]    a workspace's index row                              (layout 2)
 //! ["ws", prefix, relays]   a workspace's listing                                (layout 2)
+//! ["rel", name]            the relays that the copy was last synced with        (optional)
+//! ["cmp", user, relays]    the state of the comparison with these relays        (optional)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
 //!
 //! In layout 2 the first part of a document's keys names its owner, as in `"rec@ada"`. A guest's keys have no suffix, so
 //! layout 1 reads as guest data. The IndexedDB schema version stays 1, because an open tab could block an upgrade.
+//! Earlier releases neither read nor write the optional keys.
 
 use std::rc::Rc;
 
@@ -29,23 +32,26 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::database::{between, prefix, Database, Operation};
+use crate::storage::database::{between, prefix, Database, Operation, Rows};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry;
 
-const DOCUMENTS: &str = "doc";
-const REVISIONS: &str = "rev";
+pub(super) const DOCUMENTS: &str = "doc";
+pub(super) const REVISIONS: &str = "rev";
 const INDEX: &str = "idx";
-const LISTINGS: &str = "ws";
-const RECORDS: &str = "rec";
+pub(super) const LISTINGS: &str = "ws";
+pub(super) const RECORDS: &str = "rec";
 const JOURNALS: &str = "log";
 const OUTBOX: &str = "out";
 const TOMBSTONES: &str = "gc";
+pub(super) const ORIGINS: &str = "rel";
+pub(super) const COMPARISONS: &str = "cmp";
 const USERS: &str = "user";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
-const ALL_SECTIONS: [&str; 10] = [
+const ALL_SECTIONS: [&str; 11] = [
+    ORIGINS,
     TOMBSTONES,
     DOCUMENTS,
     RECORDS,
@@ -57,6 +63,9 @@ const ALL_SECTIONS: [&str; 10] = [
     REVISIONS,
     INDEX,
 ];
+
+/// The prefix of the revision marker of an adopted copy that had none; see [`crate::storage::first_release`].
+pub(super) const FIRST_RELEASE: &str = "0.1.0 ";
 
 /// Identifies a record within its owner's data.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,6 +82,10 @@ pub(crate) enum Key {
     Tombstones(DocumentName),
     /// An outbox entry.
     Outbox(DocumentName, Rc<str>),
+    /// The relays that the copy was last synced with. They are empty once a relay has purged the document.
+    Origin(DocumentName),
+    /// The state of a comparison. It belongs to no document, so a fingerprint of the user takes the place of the name.
+    Comparison(DocumentName, Rc<str>),
 }
 
 impl Key {
@@ -84,6 +97,8 @@ impl Key {
             Self::Revision(name) => (REVISIONS, name, None),
             Self::Journal(name) => (JOURNALS, name, None),
             Self::Outbox(name, key) => (OUTBOX, name, Some(key)),
+            Self::Origin(name) => (ORIGINS, name, None),
+            Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
         }
     }
 
@@ -101,12 +116,21 @@ impl Key {
     }
 }
 
-fn section(kind: &str, owner: Option<&str>) -> String {
+pub(super) fn section(kind: &str, owner: Option<&str>) -> String {
     owner.map_or_else(|| kind.to_owned(), |owner| format!("{kind}@{owner}"))
 }
 
-fn part(key: &JsValue, index: u32) -> String {
+pub(super) fn part(key: &JsValue, index: u32) -> String {
     Array::from(key).get(index).as_string().unwrap_or_default()
+}
+
+/// Reads all rows of one kind that belong to an owner.
+pub(super) async fn read_section(
+    database: &Database,
+    kind: &str,
+    owner: Option<&str>,
+) -> Result<Rows, Failure> {
+    database.read(&[prefix(&[&section(kind, owner)])?]).await
 }
 
 pub(crate) fn bytes_of(value: &JsValue) -> Option<Vec<u8>> {
@@ -139,6 +163,7 @@ pub(crate) struct StoredCopy {
     pub(crate) metadata: Option<Vec<u8>>,
     pub(crate) records: Records,
     pub(crate) outbox: Vec<(Rc<str>, Destination)>,
+    pub(crate) origin: Option<Destination>,
 }
 
 impl StoredCopy {
@@ -147,13 +172,18 @@ impl StoredCopy {
         owner: Option<&str>,
         name: &DocumentName,
     ) -> Result<Vec<IdbKeyRange>, Failure> {
-        ranges(&[DOCUMENTS, RECORDS, OUTBOX, REVISIONS], owner, name)
+        ranges(
+            &[DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS],
+            owner,
+            name,
+        )
     }
 
     /// Collects the rows that belong to `owner`.
     pub(crate) fn from_rows(owner: Owner, rows: &[(JsValue, JsValue)]) -> Self {
-        let [metadata, records, outbox, revision] =
-            [DOCUMENTS, RECORDS, OUTBOX, REVISIONS].map(|kind| section(kind, owner.as_deref()));
+        let [metadata, records, outbox, revision, origin] =
+            [DOCUMENTS, RECORDS, OUTBOX, REVISIONS, ORIGINS]
+                .map(|kind| section(kind, owner.as_deref()));
         let mut copy = Self {
             owner,
             ..Self::default()
@@ -173,6 +203,8 @@ impl StoredCopy {
             } else if section == outbox {
                 let entry = outbox_entry::decode(value).map(|entry| (part(key, 2).into(), entry));
                 copy.outbox.extend(entry);
+            } else if section == origin {
+                copy.origin = outbox_entry::decode(value);
             }
         }
         copy
@@ -202,6 +234,7 @@ pub(crate) fn adopt(
             .into_iter()
             .partition(|(key, _)| ALL_SECTIONS.contains(&&*part(key, 0)));
         let mut operations: Vec<Operation> = Vec::new();
+        let has_revision = guest.iter().any(|(key, _)| part(key, 0) == REVISIONS);
         for (key, mut value) in guest {
             let kind = part(&key, 0);
             let target = section(&kind, Some(&user));
@@ -221,7 +254,8 @@ pub(crate) fn adopt(
         if !operations.is_empty() {
             // A new revision marker invalidates the workspace index entries of both copies, since neither describes the merged
             // document.
-            let marker = host::random_u64().to_string();
+            let mut marker = String::from(if has_revision { "" } else { FIRST_RELEASE });
+            marker.push_str(&host::random_u64().to_string());
             operations.push((revision, Some(Uint8Array::from(marker.as_bytes()).into())));
         }
         operations

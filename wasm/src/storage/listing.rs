@@ -32,7 +32,7 @@ pub(crate) async fn read(store: &Store, key: &JsValue) -> Result<Option<Listing>
         .and_then(|(_, value)| decode(&bytes_of(value)?)))
 }
 
-fn decode(bytes: &[u8]) -> Option<Listing> {
+pub(super) fn decode(bytes: &[u8]) -> Option<Listing> {
     let (Kind::Listing, payload) = record::decode(bytes).ok()? else {
         return None;
     };

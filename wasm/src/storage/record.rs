@@ -37,6 +37,8 @@ pub(crate) enum Kind {
     Tombstones = 6,
     /// A workspace's listing.
     Listing = 7,
+    /// The state of a comparison with a relay.
+    Comparison = 8,
 }
 
 /// Why a record cannot be used.
@@ -77,6 +79,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         5 => Kind::Journal,
         6 => Kind::Tombstones,
         7 => Kind::Listing,
+        8 => Kind::Comparison,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))
@@ -99,6 +102,13 @@ pub(crate) fn key(kind: Kind, from: &VersionVector, to: &VersionVector, payload:
     push_hex(&mut key, from.digest().rotate_left(1) ^ to.digest(), 16);
     push_hex(&mut key, u64::from(crc32(&[payload])), 8);
     key
+}
+
+/// Whether this is the key of a snapshot at exactly this version.
+pub(crate) fn is_snapshot_at(record_key: &str, version: &VersionVector) -> bool {
+    let expected = key(Kind::Snapshot, &VersionVector::new(), version, &[]);
+    // The last eight digits depend on the payload.
+    record_key.starts_with(&expected[..expected.len() - 8])
 }
 
 /// The key of a backup snapshot that may be deleted after `expiry_ms`.

@@ -132,3 +132,30 @@ test("many open documents sync over one socket", async ({ tab, relay }) => {
   expect(await onRelay(relay, `note-${count - 1}`)).toBe(`note-${count - 1}`);
   expect(await tab.call("unsent")).toEqual([]);
 });
+
+test("offline edits that version 0.1.0 stored are listed, and uploaded unless their document may be local", async ({ tab, relay }) => {
+  const options = { relay: relay.url };
+  for (const name of ["sent", "note"]) {
+    await tab.open(name, options);
+    await tab.write("a", "relay");
+    await tab.close();
+  }
+  await relay.kill();
+  await tab.edit("note", options, "b");
+  await tab.edit("draft", {}, "private");
+  await tab.reload();
+  // Delete the records that version 0.1.0 does not write.
+  await tab.run(async () => {
+    const database = await new Promise((resolve) => { indexedDB.open("driftwood").onsuccess = ({ target }) => resolve(target.result); });
+    const transaction = database.transaction("records", "readwrite");
+    for (const section of ["out", "rev", "rel", "cmp", "gc"]) transaction.objectStore("records").delete(IDBKeyRange.bound([section], [section, []]));
+    await new Promise((resolve) => { transaction.oncomplete = resolve; });
+    database.close();
+  });
+  expect(await tab.call("unsent")).toEqual(["draft", "note"]);
+
+  await relay.restart();
+  await tab.open("another", options);
+  await expect.poll(() => tab.call("unsent")).toEqual(["draft"]);
+  expect([await onRelay(relay, "note"), await onRelay(relay, "draft")]).toEqual(["ab", undefined]);
+});

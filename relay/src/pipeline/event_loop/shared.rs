@@ -146,6 +146,11 @@ impl EventLoop {
                     .extend(rollback::report(&mut self.node, detected));
                 self.drain();
             }
+            DatabaseAnswer::Epoch(epoch) => {
+                self.outputs
+                    .extend(self.node.set_store_epoch(clock::now(), epoch));
+                self.drain();
+            }
             DatabaseAnswer::Purged { document, existed } => {
                 if let Some(changed) = self.changed.as_ref().filter(|_| existed) {
                     changed.note(&document, ChangeKind::Purged);

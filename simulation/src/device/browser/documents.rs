@@ -89,7 +89,7 @@ impl Document {
         }
     }
 
-    fn store_outbox_entry(&mut self, host: &mut Host, destination: Destination) {
+    pub(super) fn store_outbox_entry(&mut self, host: &mut Host, destination: Destination) {
         self.has_outbox_entry = true;
         self.put(host, Write::Outbox(Some(destination)));
     }

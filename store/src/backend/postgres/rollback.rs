@@ -20,6 +20,10 @@ const COMPARE: &str = include_str!("rollback.sql");
 
 const READ: &str = "select seq from driftwood.owners where id = 'identity' and seq > 0";
 
+/// Whenever the row is written, its content changes, because it names the writing transaction.
+const EPOCH: &str = "select ('x' || left(encode(sha256(principal || int8send(seq)), 'hex'), 15))::bit(60)::bigint as epoch
+    from driftwood.owners where id = 'identity'";
+
 impl Database {
     /// Creates the row that identifies this database for rollback detection, unless it exists. Call this only at
     /// start-up: during a restore, the new row could collide with the restored one.
@@ -39,6 +43,16 @@ impl Database {
         self.query(COMPARE, &[], SHORT).await?;
         let row = self.query(READ, &[], SHORT).await?.pop();
         Ok(row.map(|row| Time::from_millis(unsigned(&row, "seq"))))
+    }
+
+    /// Returns a number that is the same for all relays, and differs for a new database and after each rollback that
+    /// [`detect_rollback`](Self::detect_rollback) has found. It is `None` while the identifying row is missing.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub async fn epoch(&self) -> Result<Option<u64>> {
+        let row = self.query(EPOCH, &[], SHORT).await?.pop();
+        Ok(row.map(|row| unsigned(&row, "epoch")))
     }
 
     /// Makes the next [`detect_rollback`](Self::detect_rollback) report a rollback.

@@ -70,6 +70,7 @@ pub(crate) fn set_login(client: &Client, login: Login) {
     if is_other_user {
         client.documents.all().iter().for_each(|it| it.commit());
         links::disconnect_relays(client);
+        client.driver.core_mut().reset_comparison();
     }
     let (token, identity) = (
         Token(login.token.clone().into_bytes()),

@@ -7,6 +7,7 @@ use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
 use crate::platform::host;
+use crate::runtime::client::comparison::{self, Request};
 use crate::runtime::client::{account, background, durability, links, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::{status, workspace};
@@ -67,6 +68,11 @@ pub(super) fn execute(client: &Client, command: Command) {
         Command::ReadOutbox => background::read_outbox(client),
         Command::Load { document, goal } => background::load(client, document, goal),
         Command::Unload { document, goal } => background::unload(client, &document, goal),
+        Command::ReadComparison => comparison::read(client, Request::State),
+        Command::ListCopies { is_first, .. } => {
+            comparison::read(client, Request::Copies { is_first })
+        }
+        Command::StoreComparison(state) => comparison::store(client, &state),
         Command::RenewToken => {
             let client = client.lifetime.shared();
             host::spawn(async move { account::renew_token(&client).await });
@@ -111,6 +117,7 @@ fn notify(client: &Client, notice: Notice) {
             if client.links.socket_of(link).is_some() {
                 document.forget_damaged();
                 document.verify_leased_id();
+                document.put_origin();
             }
             document.emit(Event::Status);
         }
@@ -125,15 +132,20 @@ fn notify(client: &Client, notice: Notice) {
             link,
             error,
             impact,
-        } => status::problem(
-            &client.documents,
-            &client.workspaces,
-            &client.links,
-            document,
-            link,
-            error,
-            impact,
-        ),
+        } => {
+            if let Some(document) = document.as_ref().and_then(|it| client.documents.get(it)) {
+                document.put_origin();
+            }
+            status::problem(
+                &client.documents,
+                &client.workspaces,
+                &client.links,
+                document,
+                link,
+                error,
+                impact,
+            );
+        }
         Notice::UploadFailed(name, error) => {
             background::upload_failed(client, &name, &error.into());
         }
@@ -142,6 +154,7 @@ fn notify(client: &Client, notice: Notice) {
         }
         Notice::Workspace => client.workspaces.wake(),
         Notice::RelayLostData => {}
+        Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }
 }

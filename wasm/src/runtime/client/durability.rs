@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::Core;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, Level};
 
@@ -105,6 +106,7 @@ pub(crate) fn on_store_event(client: &Client, news: StoreEvent) {
         }
         StoreEvent::Removed(removal) => eviction::apply_removal(client, &removal, true),
         StoreEvent::Recovered => {
+            client.update(Core::storage_recovered);
             let recovered = Failure::new(
                 "STORAGE_RECOVERED",
                 "storage works again, and all pending changes are stored",

@@ -72,6 +72,14 @@ impl Lifetime {
         }
     }
 
+    /// Waits until the client has opened its storage, or has failed to.
+    pub(super) async fn started(&self) {
+        let ready = self.ready.borrow().clone();
+        if let Some(ready) = ready {
+            let _reported_by_open = JsFuture::from(ready).await;
+        }
+    }
+
     /// Whether the client has shut down.
     pub(crate) fn has_ended(&self) -> bool {
         self.ended.get()

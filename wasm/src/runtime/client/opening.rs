@@ -82,6 +82,7 @@ pub(crate) async fn load_document(
         store.set_owner(&document.name, copy.owner);
         document.inherit_outbox(copy.outbox, &local.version);
         document.stored.borrow_mut().revision = copy.revision;
+        document.stored.borrow_mut().origin = copy.origin;
     }
     account::declare_owner(&document);
     driver::pump(client);

@@ -99,6 +99,7 @@ impl Document {
             if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
                 store.note_whole(&self.name);
             }
+            self.put_origin();
         }
     }
 
@@ -118,6 +119,7 @@ impl Document {
     pub(crate) fn put_snapshot(&self) {
         let snapshot = self.snapshot();
         self.stored.borrow_mut().listed = false;
+        self.stored.borrow_mut().origin = None;
         if let Some((snapshot, version)) = snapshot {
             self.put(Kind::Snapshot, &VersionVector::new(), &version, &snapshot);
         }

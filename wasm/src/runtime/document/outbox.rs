@@ -6,7 +6,9 @@
 use std::rc::Rc;
 
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::Fault;
 use driftwood_crdt::VersionVector;
+use driftwood_sync::{ErrorCode, Level};
 
 use crate::platform::host;
 use crate::runtime::document::Document;
@@ -77,6 +79,35 @@ impl Document {
             // The unsent changes have no outbox entry, because they were stored without a relay or by a release that had no
             // outbox.
             self.put_outbox_entry();
+        }
+    }
+
+    /// Queues the copy's origin if it has changed; see [`crate::storage::comparison`]. A purged copy belongs to no relay, so that
+    /// it is not uploaded to a relay that has lost its purge record.
+    pub(crate) fn put_origin(&self) {
+        let (node, mut stored) = (self.client.driver.node(), self.stored.borrow_mut());
+        let origin = match self.progress().fault {
+            Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged => {
+                Destination::default()
+            }
+            _ if node.is_synced(&self.name) || !node.saved(&self.name, Level::Relay).is_empty() => {
+                Destination {
+                    grants: String::new(),
+                    ..self.client.setup.borrow().destination()
+                }
+            }
+            _ => return,
+        };
+        let is_due = self.persistent.get()
+            && stored.listed
+            && !self.client.links.sockets().is_empty()
+            && stored.origin.as_ref() != Some(&origin);
+        if let Some(store) = self.client.storage.store().filter(|_| is_due) {
+            store.put(
+                Key::Origin(self.name.clone()),
+                outbox_entry::encode(&origin),
+            );
+            stored.origin = Some(origin);
         }
     }
 

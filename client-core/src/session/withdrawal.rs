@@ -1,0 +1,60 @@
+//! Withdraws the acknowledgements of an open document when a relay may have lost the changes.
+
+use std::mem::take;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, ErrorCode, LinkId, LinkKind};
+
+use super::{Call, Session};
+use crate::command::{Command, Notice};
+use crate::progress::Fault;
+
+impl Session {
+    pub(crate) fn uplinks(&self) -> impl Iterator<Item = LinkId> + '_ {
+        let uplinks = self.links.iter().filter(|(_, kind)| *kind == LinkKind::Up);
+        uplinks.map(|(link, _)| *link)
+    }
+
+    /// Returns whether the version in a relay's `Open` message lacks acknowledged changes. Acknowledgements that arrived after
+    /// this client's `Open` message do not count, because a sibling tab can deliver them ahead of the relay's reply.
+    pub(crate) fn lacks_acknowledged(&self, name: &DocumentName, theirs: &VersionVector) -> bool {
+        let document = self.documents.get(name);
+        document.is_some_and(|it| !theirs.includes(&it.expected))
+    }
+
+    /// Makes all changes count as unsent, except those that a relay has acknowledged on its current link. Returns `false` if the
+    /// document is closed, empty or purged.
+    pub(crate) fn withdraw_acks(&mut self, name: &DocumentName) -> bool {
+        let Some(document) = self.documents.get_mut(name) else {
+            return false;
+        };
+        let progress = &mut document.progress;
+        let is_purged =
+            matches!(progress.fault, Some(Fault::Protocol(it)) if it.code == ErrorCode::Purged);
+        if is_purged || progress.queued.is_empty() {
+            return false;
+        }
+        document.withdrawn.merge(&take(&mut progress.acks).relay);
+        document.expected = VersionVector::new();
+        progress.to_upload.clone_from(&progress.queued);
+        self.call(Call::WithdrawAcks(name.clone()));
+        self.report_withdrawal(name);
+        true
+    }
+
+    /// Undoes [`Self::withdraw_acks`] for a purged document. The relay has dropped those changes on purpose, so they are not unsent.
+    pub(crate) fn reinstate_acks(&mut self, name: &DocumentName) {
+        let document = self.documents.get_mut(name);
+        if let Some(document) = document.filter(|it| !it.withdrawn.is_empty()) {
+            let withdrawn = take(&mut document.withdrawn);
+            document.progress.acks.relay.merge(&withdrawn);
+            self.report_withdrawal(name);
+        }
+    }
+
+    fn report_withdrawal(&mut self, name: &DocumentName) {
+        self.changed.insert(name.clone());
+        let notice = Notice::AcksWithdrawn(name.clone());
+        self.commands.push_back(Command::Notify(notice));
+    }
+}

@@ -1,0 +1,88 @@
+//! The `Node` methods that let a client notice that a relay has lost acknowledged data.
+
+use crate::base::config::{Role, RELAY};
+use crate::base::error::ErrorCode;
+use crate::base::ids::{DocumentName, LinkId};
+use crate::base::time::Time;
+use crate::node::Node;
+use crate::protocol::control::{Control, VERSION_OF_EPOCHS};
+use crate::protocol::event::Event;
+use crate::protocol::input::LinkKind;
+use crate::protocol::output::Output;
+use crate::replication::acks;
+use crate::state::link::Link;
+
+/// The WebSocket close code "Service Restart", which asks a client to reconnect.
+const CLOSE_RESTART: u16 = 1012;
+
+/// Whether this is a relay's link to a client that understands epochs.
+fn takes_epoch(session: &Link) -> bool {
+    session.kind == LinkKind::Down && session.is_ready() && session.version >= VERSION_OF_EPOCHS
+}
+
+impl Node {
+    /// Sets the *epoch* that this relay states to each client. It must differ from every earlier epoch if the store may have lost
+    /// acknowledged changes, and should otherwise stay the same across restarts. Relays that share a store state the same epoch.
+    ///
+    /// An epoch holds for a whole connection, so a change closes the links of the clients that were told the previous one.
+    pub fn set_store_epoch(&mut self, now: Time, epoch: u64) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if RELAY && self.cx.store_epoch.replace(epoch) != Some(epoch) {
+            // The cached listing of a shared store may describe documents that are gone.
+            self.resync(now);
+            let told = self.cx.links.iter().filter(|(_, it)| takes_epoch(it));
+            for link in told.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
+                self.cx.outbox.push(Output::Disconnect {
+                    link,
+                    code: CLOSE_RESTART,
+                    reason: ErrorCode::Timeout,
+                });
+                self.disconnected(link);
+            }
+        }
+        self.finish_call()
+    }
+
+    /// Makes a client emit [`Event::RelayEpoch`] and [`Event::RelayVersion`].
+    pub fn watch_relays(&mut self) {
+        self.cx.watches_relays = true;
+    }
+
+    /// Makes a client forget the acknowledgements of an open document, because a relay may have lost those changes. What the
+    /// connected relays have acknowledged on their current links still counts, and is reported again with [`Output::Saved`].
+    pub fn withdraw_acks(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let (Role::Client, Some(key)) = (self.cx.config.role(), self.cx.documents.key(document))
+        {
+            acks::withdraw(&mut self.cx, key);
+        }
+        self.finish_call()
+    }
+
+    /// Runs when a link becomes ready. A relay states its epoch, and a client reports a relay that is too old to state one.
+    pub(super) fn exchange_epoch(&mut self, link: LinkId) {
+        let Some(session) = self.cx.links.get(&link) else {
+            return;
+        };
+        if let Some(epoch) = self
+            .cx
+            .store_epoch
+            .filter(|_| RELAY && takes_epoch(session))
+        {
+            let frame = Control::Epoch { epoch }.encode();
+            self.cx.outbox.send_frame(link, None, frame);
+        } else if session.version < VERSION_OF_EPOCHS {
+            self.report_epoch(link, None);
+        }
+    }
+
+    pub(super) fn report_epoch(&mut self, link: LinkId, epoch: Option<u64>) {
+        if self.cx.watches_relays && self.cx.is_uplink(link) {
+            self.cx.events.push(Event::RelayEpoch { link, epoch });
+        }
+    }
+}
