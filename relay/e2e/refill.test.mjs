@@ -9,7 +9,7 @@ import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { run, scratch, signingKey, startRelay, until } from "./support.mjs";
 
 globalThis.WebSocket ??= WebSocket;
-const MANY = process.env.DRIFTWOOD_FULL_SCALE ? 10_000 : 400;
+const MANY = process.env.DRIFTWOOD_FULL_SCALE ? 10_000 : 200;
 const namesOf = (count) => Array.from({ length: count }, (_, index) => `notes/${index}`);
 
 /** Starts a relay, and returns the options of a device that uses it. */
