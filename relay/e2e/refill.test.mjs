@@ -48,6 +48,7 @@ async function write(names, options, value = 1) {
 async function connect(t, options) {
   const home = await open("home", options);
   t.after(() => home.close());
+  home.offline(false);
   await home.synced();
   return home;
 }
@@ -82,7 +83,6 @@ await test("an interrupted refill keeps the remaining documents unsent, and cont
   assert.ok(listed.has("notes/99"), "the last name is still unsent");
   for (const name of names) assert.ok(listed.has(name) || (await world.valueOf(name)) === 1, `${name} is neither unsent nor on the relay`);
 
-  (await open("home", world.options)).offline(false);
   await connect(t, world.options);
   await refilled(world, "notes/99");
   for (const name of names) assert.equal(await world.valueOf(name), 1, name);
