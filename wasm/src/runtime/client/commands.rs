@@ -70,7 +70,7 @@ pub(super) fn execute(client: &Client, command: Command) {
         Command::Unload { document, goal } => background::unload(client, &document, goal),
         Command::ReadComparison => comparison::read(client, Request::State),
         Command::ListCopies { is_first, .. } => {
-            comparison::read(client, Request::Copies { is_first })
+            comparison::read(client, Request::Copies { is_first });
         }
         Command::StoreComparison(state) => comparison::store(client, &state),
         Command::RenewToken => {
@@ -88,7 +88,8 @@ fn notify(client: &Client, notice: Notice) {
             level: Level::Local,
             ..
         }
-        | Notice::Status(_) => {}
+        | Notice::Status(_)
+        | Notice::RelayLostData => {}
         Notice::Saved { document, .. } => {
             let Some(document) = client.documents.get(&document) else {
                 return;
@@ -153,7 +154,6 @@ fn notify(client: &Client, notice: Notice) {
             client.workspaces.download_failed(&name, &error.into());
         }
         Notice::Workspace => client.workspaces.wake(),
-        Notice::RelayLostData => {}
         Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }

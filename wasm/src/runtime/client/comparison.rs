@@ -53,7 +53,7 @@ async fn read_stored(
     let (owner, connection) = (setup.owner(), setup.destination());
     match request {
         Request::State => {
-            *state = comparison::read(&database, owner.as_deref(), &connection).await?
+            *state = comparison::read(&database, owner.as_deref(), &connection).await?;
         }
         Request::Copies { is_first } => {
             *names = comparison::copies(&database, owner.as_deref(), &connection, is_first).await?;
