@@ -1,8 +1,10 @@
 //! The stored journal of each document.
 //!
-//! A file holds the output of `Journal::to_bytes`, which has a format version and a checksum. It is read and replaced only
-//! under the data folder's lock. It must never have a change that the log lacks: after a crash, a different change could get
-//! the same dot.
+//! A file holds the output of `Journal::to_bytes`, which has a format version and a checksum, and then its own file name.
+//! Documents share replica IDs, so without that name the journal of another document could pass for this one's.
+//!
+//! A file is read and replaced only under the data folder's lock. It must never have a change that the log lacks: after a
+//! crash, a different change could get the same dot.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -68,21 +70,23 @@ impl Transaction {
         deltas: &[Arc<[u8]>],
         doc: &Doc,
     ) -> Result<Journal> {
-        journal::load(stored, deltas, doc).map_err(|cause| {
-            let (document, path) = (name.clone(), self.journal_path(name));
-            match cause {
-                JournalError::FormatTooNew { found, .. } => Error::JournalTooNew {
-                    document,
-                    path,
-                    format: found,
-                },
-                cause => Error::JournalDamaged {
-                    document,
-                    path,
-                    reason: cause.to_string(),
-                },
-            }
-        })
+        let damaged = |reason| Error::JournalDamaged {
+            document: name.clone(),
+            path: self.journal_path(name),
+            reason,
+        };
+        let own = stored.strip_suffix(file_name(name).as_bytes());
+        match (journal::load(own.unwrap_or(stored), deltas, doc), own) {
+            (Err(JournalError::FormatTooNew { found, .. }), _) => Err(Error::JournalTooNew {
+                document: name.clone(),
+                path: self.journal_path(name),
+                format: found,
+            }),
+            (_, None) => Err(damaged(
+                "it is incomplete or belongs to another document".to_owned(),
+            )),
+            (loaded, Some(_)) => loaded.map_err(|cause| damaged(cause.to_string())),
+        }
     }
 
     /// Replaces a journal atomically and durably, unless it equals the `stored` bytes. The log must have been flushed.
@@ -92,7 +96,8 @@ impl Transaction {
         journal: &Journal,
         stored: Option<&[u8]>,
     ) -> Result<()> {
-        let bytes = journal.to_bytes();
+        let mut bytes = journal.to_bytes();
+        bytes.extend(file_name(name).bytes());
         if stored == Some(&bytes) {
             return Ok(());
         }
@@ -134,7 +139,10 @@ impl Transaction {
     }
 
     fn journal_path(&self, name: &DocumentName) -> PathBuf {
-        let file = PurgeId::of(name).to_string();
-        self.storage.folder.join(FOLDER).join(file)
+        self.storage.folder.join(FOLDER).join(file_name(name))
     }
+}
+
+fn file_name(name: &DocumentName) -> String {
+    PurgeId::of(name).to_string()
 }

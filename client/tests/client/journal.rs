@@ -27,7 +27,14 @@ fn journal_file(dir: &Path) -> PathBuf {
 }
 
 fn stored_journal(dir: &Path) -> Result<crdt::Journal> {
-    Ok(crdt::Journal::from_bytes(&fs::read(journal_file(dir))?)?)
+    let (bytes, name) = (
+        fs::read(journal_file(dir))?,
+        PurgeId::of(&trip()).to_string(),
+    );
+    let journal = bytes
+        .strip_suffix(name.as_bytes())
+        .context("the file ends with its name")?;
+    Ok(crdt::Journal::from_bytes(journal)?)
 }
 
 /// Returns whether the journal file has a text, in its bytes or in any recorded version.
@@ -389,6 +396,7 @@ fn an_unreadable_file_is_an_error_and_is_kept_until_it_is_removed() -> Result<()
         let last = good.len() - 1;
         for (bytes, remedy) in [
             (with_byte(last, !good[last]), "remove_journal"),
+            (with_byte(10, !good[10]), "remove_journal"),
             (good[..last].to_vec(), "remove_journal"),
             ([&good[..], b"\r\n"].concat(), "remove_journal"),
             (Vec::new(), "remove_journal"),
@@ -416,6 +424,25 @@ fn an_unreadable_file_is_an_error_and_is_kept_until_it_is_removed() -> Result<()
         let (_repo, doc, journal) = open(dir).await?;
         assert!(journal.names().await?.is_empty());
         assert_eq!(body(&doc), "tent");
+        Ok(())
+    })
+}
+
+#[test]
+fn the_journal_file_of_another_document_with_the_same_version_is_refused() -> Result<()> {
+    run(async |dir| {
+        let (repo, doc, _journal) = open(dir).await?;
+        let other = repo.doc("other").await?;
+        let other_journal = other.journal().await?;
+        prepend(&doc, "tent")?;
+        prepend(&other, "boat")?;
+        other_journal.name("first").await?;
+        assert_eq!(version(&doc), version(&other));
+        repo.close().await?;
+        let other_file = journal_file(dir).with_file_name(PurgeId::of(other.name()).to_string());
+        fs::copy(other_file, journal_file(dir))?;
+        let message = open(dir).await.err().context("an error")?.to_string();
+        assert!(message.contains("another document"), "{message}");
         Ok(())
     })
 }
