@@ -227,12 +227,14 @@ impl AttachmentStore {
         };
         let path = self.root.join("FORMAT");
         match fs::read(&path) {
-            Ok(format) if format == FORMAT.as_bytes() => {}
-            Ok(_) => {
-                let message = format_args!(
-                    "{} names an unknown format; use the newer program that wrote it",
-                    path.display()
-                );
+            Ok(format) if format.trim_ascii() == FORMAT.trim_ascii().as_bytes() => {}
+            Ok(format) => {
+                let problem = if format.starts_with(FORMAT.trim_end_matches("1\n").as_bytes()) {
+                    "names an unknown format; use the newer program that wrote it"
+                } else {
+                    "is damaged; delete that file, and it is written again"
+                };
+                let message = format_args!("{} {problem}", path.display());
                 return Err(Error::attachment("STORAGE_FAILED", message));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {

@@ -403,6 +403,28 @@ fn an_unknown_format_is_left_unchanged_and_documents_stay_usable() -> Result<()>
 }
 
 #[test]
+fn a_damaged_format_file_can_be_deleted_as_its_error_says() -> Result<()> {
+    run(async |dir| {
+        let (doc, path) = (
+            Repo::open(dir)?.doc("trip").await?,
+            dir.join("attachments/FORMAT"),
+        );
+        let reference = doc.attach("abc").await?;
+        fs::write(&path, "driftwood client attachments 1\r\n")?;
+        doc.attachment(&reference).await?;
+        fs::write(&path, "")?;
+        let message = doc.attachment(&reference).await.unwrap_err().to_string();
+        assert!(
+            message.contains("is damaged; delete that file"),
+            "{message}"
+        );
+        fs::remove_file(&path)?;
+        doc.attachment(&reference).await?;
+        Ok(())
+    })
+}
+
+#[test]
 fn a_failed_or_crashed_copy_leaves_no_file_behind() -> Result<()> {
     run(async |dir| {
         let doc = Repo::open(dir)?.doc("trip").await?;
