@@ -12,6 +12,7 @@ use driftwood_sync::DocumentName;
 use reqwest::{header, Client, Method, RequestBuilder, StatusCode};
 use serde::de::DeserializeOwned;
 use serde::Deserialize;
+use tokio::time::timeout;
 
 use super::Transfers;
 use crate::attachment::AttachmentRef;
@@ -21,6 +22,9 @@ use crate::status::Connection;
 /// The relay answers a long poll within 20 seconds.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(30);
 const PART_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// A request without a body fails if nothing arrives for this long, however much of its timeout is left.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The limit for a part, and for a response in JSON.
 const BODY_BYTES_MAX: u64 = 64 << 20;
@@ -229,22 +233,6 @@ impl Transfers {
         Call { relay, request }: Call,
         limit: u64,
     ) -> Result<(StatusCode, Vec<u8>)> {
-        let exchange = async {
-            let mut response = request.send().await?;
-            let (status, mut body) = (response.status(), Vec::new());
-            let limit = if status.is_success() {
-                limit
-            } else {
-                BODY_BYTES_MAX
-            };
-            while let Some(chunk) = response.chunk().await? {
-                body.extend_from_slice(&chunk);
-                if body.len() as u64 > limit {
-                    break;
-                }
-            }
-            Ok::<_, reqwest::Error>((status, http::retry_after(&response), body))
-        };
         // The sync connection has a heartbeat, so it notices a dead network long before a request times out.
         let mut route = self.route.clone();
         let is_lost = |route: &Route| {
@@ -255,7 +243,7 @@ impl Transfers {
                     .is_none_or(|it| !Arc::ptr_eq(it, &relay))
         };
         let (status, retry_after, body) = tokio::select! {
-            result = exchange => result.map_err(|error| failed(&relay, &error.without_url()))?,
+            result = exchange(request, limit, STALL_TIMEOUT) => result.map_err(|error| failed(&relay, &*error))?,
             _ = route.wait_for(is_lost) => return Err(offline()),
         };
         if status.is_success() {
@@ -264,6 +252,34 @@ impl Transfers {
             Err(refusal(&relay, status, retry_after, &body))
         }
     }
+}
+
+/// Returns a response's status, `Retry-After` and body. It stops reading a successful body that exceeds `limit`.
+async fn exchange(
+    request: RequestBuilder,
+    limit: u64,
+    stall: Duration,
+) -> Result<(StatusCode, Duration, Vec<u8>), Box<dyn std::error::Error + Send + Sync>> {
+    let (client, request) = request.build_split();
+    let request = request.map_err(reqwest::Error::without_url)?;
+    // The progress of an upload cannot be observed.
+    let first_wait = request.body().map_or(stall, |_| PART_TIMEOUT);
+    let response = timeout(first_wait, client.execute(request)).await?;
+    let mut response = response.map_err(reqwest::Error::without_url)?;
+    let (status, mut body) = (response.status(), Vec::new());
+    let limit = if status.is_success() {
+        limit
+    } else {
+        BODY_BYTES_MAX
+    };
+    while body.len() as u64 <= limit {
+        let chunk = timeout(stall, response.chunk()).await?;
+        match chunk.map_err(reqwest::Error::without_url)? {
+            Some(chunk) => body.extend_from_slice(&chunk),
+            None => break,
+        }
+    }
+    Ok((status, http::retry_after(&response), body))
 }
 
 pub(super) fn offline() -> Error {
@@ -302,5 +318,33 @@ fn refusal(relay: &Relay, status: StatusCode, retry_after: Duration, body: &[u8]
             error.unwrap_or_else(|| format!("{} {answer}", relay.base())),
             retry,
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+    use tokio::time::error::Elapsed;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_download_fails_if_it_stalls_before_or_within_its_body() {
+        for sent in ["", "HTTP/1.1 206 OK\r\ncontent-length: 9\r\n\r\nabc"] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let relay =
+                Relay::new(&format!("ws://{}", listener.local_addr().unwrap()), None).unwrap();
+            let request = http::client(&relay.address, None).get(relay.base());
+            let server = tokio::spawn(async move {
+                let (mut socket, _) = listener.accept().await?;
+                socket.read_u8().await?;
+                socket.write_all(sent.as_bytes()).await?;
+                socket.read_to_end(&mut Vec::new()).await
+            });
+            let result = exchange(request, 9, Duration::from_millis(100)).await;
+            assert!(result.unwrap_err().is::<Elapsed>());
+            server.abort();
+        }
     }
 }

@@ -69,7 +69,8 @@ interface Call<T> {
   readonly headers?: Record<string, string>;
   readonly body?: Uint8Array<ArrayBuffer>;
   readonly timeoutMs?: number;
-  readonly parse?: (response: Response) => Promise<T>;
+  /** Reads the response. Calling `progressed` restarts the timeout. */
+  readonly parse?: (response: Response, progressed: () => void) => Promise<T>;
 }
 
 /** The attachments of one document on one relay. */
@@ -100,11 +101,17 @@ export class RelayApi {
   }
 
   receive({ sha256, size }: FileId, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {
-    const parse = async (response: Response): Promise<Uint8Array<ArrayBuffer>> => {
+    const parse = async (response: Response, progressed: () => void): Promise<Uint8Array<ArrayBuffer>> => {
       if (response.status !== 206 && end - start < size) throw this.#unsupported("ignores Range headers");
-      return new Uint8Array(await response.arrayBuffer());
+      const body = response.body?.pipeThrough(new TransformStream<Uint8Array, Uint8Array>({
+        transform(chunk, output): void {
+          progressed();
+          output.enqueue(chunk);
+        },
+      }));
+      return new Uint8Array(await new Response(body).arrayBuffer());
     };
-    return this.#call({ path: `/${sha256}`, query: {}, headers: { range: `bytes=${start}-${end - 1}` }, timeoutMs: PART_TIMEOUT_MS, parse });
+    return this.#call({ path: `/${sha256}`, query: {}, headers: { range: `bytes=${start}-${end - 1}` }, parse });
   }
 
   /** The file's status. If a connection can be spared, the relay holds the request until `wait` is true or 20 seconds have passed. */
@@ -119,7 +126,8 @@ export class RelayApi {
     const info = this.connection();
     if (!isReachable(info)) throw offlineError();
     const url = this.#base + path + (query ? `?${new URLSearchParams({ ...query, document: this.document })}` : "");
-    const [abort, deadline] = [new AbortController(), performance.now() + timeoutMs];
+    const abort = new AbortController();
+    let deadline = performance.now() + timeoutMs;
     // The WebSocket has a heartbeat, so it notices a dead network long before a request times out.
     const watchdog = setInterval(() => {
       if (!isReachable(this.connection()) || performance.now() > deadline) abort.abort();
@@ -129,7 +137,7 @@ export class RelayApi {
       const response = await fetch(url, { ...init, headers: { ...headers, ...authorization }, signal: abort.signal });
       unresponsive.delete(this.url);
       if (!response.ok) throw await this.#refusal(response);
-      return await (parse?.(response) ?? (response.json() as Promise<T>));
+      return await (parse?.(response, () => { deadline = performance.now() + timeoutMs; }) ?? (response.json() as Promise<T>));
     } catch (cause) {
       if (cause instanceof DriftwoodError) throw cause;
       unresponsive.add(this.url);

@@ -1,0 +1,44 @@
+import { expect, test } from "./fixtures";
+
+/** Makes the next download request answer with a body that the test feeds, and gives the test the page's clock. */
+function interceptDownload() {
+  const [fetchForReal, now] = [window.fetch, performance.now.bind(performance)];
+  window.skippedMs = 0;
+  performance.now = () => now() + window.skippedMs;
+  window.fetch = (url, init) => {
+    if (!init.headers.range) return fetchForReal(url, init);
+    window.fetch = fetchForReal;
+    const start = (body) => {
+      window.download = { body, signal: init.signal };
+      init.signal.addEventListener("abort", () => body.error(init.signal.reason));
+    };
+    return Promise.resolve(new Response(new ReadableStream({ start }), { status: 206 }));
+  };
+}
+
+test("a download starts again after 30 seconds without data, but not while data trickles in", async ({ tab, newTab, relay }) => {
+  const reader = await newTab();
+  for (const it of [tab, reader]) {
+    await it.run(async () => void (await import("/attachments.js")));
+    await it.open("note", { relay: relay.url });
+    await it.synced();
+  }
+  const ref = await tab.run(() => doc.attach(new Blob(["content"])));
+  await tab.run(() => doc.saved("relay"));
+  await reader.run(interceptDownload);
+  const text = reader.run(async (ref) => (await doc.attachment(ref)).text(), ref);
+  await expect.poll(() => reader.run(() => "download" in window)).toBe(true);
+
+  const wasAborted = await reader.run(async () => {
+    for (let part = 0; part < 5; part += 1) {
+      download.body.enqueue(new Uint8Array(1));
+      // A longer timer runs after the watchdog's, which has then seen the new time.
+      await new Promise((resolve) => { setTimeout(resolve, 250); });
+      window.skippedMs += 10_000;
+    }
+    return download.signal.aborted;
+  });
+  expect(wasAborted).toBe(false);
+  await reader.run(() => { window.skippedMs += 21_000; });
+  expect(await text).toBe("content");
+});
