@@ -1,3 +1,4 @@
+import type { WebSocketRoute } from "@playwright/test";
 import { expect, onRelay, test } from "./fixtures";
 import { expectTitles, openWorkspace, synced } from "./workspace-helpers";
 
@@ -10,6 +11,23 @@ function holdContentWrites(): void {
     if (key[0] === "rec") spin();
     return put.call(this, value, key);
   };
+}
+
+/** A relay may acknowledge an upload before it sends its own changes. This delays the upload of a document until `text` has arrived. */
+function downloadFirst(socket: WebSocketRoute, name: string, text: string): void {
+  const server = socket.connectToServer();
+  let held;
+  socket.onMessage((message) => {
+    if (held) return void held.push(message);
+    if (message.includes(name)) held = [];
+    server.send(message);
+  });
+  server.onMessage((message) => {
+    socket.send(message);
+    if (!held || !message.includes(text)) return;
+    for (const waiting of held.splice(0)) server.send(waiting);
+    socket.onMessage((later) => server.send(later));
+  });
 }
 
 test("a summary follows a change that is stored after a background upload has closed the document", async ({ tab, newTab, relay }) => {
@@ -26,6 +44,8 @@ test("a summary follows a change that is stored after a background upload has cl
   await openWorkspace(tab);
   await expectTitles(tab, { "notes/a": "Trip!" });
   const uploader = await newTab(tab);
+  await uploader.page.routeWebSocket(/./, (socket) => downloadFirst(socket, "notes/a", "My "));
+  await uploader.reload();
   await uploader.run(holdContentWrites);
   await uploader.open("other", options);
   await expect.poll(remote.text).toBe("My Trip!");
