@@ -1,0 +1,130 @@
+/** After a deploy, tabs that still run a released package share one database with tabs that run today's. */
+import { execFileSync } from "node:child_process";
+import { existsSync, mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { expect, type BrowserContext, type Page } from "@playwright/test";
+import type * as Driftwood from "driftwood-sync";
+import { relayProgram } from "../web-demo/e2e/support/paths";
+import { repository, test as base } from "./support/project";
+
+/** Globals of the test page. */
+declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc; notes: Driftwood.Workspace; codes: string[] };
+
+const RELEASED = { "0.1.0": "2cbfc452", "0.1.1": "6e1fd041" };
+const VERSIONS = ["0.1.0", "0.1.1", "today"] as const;
+type Version = (typeof VERSIONS)[number];
+
+const packages = join(repository, "../shared/released");
+base.skip(!existsSync(packages), "needs the released packages in ../shared/released");
+
+const test = base.extend<{ newTab: (version: Version, profile?: BrowserContext) => Promise<Page>; relay: string }>({
+  newTab: async ({ project, context }, use) => {
+    for (const [version, commit] of Object.entries(RELEASED)) {
+      const cwd = join(project.folder, version);
+      mkdirSync(cwd);
+      execFileSync("tar", ["-xzf", join(packages, `${commit}-driftwood-sync.tgz`), "--no-same-owner", "--strip-components=2", "package/dist"], { cwd });
+    }
+    project.copy("wasm/dist", "today");
+    for (const version of VERSIONS) {
+      const attachments = version === "0.1.0" ? "" : `import "/${version}/attachments.js";`;
+      const script = `import * as api from "/${version}/index.js"; ${attachments} window.driftwood = api; window.codes = [];`;
+      project.write(`${version}.html`, `<script type="module">${script}</script>`);
+    }
+    const origin = await project.serve(".");
+    await use(async (version, profile = context) => {
+      const page = await profile.newPage();
+      await page.goto(`${origin}${version}.html`);
+      return page;
+    });
+  },
+  relay: async ({ project }, use) => {
+    project.addProgram("driftwood-relay", relayProgram());
+    await use((await project.start("driftwood-relay --listen 127.0.0.1:0 --data relay")).url);
+  },
+});
+
+const open = (tab: Page, options: { relay?: string }): Promise<void> =>
+  tab.evaluate(async (options) => {
+    window.doc = await window.driftwood.open("note", options);
+    for (const event of ["error", "storage"] as const) window.doc.on(event, ({ code }) => window.codes.push(code));
+  }, options);
+
+const words = (tab: Page): Promise<string[]> => tab.evaluate(() => window.doc.text("body").toString().split(" ").filter(Boolean).toSorted());
+
+/** Lets all tabs type at once, with enough changes that each compacts the stored log. Returns the words. */
+async function typeTogether(tabs: Page[], round: number): Promise<string[]> {
+  const typed = tabs.map((_, tab) => Array.from({ length: 400 }, (_, word) => `${round}.${tab}.${word}`));
+  await Promise.all(tabs.map((tab, index) => tab.evaluate(async (typed) => {
+    for (const word of typed) await window.doc.text("body").insert(0, `${word} `).saved("local");
+  }, typed[index]!)));
+  return typed.flat();
+}
+
+for (const isOnline of [false, true]) {
+  test(`tabs of all versions keep each other's edits across reloads, ${isOnline ? "with" : "without"} a relay`, async ({ newTab, relay, browser }) => {
+    const tabs = await Promise.all(VERSIONS.map((version) => newTab(version)));
+    const reopen = (options: { relay?: string }): Promise<unknown> =>
+      Promise.all(tabs.map(async (tab) => {
+        expect(await tab.evaluate(() => window.codes)).toEqual([]);
+        await tab.reload();
+        await open(tab, options);
+      }));
+    const typed: string[] = [];
+    for (const round of [1, 2, 3]) {
+      await reopen(isOnline ? { relay } : {});
+      typed.push(...(await typeTogether(tabs, round)));
+      for (const tab of tabs) await expect.poll(() => words(tab)).toEqual(typed.toSorted());
+    }
+    await reopen({});
+    for (const tab of tabs) expect(await words(tab)).toEqual(typed.toSorted());
+
+    await reopen({ relay });
+    const otherDevice = await newTab("today", await browser.newContext());
+    await open(otherDevice, { relay });
+    await expect.poll(() => words(otherDevice)).toEqual(typed.toSorted());
+    await otherDevice.context().close();
+  });
+}
+
+const openWorkspace = (tab: Page, relay: string): Promise<void> =>
+  tab.evaluate(async (relay) => void (window.notes = await window.driftwood.workspace("notes/", { relay })), relay);
+
+const writeWithFile = (tab: Page, name: string): Promise<void> =>
+  tab.evaluate(async (name) => {
+    const note = await window.notes.open(name);
+    note.map("files").set("photo", await note.attach(new Blob([`photo of ${name}`])));
+    await note.close();
+  }, name);
+
+const readFile = (tab: Page, name: string): Promise<string> =>
+  tab.evaluate(async (name) => {
+    const note = await window.notes.open(name);
+    await note.synced();
+    return (await note.attachment(note.map("files").get("photo") as Driftwood.AttachmentRef)).text();
+  }, name);
+
+const names = (tab: Page): Promise<string[]> => tab.evaluate(() => [...window.notes.names()].toSorted());
+
+for (const [first, second] of [["0.1.1", "today"], ["today", "0.1.1"]] as const) {
+  test(`a workspace in a ${second} tab takes over from a ${first} tab, and uploads the notes and files that it left`, async ({ newTab, relay, browser }) => {
+    const [leader, follower, otherDevice] = [await newTab(first), await newTab(second), await newTab("today", await browser.newContext())];
+    for (const tab of [leader, follower, otherDevice]) await openWorkspace(tab, relay);
+    await writeWithFile(otherDevice, "notes/remote");
+    for (const tab of [leader, follower]) await expect.poll(() => names(tab)).toEqual(["notes/remote"]);
+
+    // The leader owns the socket. It stays connected, but nothing that it sends arrives.
+    await leader.route("**/api/**", (route) => route.abort());
+    await follower.route("**/api/**", (route) => route.abort());
+    await leader.evaluate(() => void (WebSocket.prototype.send = () => undefined));
+    await writeWithFile(leader, "notes/left");
+    await leader.close();
+    await follower.unrouteAll();
+
+    await expect.poll(() => names(otherDevice)).toEqual(["notes/left", "notes/remote"]);
+    expect(await readFile(otherDevice, "notes/left")).toBe("photo of notes/left");
+    await writeWithFile(otherDevice, "notes/later");
+    await expect.poll(() => names(follower)).toEqual(["notes/later", "notes/left", "notes/remote"]);
+    expect(await readFile(follower, "notes/later")).toBe("photo of notes/later");
+    await otherDevice.context().close();
+  });
+}
