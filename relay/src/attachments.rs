@@ -90,9 +90,11 @@ impl Attachments {
         metrics: Arc<Metrics>,
     ) -> Result<Arc<Self>> {
         let mut catalog = Catalog::new(Arc::clone(&metrics));
-        // Only a local folder is listed here. An S3 bucket is listed later, by the background task `sweep`.
         if let Some(folder) = &store.folder {
             folder.remove_temporary_files()?;
+        }
+        // Only a local folder is listed here. An S3 bucket is listed later, by the background task `sweep`.
+        if !store.is_bucket() {
             catalog.add(store.inventory().await?, false);
         }
         for document in catalog.documents() {

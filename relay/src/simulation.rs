@@ -1,7 +1,9 @@
 //! A relay without threads, sockets or a clock, for the `simulation` crate.
 //!
-//! It consists of the same event loop, committer and access policy as a [`Server`](crate::server::Server). The caller
+//! It consists of the same event loop, committer, access policy and attachment logic as a [`Server`](crate::server::Server). The caller
 //! sets the time with [`driftwood_net::clock::simulate`], carries the frames, and decides when each part runs.
+
+mod attachments;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,9 +11,12 @@ use std::sync::Arc;
 use driftwood_net::connection::{Event, Outbox};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, Node, Time};
+use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
+pub use self::attachments::{sha256, AttachmentFolder, FileRequest, FileResponse};
 use crate::access::Access;
+use crate::attachments::{block_on, Attachments};
 use crate::auth;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
@@ -19,6 +24,7 @@ use crate::pipeline::committer::inline::{Inline, Thread};
 use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::stepping::Step;
 use crate::pipeline::event_loop::{Budgets, EventLoop, Storage};
+use crate::pipeline::handle::{Handle, Request};
 use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::{rollback, startup};
 use crate::server::setup;
@@ -55,6 +61,11 @@ pub struct Relay {
     threads: Inline,
     done: mpsc::UnboundedReceiver<Done>,
     outboxes: BTreeMap<LinkId, Outbox>,
+    access: Arc<Access>,
+    attachments: Arc<Attachments>,
+    requests: mpsc::Receiver<Request>,
+    /// It runs only while an attachment request is being answered.
+    runtime: Runtime,
 }
 
 impl Relay {
@@ -66,6 +77,7 @@ impl Relay {
         config: Config,
         options: &Options,
         store: Arc<dyn Store>,
+        files: &AttachmentFolder,
         rollback: Option<Time>,
     ) -> anyhow::Result<Self> {
         let sessions = Access::start(auth::from_secret(SECRET).0, Vec::new(), None, None)?;
@@ -84,6 +96,15 @@ impl Relay {
         let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
         let builds = Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside));
         let metrics = Arc::new(Metrics::default());
+        let (handle, requests) = Handle::new(false);
+        let attachments = block_on(Attachments::start(
+            files.store(),
+            setup::attachment_limit(options)?,
+            &mut node,
+            handle,
+            Arc::clone(&metrics),
+        ))?;
+        let access = Arc::clone(&sessions.access);
         let (threads, committer, done) =
             Inline::start(store, Arc::clone(&builds), Arc::clone(&metrics));
         for task in unfinished {
@@ -108,6 +129,10 @@ impl Relay {
             threads,
             done,
             outboxes: BTreeMap::new(),
+            access,
+            attachments,
+            requests,
+            runtime: Builder::new_current_thread().enable_time().build()?,
         })
     }
 

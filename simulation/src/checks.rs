@@ -2,6 +2,7 @@
 
 mod copies;
 mod ending;
+mod files;
 mod status;
 
 use std::collections::BTreeMap;

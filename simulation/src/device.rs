@@ -4,15 +4,19 @@
 
 mod browser;
 mod disk;
+mod files;
 mod host;
 mod native;
 
+use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::{Action, Core};
 use driftwood_crdt::{Doc, Journal, VersionVector};
+use driftwood_relay::simulation::{sha256, FileResponse};
 use driftwood_sync::{Backoff, DocumentName, ErrorCode, Frame, Input, Level, LinkId};
 
 use self::browser::Browser;
 use self::disk::Write;
+pub(crate) use self::files::{Code, Files, LocalFile, Request};
 pub(crate) use self::host::{Effect, Host};
 use self::native::Native;
 use crate::content::Edit;
@@ -34,6 +38,9 @@ pub(crate) trait Shell {
     fn dialled(&mut self, host: &mut Host, link: Option<LinkId>);
 
     fn disconnected(&mut self, host: &mut Host, link: LinkId);
+
+    /// Returns whether the connection's state allows requests about attachments.
+    fn can_transfer(&self) -> bool;
 
     /// Returns the true time of the shell's next timer. The core has its own.
     fn next_timer(&self) -> Option<u64>;
@@ -78,6 +85,7 @@ pub(crate) trait Shell {
 pub(crate) struct Process {
     pub(crate) shell: Box<dyn Shell>,
     pub(crate) dialler: Dialler,
+    pub(crate) files: Files,
 }
 
 pub(crate) struct Device {
@@ -112,6 +120,31 @@ impl Device {
         }
     }
 
+    /// Lets the attachment queue react to the last event.
+    pub(crate) fn drive_files(&mut self) {
+        if let Some(Process { shell, files, .. }) = &mut self.process {
+            files.drive(&mut self.host, &**shell);
+        }
+    }
+
+    /// Attaches a file with this letter to an open document. Returns whether it was stored.
+    pub(crate) fn attach(&mut self, name: &DocumentName, letter: char) -> bool {
+        let content = letter.to_string().into_bytes();
+        let id = FileId {
+            document: name.clone(),
+            sha256: sha256(&content).into(),
+        };
+        let process = self.process.as_mut();
+        process.is_some_and(|it| it.files.attach(&mut self.host, id, content))
+    }
+
+    /// Sends the response to an attachment request, or with `None` the news that the request has failed.
+    pub(crate) fn respond(&mut self, request: Request, response: Option<FileResponse>) {
+        if let Some(process) = &mut self.process {
+            process.files.respond(&self.host, request, response);
+        }
+    }
+
     fn start(&mut self) {
         let host = &mut self.host;
         host.reset_clock();
@@ -120,7 +153,11 @@ impl Device {
             Profile::Native => Box::new(Native::start(host)),
         };
         let dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
-        self.process = Some(Process { shell, dialler });
+        self.process = Some(Process {
+            shell,
+            dialler,
+            files: Files::default(),
+        });
     }
 
     /// Ends the client at once. The transaction that was under way may have completed.
@@ -145,6 +182,7 @@ impl Device {
             process.shell.disconnected(host, link);
         }
         process.dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
+        process.files = Files::default();
         host.user = host.user.other();
         if !process.shell.switch_user(host) {
             host.disk.commit(host.now);
@@ -187,10 +225,20 @@ impl Device {
     }
 
     pub(crate) fn next_wake(&self) -> Option<u64> {
-        let Some(Process { shell, dialler }) = &self.process else {
+        let Some(Process {
+            shell,
+            dialler,
+            files,
+        }) = &self.process
+        else {
             return Some(self.down_until);
         };
-        let all = [self.core_deadline(), shell.next_timer(), dialler.due];
+        let all = [
+            self.core_deadline(),
+            shell.next_timer(),
+            dialler.due,
+            files.next_wake(&self.host),
+        ];
         all.into_iter().flatten().min()
     }
 

@@ -38,6 +38,24 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             _ => false,
         },
     },
+    // A client never asks again about a file that a relay has acknowledged, except while it waits for the replication.
+    KnownFault {
+        name: "file-lost-after-restore",
+        matches: |it| {
+            matches!(
+                it.kind,
+                Kind::FalseFileClaim(_, Lack::Forgotten)
+                    | Kind::FileNotUploaded(Lack::Forgotten, _)
+            )
+        },
+    },
+    // The npm package's workspace does not count attachments.
+    KnownFault {
+        name: "synced-without-file",
+        matches: |it| {
+            it.kind == Kind::FalseFileClaim(Claim::Synced, Lack::NeverReceived) && is_browser(it)
+        },
+    },
     // A relay that has lost one user's changes may refuse them from another user, and with them that user's later edits.
     // The client does not try again when the reason has ended.
     KnownFault {

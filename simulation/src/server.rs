@@ -1,15 +1,17 @@
 //! The machine of a relay: its disk, its backup, and the relay while it runs.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use driftwood_client_core::attachments::FileId;
 use driftwood_crdt::{Doc, VersionVector};
 use driftwood_relay::config::Options;
-use driftwood_relay::simulation::{token, Relay};
+use driftwood_relay::simulation::{token, AttachmentFolder, FileResponse, Relay};
 use driftwood_store::{LogStore, SimulatedDisk, Store};
 use driftwood_sync::{Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
 use serde_json::json;
 
+use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
 use crate::story::Quota;
@@ -28,6 +30,36 @@ impl Versions {
 
     pub(crate) fn add(&mut self, name: &DocumentName, version: &VersionVector) {
         self.0.entry(name.clone()).or_default().merge(version);
+    }
+}
+
+/// The attachments of a relay.
+#[derive(Default)]
+pub(crate) struct Files {
+    folder: AttachmentFolder,
+    backup: AttachmentFolder,
+    pub(crate) holds: BTreeSet<FileId>,
+    /// `holds`, and the files that a restore or a wipe has removed.
+    pub(crate) has_held: BTreeSet<FileId>,
+    /// Whether the running relay has exchanged its files with the other one, and has got none since.
+    pub(crate) is_replicated: bool,
+}
+
+impl Files {
+    fn read(&mut self) {
+        let id = |(document, sha256): (_, String)| FileId {
+            document,
+            sha256: sha256.into(),
+        };
+        let holds: BTreeSet<_> = self.folder.list().into_iter().map(id).collect();
+        self.is_replicated &= holds == self.holds;
+        self.has_held.extend(holds.iter().cloned());
+        self.holds = holds;
+    }
+
+    fn replace(&mut self, folder: AttachmentFolder) {
+        self.folder = folder;
+        self.read();
     }
 }
 
@@ -55,6 +87,7 @@ pub(crate) struct Server {
     pub(crate) holds: Versions,
     /// `holds`, and the changes that a restore or a wipe has removed.
     pub(crate) has_held: Versions,
+    pub(crate) files: Files,
 }
 
 impl Server {
@@ -72,6 +105,7 @@ impl Server {
             full_until: 0,
             holds: Versions::default(),
             has_held: Versions::default(),
+            files: Files::default(),
         }
     }
 
@@ -90,7 +124,9 @@ impl Server {
             ..Config::new(Role::Relay, NodeId(rng.next()))
         };
         let store = Arc::new(self.disk.open().expect("the log opens after any power cut"));
-        let relay = Relay::start(config, &options, store.clone(), self.rollback);
+        let files = &self.files.folder;
+        let relay = Relay::start(config, &options, store.clone(), files, self.rollback);
+        self.files.is_replicated = false;
         let dialler = || Dialler::new(Backoff::between_relays(rng.next()), now);
         self.process = Some(Process {
             relay: relay.expect("the relay starts"),
@@ -129,17 +165,38 @@ impl Server {
 
     pub(crate) fn back_up(&mut self) {
         self.backup = self.disk.copy();
+        self.files.backup = self.files.folder.copy();
     }
 
     pub(crate) fn restore(&mut self, now: u64) {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
+        self.files.replace(self.files.backup.copy());
     }
 
     pub(crate) fn wipe(&mut self) {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
+        self.files.replace(AttachmentFolder::default());
         self.id = RelayId(self.rng.next());
+    }
+
+    /// Answers a request about an attachment, if the relay runs.
+    pub(crate) fn request(&mut self, request: &Request) -> Option<FileResponse> {
+        let (relay, file) = (&mut self.process.as_mut()?.relay, &request.file);
+        let body = request.body.clone();
+        let response = relay.request(&request.token, &file.document, &file.sha256, body);
+        self.files.read();
+        Some(response)
+    }
+
+    /// Receives the attachments of the other relay, if this one runs.
+    pub(crate) fn receive_files(&mut self, from: &Self) {
+        if let Some(process) = &mut self.process {
+            process.relay.receive_files(&from.files.folder);
+            self.files.read();
+            self.files.is_replicated = true;
+        }
     }
 
     /// Reads a document from the log of the running relay.

@@ -108,6 +108,8 @@ pub(crate) enum Use {
     Close,
     /// Inserts a letter and this many bytes of other content. A closed document is opened, or created, and closed again.
     Write(usize),
+    /// Attaches a small file, and then writes.
+    Attach,
     /// Removes a letter.
     Erase,
     Delete,

@@ -4,6 +4,7 @@ use std::fmt::{self, Display, Formatter};
 
 use driftwood_sync::{DocumentName, ErrorCode, Level};
 
+use crate::device::Code;
 use crate::story::DeviceSetup;
 
 /// What the system guarantees.
@@ -47,6 +48,14 @@ pub(crate) enum Lack {
 pub(crate) enum Kind {
     /// The claim covers changes that the relay lacks.
     FalseClaim(Claim, Lack),
+    /// The claim covers a file that the relay lacks.
+    FalseFileClaim(Claim, Lack),
+    /// The relay lacks a file. The error is the one that the app got.
+    FileNotUploaded(Lack, Option<Code>),
+    /// The client still waits for a file that the relay has.
+    FileNeverSaved,
+    /// As `StaleRefusal`, for a file.
+    StaleFileRefusal(ErrorCode),
     /// Changes are reported as saved on the device, and are not.
     NotStored,
     /// The document is reported as synced, and lacks changes that the relay had when the connection began.
@@ -125,6 +134,9 @@ impl Violation {
         match self.kind {
             Kind::NotStored | Kind::JournalGap { .. } | Kind::Crash(_) => Promise::NothingIsLost,
             Kind::NotUploaded(..)
+            | Kind::FileNotUploaded(..)
+            | Kind::FileNeverSaved
+            | Kind::StaleFileRefusal(_)
             | Kind::NotDownloaded
             | Kind::NeverSynced
             | Kind::LingeringError
@@ -133,9 +145,10 @@ impl Violation {
             | Kind::StaleRefusal(_)
             | Kind::RefusedAfterDiscard(_)
             | Kind::SlowAcknowledgement { .. } => Promise::NothingIsStuck,
-            Kind::FalseClaim(..) | Kind::SyncedTooEarly | Kind::ReplicaIdChanged => {
-                Promise::StatusIsTrue
-            }
+            Kind::FalseClaim(..)
+            | Kind::FalseFileClaim(..)
+            | Kind::SyncedTooEarly
+            | Kind::ReplicaIdChanged => Promise::StatusIsTrue,
             Kind::DotReused
             | Kind::WrongContent(_)
             | Kind::WrongListing

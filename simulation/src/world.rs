@@ -1,5 +1,6 @@
 //! The world: it advances the time, carries messages between devices and relays, and plays a story's steps.
 
+mod files;
 mod steps;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -178,6 +179,7 @@ impl World {
             if let Some(link) = link {
                 dialler.connected(link, now);
                 process.relay.connect(link, LinkKind::Mesh);
+                self.replicate_files();
             } else {
                 dialler.retry(now);
             }
@@ -208,16 +210,22 @@ impl World {
 
     /// Carries out a device's effects, and checks what it now tells its app.
     fn after_device(&mut self, index: usize) {
-        while !self.devices[index].host.effects.is_empty() {
+        loop {
+            self.devices[index].drive_files();
+            if self.devices[index].host.effects.is_empty() {
+                break;
+            }
             for effect in take(&mut self.devices[index].host.effects) {
-                let Effect::Send(link, frame) = effect else {
-                    self.observe(index, effect);
-                    continue;
-                };
-                if frame.is_none() {
-                    self.devices[index].receive(link, None);
+                match effect {
+                    Effect::Send(link, frame) => {
+                        if frame.is_none() {
+                            self.devices[index].receive(link, None);
+                        }
+                        self.network.send(self.now, link, End::Device(index), frame);
+                    }
+                    Effect::Request(request) => self.serve(index, request),
+                    effect => self.observe(index, effect),
                 }
-                self.network.send(self.now, link, End::Device(index), frame);
             }
         }
         self.check_status(index);

@@ -56,8 +56,9 @@ pub(crate) struct Inventory {
 #[derive(Clone)]
 pub(crate) struct AttachmentStore {
     objects: Arc<dyn ObjectStore>,
-    /// The local attachments folder; `None` if the files are in a bucket.
+    /// The local attachments folder; `None` if the files are in a bucket or in memory.
     pub(super) folder: Option<Folder>,
+    is_bucket: bool,
 }
 
 impl AttachmentStore {
@@ -67,6 +68,7 @@ impl AttachmentStore {
         Ok(Self {
             objects,
             folder: Some(folder),
+            is_bucket: false,
         })
     }
 
@@ -74,6 +76,17 @@ impl AttachmentStore {
         Self {
             objects: Arc::new(bucket),
             folder: None,
+            is_bucket: true,
+        }
+    }
+
+    /// A store that belongs to one relay, as a folder does.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn in_memory(objects: Arc<object_store::memory::InMemory>) -> Self {
+        Self {
+            objects,
+            folder: None,
+            is_bucket: false,
         }
     }
 
@@ -84,7 +97,7 @@ impl AttachmentStore {
 
     /// Whether the files are in a bucket, which other relays may write to as well.
     pub(super) fn is_bucket(&self) -> bool {
-        self.folder.is_none()
+        self.is_bucket
     }
 
     pub(super) fn check_space(&self, bytes: u64) -> Result<()> {
@@ -102,7 +115,7 @@ impl AttachmentStore {
         Ok(meta.map(|meta| meta.size))
     }
 
-    pub(super) async fn read_part(&self, file: &Attachment, offset: u64) -> Result<Bytes> {
+    pub(crate) async fn read_part(&self, file: &Attachment, offset: u64) -> Result<Bytes> {
         let chunks: Vec<_> = self
             .read(file, offset..offset + file.part_len(offset))
             .try_collect()

@@ -39,7 +39,8 @@ impl World {
             }
             Effect::DroppedExport => self.monitor.watches[device].had_dropped_export = true,
             Effect::Collected => self.monitor.collections += 1,
-            Effect::Send(..) => unreachable!("the world sends messages"),
+            Effect::FileSaved(id) => self.check_saved_file(device, &id),
+            Effect::Send(..) | Effect::Request(_) => unreachable!("the world sends messages"),
         }
     }
 

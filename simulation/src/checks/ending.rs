@@ -3,6 +3,8 @@
 //! A right or a quota may still refuse an upload. Such a refusal is true if a new connection gets it too. Afterwards the
 //! rights and quotas are lifted, and every change must arrive everywhere.
 
+use std::mem::discriminant;
+
 use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{DocumentName, ErrorCode, Right};
 
@@ -31,6 +33,7 @@ fn refusal(violation: &Violation) -> Option<ErrorCode> {
     ];
     match violation.kind {
         Kind::NotUploaded(_, code) => code.filter(|code| LASTING.contains(code)),
+        Kind::FileNotUploaded(_, code) => LASTING.into_iter().find(|it| Some(it.as_str()) == code),
         _ => None,
     }
 }
@@ -53,9 +56,13 @@ impl World {
         let has_other_users_changes = |&index: &usize| {
             let (host, holds) = (&self.devices[index].host, &self.server_of(index).holds);
             let mut copies = host.disk.copies.iter();
-            copies.any(|((user, name), copy)| {
-                *user != host.user && !holds.of(name).includes(&copy.version)
-            })
+            let has_files = host.disk.files.keys().any(|(user, id)| {
+                *user != host.user && !self.server_of(index).files.holds.contains(id)
+            });
+            has_files
+                || copies.any(|((user, name), copy)| {
+                    *user != host.user && !holds.of(name).includes(&copy.version)
+                })
         };
         let switching: Vec<_> = (0..self.devices.len())
             .filter(has_other_users_changes)
@@ -118,11 +125,16 @@ impl World {
                 unreachable!("a refusal has a code, a device and a document");
             };
             let is_same = |other: &Violation| {
-                matches!(other.kind, Kind::NotUploaded(..))
+                discriminant(&other.kind) == discriminant(&violation.kind)
                     && other.document.as_ref() == Some(name)
                     && other.device.is_some_and(|(other, _)| other == index)
             };
-            let kind = if !remaining.iter().any(is_same) {
+            let is_file = matches!(violation.kind, Kind::FileNotUploaded(..));
+            let kind = if is_file && remaining.iter().any(is_same) {
+                continue;
+            } else if is_file {
+                Kind::StaleFileRefusal(code)
+            } else if !remaining.iter().any(is_same) {
                 Kind::StaleRefusal(code)
             } else if code != ErrorCode::Forbidden && self.is_discarded_and_new(index, name) {
                 Kind::RefusedAfterDiscard(code)
@@ -159,7 +171,8 @@ impl World {
                 // Without access, a client cannot learn that the relay has its changes.
                 let is_listed = unsent.contains(name) && host.right().is_some();
                 let kind = kind.or(is_listed.then_some(Kind::NeverSynced));
-                all.extend(kind.map(|kind| self.violation(kind, Some(index), Some(name))));
+                let kinds = kind.into_iter().chain(self.remaining_files(index, name));
+                all.extend(kinds.map(|kind| self.violation(kind, Some(index), Some(name))));
             }
             if all.len() == before && host.right().is_some() && shell.is_synced(host) == Some(false)
             {

@@ -90,6 +90,7 @@ impl World {
         if present.is_some_and(|it| !it.includes(&watch.held_at_connection.of(name))) {
             found.push(Kind::SyncedTooEarly);
         }
+        found.extend(self.false_file_claims(index, name, has_heard));
         found
     }
 

@@ -273,7 +273,7 @@ impl Browser {
                         .exported(&document, link, doc.version().clone(), deltas);
                 }
             }
-            Command::ReadOutbox => self.storage.reads_outbox = true,
+            Command::ReadOutbox => (self.storage.reads_outbox, host.retries_files) = (true, true),
             Command::Load { document, goal } => {
                 self.core.acquire(&document, goal);
                 self.storage.loads.push((self.login.user, document));
@@ -538,6 +538,10 @@ impl Shell for Browser {
     fn disconnected(&mut self, host: &mut Host, link: LinkId) {
         (self.socket.link, self.socket.is_first_attempt) = (None, false);
         self.input(host, Input::Disconnected { link });
+    }
+
+    fn can_transfer(&self) -> bool {
+        self.may_reach_relay()
     }
 
     fn next_timer(&self) -> Option<u64> {

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
+use super::LocalFile;
 use crate::story::{DiskFault, User};
 
 /// One user's copy of a document.
@@ -61,6 +63,8 @@ pub(crate) struct Disk {
     /// The reusable replica ID of a user's folder, or with `None` of the browser's database.
     pub(super) pool: BTreeMap<Option<User>, ReplicaId>,
     pub(super) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
+    /// The attachments. Each write to them is a transaction of its own.
+    pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
     queue: Vec<(User, DocumentName, Write)>,
     /// The last fault, and when it ends.
     pub(crate) fault: Option<(DiskFault, u64)>,

@@ -1,5 +1,6 @@
 //! What a device offers to the client that runs on it: a clock, a disk, randomness and the app's token function.
 
+use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::gc::{self, Peers};
 use driftwood_client_core::Settings;
 use driftwood_crdt::{Delta, Doc, VersionVector};
@@ -7,6 +8,7 @@ use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, T
 use serde_json::json;
 
 use super::disk::{Disk, Write};
+use super::Request;
 use crate::content::{self, Change, Edit};
 use crate::rng::Rng;
 use crate::story::{DeviceSetup, Notebook, Profile, Setup, User};
@@ -18,6 +20,10 @@ const DISK_LATENCY_MAX_MS: u64 = 50;
 pub(crate) enum Effect {
     /// Sends a message, or with `None` closes the connection.
     Send(LinkId, Option<Frame>),
+    /// A request about an attachment arrives at the relay.
+    Request(Request),
+    /// The app's `saved()` has confirmed that a relay has this file.
+    FileSaved(FileId),
     Changed(User, DocumentName, Change),
     /// The document reached this version, and the app had it open or not.
     Reached(DocumentName, VersionVector, bool),
@@ -49,9 +55,11 @@ pub(crate) struct Host {
     /// What the next tokens of each user grant.
     pub(crate) rights: [Option<Right>; 2],
     token_lifetime_ms: u64,
-    last_login: Option<Login>,
+    pub(super) last_login: Option<Login>,
     pub(crate) stale_tokens_until: u64,
     pub(crate) effects: Vec<Effect>,
+    /// Whether the shell has asked the attachment queue to try all uploads again.
+    pub(super) retries_files: bool,
 }
 
 impl Host {
@@ -70,6 +78,7 @@ impl Host {
             last_login: None,
             stale_tokens_until: 0,
             effects: Vec::new(),
+            retries_files: false,
         }
     }
 

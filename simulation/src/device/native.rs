@@ -327,7 +327,10 @@ impl Native {
 
     fn on_report(&mut self, host: &mut Host, report: Command) {
         match report {
-            Command::ReadOutbox => self.core.outbox_read(Vec::new()),
+            Command::ReadOutbox => {
+                self.core.outbox_read(Vec::new());
+                host.retries_files = true;
+            }
             Command::Load { document, .. } => {
                 if host.setup.has_workspace {
                     self.follow(host, &document);
@@ -464,6 +467,7 @@ impl Shell for Native {
     fn renew_token(&mut self, host: &mut Host) {
         let login = host.login();
         self.uplink.expires = login.expires;
+        host.retries_files |= self.uplink.is_online();
         self.schedule_renewal(host);
         let token = Token(login.token);
         self.input(host, Input::Token { token });
@@ -482,6 +486,10 @@ impl Shell for Native {
     fn disconnected(&mut self, host: &mut Host, link: LinkId) {
         (self.uplink.connection, self.uplink.renewal) = (Connection::Offline, None);
         self.input(host, Input::Disconnected { link });
+    }
+
+    fn can_transfer(&self) -> bool {
+        self.uplink.is_online()
     }
 
     fn next_timer(&self) -> Option<u64> {

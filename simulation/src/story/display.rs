@@ -67,6 +67,7 @@ impl Display for Use {
             Self::Close => "closes",
             Self::Write(0) => "writes in",
             Self::Write(bytes) => return write!(f, "writes {bytes} bytes in"),
+            Self::Attach => "attaches a file to",
             Self::Erase => "erases a letter in",
             Self::Delete => "deletes",
             Self::Discard => "discards",

@@ -14,6 +14,9 @@ use crate::rng::Rng;
 /// The size of a large write. A byte quota has room for one or two.
 const LARGE_BYTES: usize = 1_500;
 
+/// What a small file counts towards a byte quota.
+const FILE_BYTES: u64 = 4_096;
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fault {
     Links,
@@ -122,7 +125,10 @@ impl Story {
         for (number, step) in steps.iter_mut().enumerate() {
             step.number = number;
         }
-        let setup = generator.setup;
+        let mut setup = generator.setup;
+        if generator.rng.one_in(4) {
+            add_files(&generator.rng, &mut setup, &mut steps);
+        }
         Self { seed, setup, steps }
     }
 }
@@ -148,6 +154,18 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         is_shared: !rng.one_in(4),
         token_lifetime_ms: if has_short_tokens { 40_000 } else { 3_600_000 },
         quota: faults.contains(&Fault::Quotas).then(|| quota(rng)),
+    }
+}
+
+/// Turns some of a story's small writes into attachments. A byte quota gets room for up to two files.
+fn add_files(rng: &Rng, setup: &mut Setup, steps: &mut [Step]) {
+    if let Some(Quota::Bytes(bytes)) = &mut setup.quota {
+        *bytes += FILE_BYTES * rng.within(0..=2);
+    }
+    for step in steps {
+        if let Op::Note(_, _, usage @ Use::Write(0)) = &mut step.op {
+            *usage = rng.pick(&[Use::Write(0), Use::Attach]);
+        }
     }
 }
 

@@ -64,6 +64,7 @@ impl World {
             Use::Open => return self.open(index, name),
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
+            Use::Attach => return self.attach(index, name, letter),
             Use::Erase => return self.edit(index, name, Edit::Erase),
             Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
             Use::WriteWithFirstRelease => {
@@ -105,6 +106,17 @@ impl World {
         self.devices[index].with(|shell, host| shell.edit(host, name, edit));
         self.after_device(index);
         self.check_edited(index, name, shown);
+        if !was_open {
+            self.devices[index].with(|shell, host| shell.close(host, name));
+        }
+    }
+
+    fn attach(&mut self, index: usize, name: &DocumentName, letter: char) {
+        let was_open = self.document(index, name).is_some();
+        self.open(index, name);
+        if self.document(index, name).is_some() && self.devices[index].attach(name, letter) {
+            self.edit(index, name, Edit::Insert(letter, 0));
+        }
         if !was_open {
             self.devices[index].with(|shell, host| shell.close(host, name));
         }

@@ -2,6 +2,8 @@
 
 mod download;
 mod rejection;
+#[cfg(feature = "simulation")]
+pub(crate) mod simulated;
 mod upload;
 
 use std::net::IpAddr;

@@ -6,12 +6,14 @@ use driftwood_sync::{Input, Node};
 
 use super::EventLoop;
 use crate::pipeline::committer::Done;
+use crate::pipeline::handle::Request;
 
 /// A branch of [`EventLoop::run`].
 pub(crate) enum Step {
     Stored(Done),
     Tick,
     Link(Event),
+    Request(Request),
 }
 
 impl EventLoop {
@@ -21,6 +23,7 @@ impl EventLoop {
             Step::Stored(done) => self.stored(done)?,
             Step::Tick => self.handle(Input::Tick),
             Step::Link(event) => self.on_link_event(event),
+            Step::Request(request) => self.on_request(request),
         }
         Ok(())
     }

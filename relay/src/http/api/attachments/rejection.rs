@@ -26,7 +26,7 @@ pub(super) enum Rejection {
 }
 
 impl Rejection {
-    fn status_and_code(&self) -> (u16, &'static str) {
+    pub(super) fn status_and_code(&self) -> (u16, &'static str) {
         match self {
             Self::Request(problem) => (
                 problem.status().as_u16(),

@@ -1,0 +1,102 @@
+//! Checks the promises for attachments.
+
+use driftwood_client_core::attachments::{FileId, FileState};
+use driftwood_sync::{DocumentName, Level};
+
+use crate::device::LocalFile;
+use crate::violation::{Claim, Kind, Lack};
+use crate::world::World;
+
+impl World {
+    /// Explains why a device's relay lacks a file.
+    fn lack_of_file(&self, index: usize, id: &FileId, file: &LocalFile) -> Lack {
+        if file.state != FileState::Unsent && self.server_of(index).files.has_held.contains(id) {
+            Lack::Forgotten
+        } else {
+            Lack::NeverReceived
+        }
+    }
+
+    /// Returns the false claims about the files of a document. `has_heard` is whether the client must know what the relay has lost.
+    pub(super) fn false_file_claims(
+        &self,
+        index: usize,
+        name: &DocumentName,
+        has_heard: bool,
+    ) -> Vec<Kind> {
+        let (device, mut found) = (&self.devices[index], Vec::new());
+        let (host, process) = (&device.host, device.process.as_ref().expect("it runs"));
+        let (shell, files, relay) = (&process.shell, &process.files, &self.server_of(index).files);
+        let is_saved = |level| {
+            let covers = |version| shell.saved(host, name, level).includes(version);
+            files.is_saved(name, level)
+                && shell.document(name).is_some_and(|it| covers(it.version()))
+        };
+        let held = if has_heard {
+            &relay.holds
+        } else {
+            &relay.has_held
+        };
+        for (id, file) in host.files(name) {
+            let holders = self.servers.iter();
+            if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
+                && is_saved(Level::Replicated)
+                && !shell.saved(host, name, Level::Replicated).is_empty()
+            {
+                let claim = Claim::Saved(Level::Replicated);
+                found.push(Kind::FalseFileClaim(claim, Lack::NeverReceived));
+            }
+            if held.contains(id) {
+                continue;
+            }
+            let is_listed = host
+                .files(name)
+                .any(|(_, it)| it.state == FileState::Unsent)
+                || shell.unsent(host).contains(name);
+            let is_synced = shell.is_synced(host) == Some(true) && files.is_synced(host);
+            let claims = [
+                (Claim::NotUnsent, !is_listed),
+                (Claim::Synced, is_synced),
+                (Claim::Saved(Level::Relay), is_saved(Level::Relay)),
+            ];
+            let (made, lack) = (
+                claims.iter().filter(|it| it.1),
+                self.lack_of_file(index, id, file),
+            );
+            found.extend(made.map(|(claim, _)| Kind::FalseFileClaim(*claim, lack)));
+        }
+        found
+    }
+
+    /// Checks a file for which the app's `saved()` has just succeeded.
+    pub(super) fn check_saved_file(&mut self, index: usize, id: &FileId) {
+        if !self.server_of(index).files.has_held.contains(id) {
+            let kind = Kind::FalseFileClaim(Claim::Saved(Level::Relay), Lack::NeverReceived);
+            self.report_on(kind, index, &id.document);
+        }
+    }
+
+    /// Returns the violations that the files of a document would cause if nothing more happened.
+    pub(super) fn remaining_files(&self, index: usize, name: &DocumentName) -> Vec<Kind> {
+        let (device, holds) = (&self.devices[index], &self.server_of(index).files.holds);
+        let (host, process) = (&device.host, device.process.as_ref().expect("it runs"));
+        let (files, mut found) = (&process.files, Vec::new());
+        for (id, file) in host.files(name) {
+            let refusal = files.refusal(host, id, file);
+            if !holds.contains(id) {
+                let lack = self.lack_of_file(index, id, file);
+                found.push(Kind::FileNotUploaded(lack, refusal));
+            } else if file.state == FileState::Unsent && refusal != Some("FORBIDDEN") {
+                found.push(Kind::FileNeverSaved);
+            }
+        }
+        let is_sent = host
+            .files(name)
+            .all(|(_, it)| it.state != FileState::Unsent);
+        let is_open = process.shell.document(name).is_some();
+        if is_sent && (files.is_awaited(name) || is_open && !files.is_saved(name, Level::Relay)) {
+            found.push(Kind::FileNeverSaved);
+        }
+        found
+    }
+}
