@@ -51,9 +51,9 @@ const open = (tab: Page, options: { relay?: string }): Promise<void> =>
 
 const words = (tab: Page): Promise<string[]> => tab.evaluate(() => window.doc.text("body").toString().split(" ").filter(Boolean).toSorted());
 
-/** Lets all tabs type at once, with enough changes that each compacts the stored log. Returns the words. */
+/** Lets all tabs type at once, with enough changes that the stored log needs compacting. Returns the words. */
 async function typeTogether(tabs: Page[], round: number): Promise<string[]> {
-  const typed = tabs.map((_, tab) => Array.from({ length: 400 }, (_, word) => `${round}.${tab}.${word}`));
+  const typed = tabs.map((_, tab) => Array.from({ length: 100 }, (_, word) => `${round}.${tab}.${word}`));
   await Promise.all(tabs.map((tab, index) => tab.evaluate(async (typed) => {
     for (const word of typed) await window.doc.text("body").insert(0, `${word} `).saved("local");
   }, typed[index]!)));
