@@ -5,6 +5,7 @@
 //! so any tab or process can resume it.
 
 mod queue;
+mod references;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use std::time::Duration;
 use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
+pub use self::references::{references, References};
 pub use self::retry::Retry;
 
 /// The pause between two requests for the status of a file that is not yet stored or replicated.

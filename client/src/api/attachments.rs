@@ -5,6 +5,7 @@ use std::future::Future;
 use std::io::{self, Cursor, Read};
 use std::path::Path;
 
+use driftwood_client_core::attachments;
 use driftwood_sync::{DocumentName, Level};
 use tokio::runtime::Handle;
 
@@ -87,7 +88,8 @@ impl Document {
         .await
     }
 
-    /// Downloads attachments for offline use. Without `references`, it downloads all that the relay has for this document.
+    /// Downloads attachments for offline use. Without `references`, it downloads all files that the document's content
+    /// refers to, and any others that the relay has for this document.
     ///
     /// # Errors
     /// As for [`attachment_with`](Self::attachment_with).
@@ -96,8 +98,13 @@ impl Document {
         references: Option<&[AttachmentRef]>,
         options: DownloadOptions,
     ) -> Result<()> {
-        let references = references.map(<[_]>::to_vec);
+        let given = references.map(<[_]>::to_vec);
+        let referenced = given.is_none().then(|| self.read(attachments::references));
         self.transfer(|transfers, name| async move {
+            let references = match referenced {
+                Some(referenced) => transfers.with_listed(&name, referenced, &options).await?,
+                None => given.unwrap_or_default(),
+            };
             transfers.prefetch(&name, references, &options).await
         })
         .await

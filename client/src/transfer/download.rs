@@ -4,7 +4,7 @@ use std::fs::File;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use driftwood_client_core::attachments::{FileId, FileState, POLL_PAUSE};
+use driftwood_client_core::attachments::{FileId, FileState, References, POLL_PAUSE};
 use driftwood_sync::DocumentName;
 use futures_util::{stream, StreamExt as _, TryStreamExt as _};
 use tokio::time::{sleep, timeout};
@@ -38,29 +38,36 @@ impl Transfers {
         options: &DownloadOptions,
     ) -> Result<File> {
         let download = Download::new(self, document, reference, options);
-        for _ in 0..2 {
-            download
-                .fetch(|received| options.report(received, download.size))
-                .await?;
-            if let Some(content) = download.open().await? {
-                return Ok(content);
-            }
-        }
-        Err(Error::damaged_attachment(reference.sha256()))
+        download
+            .verified(|received| options.report(received, download.size))
+            .await
     }
 
-    /// Downloads the given files, or else all that the relay lists.
+    /// Returns the `referenced` files and any others that the relay has for the document.
+    pub(crate) async fn with_listed(
+        &self,
+        document: &DocumentName,
+        mut referenced: References,
+        options: &DownloadOptions,
+    ) -> Result<Vec<AttachmentRef>> {
+        if self.route.borrow().connection != Connection::Local {
+            for file in self.retry(options, || self.list(document)).await? {
+                referenced.insert(file.sha256().into(), file.size());
+            }
+        }
+        let files = referenced.into_iter();
+        Ok(files
+            .filter_map(|(sha256, size)| AttachmentRef::new(&*sha256, size).ok())
+            .collect())
+    }
+
+    /// Makes sure that this device has an intact copy of each file.
     pub(crate) async fn prefetch(
         &self,
         document: &DocumentName,
-        references: Option<Vec<AttachmentRef>>,
+        references: Vec<AttachmentRef>,
         options: &DownloadOptions,
     ) -> Result<()> {
-        let references = match references {
-            Some(references) => references,
-            None if self.route.borrow().connection == Connection::Local => return Ok(()),
-            None => self.retry(options, || self.list(document)).await?,
-        };
         let total = references
             .iter()
             .map(AttachmentRef::size)
@@ -75,7 +82,7 @@ impl Transfers {
                 }
             };
             let download = Download::new(self, document, &reference, options);
-            download.fetch(&advance).await?;
+            download.verified(&advance).await?;
             advance(download.size);
             Ok(())
         };
@@ -138,6 +145,17 @@ impl<'a> Download<'a> {
             size: reference.size(),
             options,
         }
+    }
+
+    /// Returns the verified content. A damaged local copy is downloaded again.
+    async fn verified(&self, progressed: impl Fn(u64)) -> Result<File> {
+        for _ in 0..2 {
+            self.fetch(&progressed).await?;
+            if let Some(content) = self.open().await? {
+                return Ok(content);
+            }
+        }
+        Err(Error::damaged_attachment(&self.file.sha256))
     }
 
     /// Opens and verifies the local copy. A damaged one is deleted, unless it is the only copy.

@@ -303,6 +303,43 @@ fn a_download_resumes_from_its_stored_parts_unless_they_are_damaged() -> Result<
 }
 
 #[test]
+fn prefetch_waits_for_a_referenced_file_that_is_not_uploaded_yet() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let (author, unsent) = relay.offline_copy("a").await?;
+        let reference = unsent.attach("abc").await?;
+        let doc = relay.repo("b").await?.doc("trip").await?;
+        doc.edit(|edit| edit.map("files").set("photo", &reference))?;
+        let early = doc.prefetch_attachments(None, without_waiting()).await;
+        assert_eq!(code(early), "ATTACHMENT_MISSING");
+        let url = relay.url();
+        let prefetch = doc.prefetch_attachments(None, DownloadOptions::default());
+        tokio::try_join!(prefetch, author.connect(&url))?;
+        assert_eq!(stored(&dir.join("b"), "settled").len(), 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn prefetch_replaces_a_damaged_copy() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let author = relay.repo("a").await?.doc("trip").await?;
+        author.attach("abc").await?;
+        author.saved(Level::Relay).await?;
+        let doc = relay.repo("b").await?.doc("trip").await?;
+        doc.prefetch_attachments(None, DownloadOptions::default())
+            .await?;
+        let copy = stored(&dir.join("b"), "settled").remove(0);
+        fs::write(&copy, "xyz")?;
+        doc.prefetch_attachments(None, DownloadOptions::default())
+            .await?;
+        assert_eq!(fs::read(&copy)?, b"abc");
+        Ok(())
+    })
+}
+
+#[test]
 fn prefetched_files_are_available_offline_until_they_are_evicted() -> Result<()> {
     run(async |dir| {
         let mut relay = Relay::start(dir).await?;
