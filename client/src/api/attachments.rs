@@ -99,10 +99,10 @@ impl Document {
         options: DownloadOptions,
     ) -> Result<()> {
         let given = references.map(<[_]>::to_vec);
-        let referenced = given.is_none().then(|| self.read(attachments::references));
+        let in_content = given.is_none().then(|| self.read(attachments::references));
         self.transfer(|transfers, name| async move {
-            let references = match referenced {
-                Some(referenced) => transfers.with_listed(&name, referenced, &options).await?,
+            let references = match in_content {
+                Some(found) => transfers.with_listed(&name, found, &options).await?,
                 None => given.unwrap_or_default(),
             };
             transfers.prefetch(&name, references, &options).await
