@@ -136,6 +136,22 @@ fn load_since_returns_only_missing_deltas() {
 }
 
 #[test]
+fn load_since_returns_older_changes_that_a_later_whole_state_repeats() {
+    on_each(|store| {
+        let (mut first, mut second) = (Author::new(1), Author::new(2));
+        let (older, own) = (first.write("a"), second.write("b"));
+        let mut reader = second.doc.clone();
+        second.doc.merge(&older).expect("merged");
+        append(store, "trip", &older);
+        append(store, "trip", &second.doc.whole());
+        for delta in store.load_since(&name("trip"), own.to()).expect("loaded") {
+            reader.merge_without_events(&delta).expect("merged");
+        }
+        assert_eq!(reader.version(), second.doc.version());
+    });
+}
+
+#[test]
 fn a_long_log_can_be_loaded_piece_by_piece() {
     on_each(|store| {
         let mut author = Author::new(1);

@@ -69,7 +69,12 @@ impl LogStore {
             if delta.at != at {
                 return Err(self.damaged(entry, "a record is missing"));
             }
-            if let Some(wanted) = &mut wanted {
+            // A reader is not sent a record if it has the changes that the record added to the log. A whole state also
+            // repeats older changes, so these must then come from their own records.
+            if let Some(wanted) = wanted
+                .as_mut()
+                .filter(|_| !version.includes(&delta.piece.to))
+            {
                 // A delta that does not decode is passed on, and the reader reports the error.
                 let (from, to) = Change::span(&delta.piece.bytes).unwrap_or_default();
                 wanted.read(&from, &to);
