@@ -406,6 +406,10 @@ impl Node {
             .filter(|&(replica, seq)| seq > document.durable.get(replica));
         let raised: Vec<ReplicaId> = raised.map(|(replica, _)| replica).collect();
         document.durable.merge(version);
+        if self.cx.config.role() == Role::Client && !document.version.includes(version) {
+            // The device's own storage has supplied changes, which may be the rest of a download.
+            document.synced_due = Some(self.cx.now);
+        }
         document.version.merge(version);
         if self.cx.config.role() == Role::Client {
             self.cx.outbox.push(Output::Saved {

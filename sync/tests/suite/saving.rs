@@ -7,7 +7,7 @@ use driftwood_sync::{
     Config, Hello, Input, Level, LinkId, LinkKind, Message, Node, NodeId, Output, Role, Time,
 };
 
-use crate::lone::{hello, sent, Relay, LINK};
+use crate::lone::{hello, hello_of, sent, Relay, LINK};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -262,4 +262,45 @@ fn saved_event_is_emitted_even_if_a_tab_acked_the_document_while_it_was_closed()
     let saved =
         |output: &Output| matches!(output, Output::Saved { version: it, .. } if *it == version);
     assert!(told.iter().any(saved), "{told:?}");
+}
+
+#[test]
+fn a_client_is_synced_when_its_own_storage_supplies_the_missing_changes() {
+    let mut client = Node::new(Config::new(Role::Client, NodeId(2)));
+    let (document, version) = (
+        name("trip"),
+        VersionVector::from_iter([(ReplicaId::new(7), 1)]),
+    );
+    let received = |message: Message| Input::Received {
+        link: LINK,
+        bytes: message.encode(),
+    };
+    for input in [
+        Input::Connected {
+            link: LINK,
+            kind: LinkKind::Up,
+        },
+        Input::Open {
+            document: document.clone(),
+            version: VersionVector::new(),
+            own: None,
+        },
+        received(hello_of(Role::Relay, NodeId(1))),
+        received(Message::Open {
+            channel: 1,
+            document: document.clone(),
+            version: version.clone(),
+            own: None,
+        }),
+        Input::Flushed {
+            document: document.clone(),
+            version,
+        },
+    ] {
+        assert!(!client.is_synced(&document));
+        client
+            .handle(Time::from_millis(1_700_000_000_000), input)
+            .for_each(drop);
+    }
+    assert!(client.is_synced(&document));
 }
