@@ -131,7 +131,9 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
     KnownFault {
         name: "old-unsent-edits",
         matches: |it| match it.kind {
-            Kind::FalseClaim(Claim::NotUnsent, Lack::FirstRelease) => is_browser(it),
+            Kind::FalseClaim(Claim::NotUnsent | Claim::Synced, Lack::FirstRelease) => {
+                is_browser(it)
+            }
             Kind::NotUploaded(Lack::FirstRelease, None) => {
                 is_outside_workspace(it) || it.history.had_restriction
             }
