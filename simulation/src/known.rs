@@ -6,7 +6,7 @@
 use driftwood_sync::ErrorCode;
 
 use crate::story::Profile;
-use crate::violation::{Kind, Lack, Violation};
+use crate::violation::{Claim, Kind, Lack, Violation};
 
 /// A fault that does not fail the simulation.
 pub struct KnownFault {
@@ -17,6 +17,24 @@ pub struct KnownFault {
 
 /// All expected failures. The first that matches a violation explains it.
 pub const KNOWN_FAULTS: &[KnownFault] = &[
+    // A client never asks again about a file that a relay has acknowledged, except while it waits for the replication.
+    KnownFault {
+        name: "file-lost-after-restore",
+        matches: |it| {
+            matches!(
+                it.kind,
+                Kind::FalseFileClaim(_, Lack::Forgotten)
+                    | Kind::FileNotUploaded(Lack::Forgotten, _)
+            )
+        },
+    },
+    // The npm package's workspace does not count attachments.
+    KnownFault {
+        name: "synced-without-file",
+        matches: |it| {
+            it.kind == Kind::FalseFileClaim(Claim::Synced, Lack::NeverReceived) && is_browser(it)
+        },
+    },
     // The Rust client learns that a login has succeeded only from an answer about a document or a workspace.
     KnownFault {
         name: "login-refusal-lingers",

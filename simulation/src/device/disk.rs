@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
+use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{Acks, ComparisonState};
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
+use super::LocalFile;
 use crate::story::{DiskFault, User};
 
 /// One user's copy of a document.
@@ -66,6 +68,8 @@ pub(crate) struct Disk {
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
     /// The comparison states that become durable together with `queue`.
     pub(super) queued_comparisons: BTreeMap<User, ComparisonState>,
+    /// The attachments. Each write to them is a transaction of its own.
+    pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
     queue: Vec<(User, DocumentName, Write)>,
     /// The last fault, and when it ends.
     pub(crate) fault: Option<(DiskFault, u64)>,
