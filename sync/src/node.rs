@@ -38,7 +38,7 @@ use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
 use crate::relay::state_budget::{StateBudget, ENTRY_BYTES};
 use crate::relay::{access, anti_entropy, ownership, recovery};
-use crate::replication::{acks, catch_up, incoming, opens, presence, uplink};
+use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
 use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
@@ -134,6 +134,21 @@ impl Node {
         self.cx.start_call(now);
         if let Some(channel) = self.early_channel(link, document, &delta) {
             self.delta_arrived(link, channel, delta, Arrival::Early);
+        }
+        self.finish_call()
+    }
+
+    /// On a client, asks the relays to acknowledge the changes that they have sent as soon as those are durable, instead of
+    /// with their next batch. It has no effect without write access. Unless the client has made a change since the last
+    /// request, it asks at most once per [`Limits::news_pause`](crate::Limits::news_pause).
+    pub fn request_ack(
+        &mut self,
+        now: Time,
+        document: &DocumentName,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(key) = self.cx.documents.key(document) {
+            ack_requests::request(&mut self.cx, key);
         }
         self.finish_call()
     }

@@ -1,5 +1,6 @@
 //! Replication of one open document, common to clients and relays.
 
+pub(crate) mod ack_requests;
 pub(crate) mod acks;
 pub(crate) mod catch_up;
 pub(crate) mod fork_detection;

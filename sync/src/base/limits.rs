@@ -96,7 +96,7 @@ pub struct Limits {
     pub audit_time: Duration,
     /// The interval at which relays reconcile all documents. 1 h.
     pub survey_time: Duration,
-    /// The longest delay of a batched acknowledgement. 2 s.
+    /// The longest delay of a batched acknowledgement. 500 ms.
     pub news_time: Duration,
     /// The delay after which a batched acknowledgement may be sent early, together with an outgoing delta. 250 ms.
     pub news_pause: Duration,
@@ -147,7 +147,7 @@ impl Default for Limits {
             presence_expiry: Duration::from_secs(35),
             audit_time: Duration::from_secs(60),
             survey_time: Duration::from_secs(3_600),
-            news_time: Duration::from_secs(2),
+            news_time: Duration::from_millis(500),
             news_pause: Duration::from_millis(250),
             gap_time: Duration::from_secs(5),
             store_retry_time: Duration::from_secs(10),

@@ -22,7 +22,9 @@ use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
 use crate::relay::state_budget::ENTRY_BYTES;
 use crate::relay::{exchanges, ownership, recovery};
-use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
+use crate::replication::{
+    ack_requests, acks, catch_up, fork_detection, forward, incoming, opens, uplink,
+};
 use crate::state::document::Unsent;
 use crate::state::header_compression::LastWrite;
 use crate::state::peer::{Loading, Peer};
@@ -91,6 +93,7 @@ impl Node {
         if fork_detection::is_conflict(&mut self.cx, link, key, &delta, &bytes) {
             return;
         }
+        ack_requests::remember(&mut self.cx, link, key, &bytes, to);
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };

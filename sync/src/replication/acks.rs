@@ -298,7 +298,11 @@ fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVect
         level,
         version: version.clone(),
     });
-    for (&link, peer) in &document.peers {
+    for (&link, peer) in &mut document.peers {
+        if let Some(uplink) = &mut peer.subscription {
+            let kept = &mut uplink.unacknowledged;
+            kept.retain(|(to, _)| !document.elsewhere.includes(to));
+        }
         let tab = cx
             .links
             .get(&link)

@@ -1,5 +1,6 @@
 //! A node's state for one document on one link.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
@@ -219,6 +220,11 @@ pub(crate) struct UplinkState {
     pub(crate) refused_at: Time,
     pub(crate) retry_delay: Duration,
     pub(crate) retry_at: Option<Time>,
+    /// The newest delta of each writer that the relay has sent and not acknowledged, with the version that it reaches.
+    pub(crate) unacknowledged: Vec<(VersionVector, Arc<[u8]>)>,
+    /// When the client may next request an acknowledgement, and its own sequence number at the last request. After a change
+    /// of its own, it may do so at once.
+    pub(crate) next_ack_request: (Time, u64),
 }
 
 impl UplinkState {

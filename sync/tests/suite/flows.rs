@@ -91,6 +91,80 @@ fn deltas_are_not_echoed_and_both_clients_get_acks() {
     assert_eq!(world.delivered.get(&GAP), None);
 }
 
+fn request_ack(world: &mut World, client: usize) {
+    world.call(client, |node, now| {
+        node.request_ack(now, &name("notes")).collect()
+    });
+}
+
+#[test]
+fn a_reader_gets_an_ack_within_half_a_second_and_at_most_one_per_keystroke_or_quarter_second() {
+    for (pause_ms, acks_max) in [(50, 8), (200, 20), (400, 40), (3_000, 40)] {
+        let (mut world, _, anna, ben) = three();
+        world.delivered.clear();
+        for _ in 0..40 {
+            world.run(Duration::from_millis(pause_ms));
+            world.type_text(anna, "notes", "x");
+        }
+        world.run(Duration::from_millis(500));
+        assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 40);
+        // The writer gets one ack for each keystroke.
+        assert!(world.delivered[&ACK] - 40 <= acks_max, "{pause_ms} ms");
+    }
+}
+
+#[test]
+fn a_requested_ack_arrives_as_soon_as_the_changes_are_durable() {
+    let (mut world, relay, anna, ben) = three();
+    for _ in 0..3 {
+        world.type_text(anna, "notes", "x");
+    }
+    while !world.hosts[anna].jobs.is_empty() {
+        world.work(anna);
+    }
+    while world.deliver(false) {}
+    world.delivered.clear();
+    request_ack(&mut world, ben);
+    while world.deliver(false) {}
+    assert_eq!(world.delivered[&DELTA], 1, "only the newest is sent back");
+    assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 0);
+    assert!(!world.hosts[relay].jobs.is_empty());
+    world.settle();
+    assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 3);
+    world.check_saved();
+}
+
+#[test]
+fn a_writer_may_request_an_ack_after_each_change_and_a_reader_four_times_a_second() {
+    let (mut world, _, anna, ben) = three();
+    let is_acked_on_request = |world: &mut World| {
+        world.type_text(anna, "notes", "x");
+        world.settle();
+        request_ack(world, ben);
+        world.settle();
+        world.saved(anna, ben, "notes", Level::Relay) == world.made(anna, "notes")
+    };
+    assert!(is_acked_on_request(&mut world));
+    assert!(!is_acked_on_request(&mut world));
+    world.type_text(ben, "notes", "y");
+    assert!(is_acked_on_request(&mut world));
+    world.run(Duration::from_millis(250));
+    assert!(is_acked_on_request(&mut world));
+    assert_eq!(world.delivered.get(&GAP), None);
+    world.check_converged("notes");
+}
+
+#[test]
+fn no_ack_is_requested_for_changes_that_are_acknowledged() {
+    let (mut world, _, anna, ben) = three();
+    world.type_text(anna, "notes", "x");
+    world.run(Duration::from_secs(1));
+    world.delivered.clear();
+    request_ack(&mut world, ben);
+    world.settle();
+    assert_eq!(world.delivered.get(&DELTA), None);
+}
+
 #[test]
 fn offline_edits_of_both_clients_merge() {
     let (mut world, relay, anna, ben) = three();
