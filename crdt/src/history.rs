@@ -70,7 +70,7 @@ pub struct NamedVersion {
 #[derive(Clone, PartialEq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
-    /// The version is not one of [`Journal::versions`].
+    /// The recorded deltas do not add up to the version.
     #[error("this version was not recorded; the first is {first:?}, the last {last:?}")]
     NotRecorded {
         /// The oldest recorded version.
@@ -242,17 +242,32 @@ impl Journal {
     /// Rebuilds the document at a version by replaying the journal. The result has replica ID 0 and
     /// is meant for reading or for [`Doc::revert_to`].
     ///
+    /// The version may be one of [`Self::versions`], or one that results from applying concurrent deltas in another order
+    /// than the recorded one.
+    ///
     /// # Errors
-    /// [`JournalError::NotRecorded`] if the version is not one of [`Self::versions`].
+    /// [`JournalError::NotRecorded`] if the recorded deltas do not add up to the version.
     pub fn at(&self, version: &VersionVector) -> Result<Doc, JournalError> {
-        let count = self.versions().position(|at| at == *version);
-        let count = count.ok_or_else(|| JournalError::NotRecorded {
+        let is_covered = |entry: &&JournalEntry| version.includes(&entry.to);
+        let mut reached = self.base.to.clone();
+        for entry in self.entries.iter().filter(is_covered) {
+            reached.merge(&entry.to);
+        }
+        if reached == *version {
+            match self.replay(&mut self.entries.iter().filter(is_covered)) {
+                Ok(mut doc) => {
+                    doc.keep_tombstones(false);
+                    return Ok(doc);
+                }
+                Err(error) if self.versions().any(|at| at == *version) => return Err(error),
+                // A covered delta depends on one that is not covered, so no replica has had this version.
+                Err(_) => {}
+            }
+        }
+        Err(JournalError::NotRecorded {
             first: self.base.to.clone(),
             last: self.version.clone(),
-        })?;
-        let mut doc = self.state_after(count)?;
-        doc.keep_tombstones(false);
-        Ok(doc)
+        })
     }
 
     /// Whether the delta's range includes changes that are already recorded.
@@ -262,10 +277,18 @@ impl Journal {
     }
 
     fn state_after(&self, count: usize) -> Result<Doc, JournalError> {
+        self.replay(&mut self.entries[..count].iter())
+    }
+
+    /// Applies some entries to the base.
+    fn replay<'a>(
+        &'a self,
+        entries: &mut dyn Iterator<Item = &'a JournalEntry>,
+    ) -> Result<Doc, JournalError> {
         let mut doc = Doc::new(ReplicaId::new(0));
         // Later deltas may reference tombstones that an erasure would otherwise drop.
         doc.keep_tombstones(true);
-        for entry in std::iter::once(&self.base).chain(&self.entries[..count]) {
+        for entry in std::iter::once(&self.base).chain(entries) {
             doc.merge(&entry.delta())?;
         }
         Ok(doc)

@@ -666,3 +666,31 @@ fn erase_dots_accepts_range_starting_at_sequence_number_zero() {
     let loaded = Doc::load(ReplicaId::new(3), &doc.save()).unwrap();
     assert_eq!(loaded.canonical(), doc.canonical());
 }
+
+#[test]
+fn a_version_from_another_order_of_concurrent_deltas_can_be_read() {
+    let insert = |doc: &mut Doc, at: usize, text: &str| {
+        let mut edit = doc.edit(1);
+        edit.text("a").insert(at, text).unwrap();
+        edit.commit()
+    };
+    let [mut ann, mut ben, mut cat] = [1, 2, 3].map(|id| Doc::new(ReplicaId::new(id)));
+    let mut journal = Journal::new(&ann);
+    let first = insert(&mut ann, 0, "ann");
+    cat.merge(&first).unwrap();
+    let (dependent, concurrent) = (insert(&mut cat, 1, "!"), insert(&mut ben, 0, "ben"));
+    for delta in [&first, &dependent, &concurrent] {
+        journal.record(delta).unwrap();
+    }
+    let is_readable = |doc: &Doc| view(&journal.at(doc.version()).unwrap()) == view(doc);
+    assert!(is_readable(&ben));
+    ben.merge(&first).unwrap();
+    assert!(is_readable(&ben));
+
+    let within_a_delta = [(ReplicaId::new(2), 1)].into_iter().collect();
+    let without_its_dependency = [(ReplicaId::new(3), 1)].into_iter().collect();
+    for version in [within_a_delta, without_its_dependency] {
+        let result = journal.at(&version);
+        assert!(matches!(result, Err(JournalError::NotRecorded { .. })));
+    }
+}
