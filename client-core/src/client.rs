@@ -189,6 +189,11 @@ impl Core {
             .call(Call::ReceiveEarly(link, name.clone(), delta));
     }
 
+    /// Reports that the app waits until a relay has saved the whole document; see [`Node::request_ack`].
+    pub fn request_ack(&mut self, name: &DocumentName) {
+        self.session.call(Call::RequestAck(name.clone()));
+    }
+
     /// Forwards the changes of sibling tabs at once, instead of waiting for those tabs to upload them.
     pub fn release_deferred(&mut self, name: &DocumentName) {
         self.session.release_deferred(name);

@@ -4,6 +4,9 @@
 //! used elsewhere, if the storage was copied or restored from a backup, and two changes would then share a dot. Unless the
 //! shell can rule that out, edits use a new *private* ID until a relay confirms the leased ID's sequence number.
 //!
+//! An app that reads the ID may record it as the author of later edits. Reading therefore [pins](Identity::pin) the ID: it
+//! then changes only if continuing under it would be unsafe.
+//!
 //! A document may salt the pool's IDs, so that an app can merge one document into another.
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
@@ -70,6 +73,7 @@ pub enum Verdict {
 
 /// The replica IDs of an open document. After each change, the shell gives [`Self::current`] to the document and the core.
 #[derive(Clone, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Identity {
     salt: u64,
     current: ReplicaId,
@@ -77,6 +81,8 @@ pub struct Identity {
     used: Vec<ReplicaId>,
     /// Whether the current ID is private to this session, rather than leased from the pool.
     is_private: bool,
+    /// Whether the app has read the ID; see [`Self::pin`].
+    is_pinned: bool,
     /// Whether the leased ID is known not to have been used elsewhere.
     is_lease_trusted: bool,
     /// The leased ID and its last sequence number, while a private ID replaces it until a relay confirms it.
@@ -100,6 +106,7 @@ impl Identity {
             current: lease,
             used: vec![lease],
             is_private: false,
+            is_pinned: false,
             is_lease_trusted: true,
             unverified_lease: None,
             spare: None,
@@ -190,17 +197,39 @@ impl Identity {
         true
     }
 
-    /// Continues under the ID of an earlier open, if the document has all changes of that ID by now.
-    fn resume(&mut self, last: Dot, version: &VersionVector) -> bool {
-        let is_complete = version.get(last.replica) == last.seq;
-        if is_complete {
-            self.switch(last.replica, true);
-        }
-        self.writes_before_sync |= !is_complete;
-        is_complete
+    /// Chooses the ID of the next edit now, because the app is about to read it. Returns whether it has changed. From now on,
+    /// the document does not return to an earlier ID merely to keep its version vector short.
+    pub fn pin(
+        &mut self,
+        lease: Option<ReplicaId>,
+        version: &VersionVector,
+        fresh: Fresh<'_>,
+    ) -> bool {
+        // The earlier ID is given up only by an edit, so that the next open can still resume it.
+        let keeps_earlier_id = self.is_private
+            && self
+                .resumable
+                .is_some_and(|last| !self.can_resume(last, version));
+        let has_changed = !keeps_earlier_id && self.before_edit(lease, version, fresh);
+        self.is_pinned = true;
+        has_changed
     }
 
-    /// Checks the leased ID once the document has a relay's changes. Returns `None` if no edit waited for that.
+    fn can_resume(&self, last: Dot, version: &VersionVector) -> bool {
+        !self.is_pinned && version.get(last.replica) == last.seq
+    }
+
+    /// Continues under the ID of an earlier open, if the document has all changes of that ID by now.
+    fn resume(&mut self, last: Dot, version: &VersionVector) -> bool {
+        let resumes = self.can_resume(last, version);
+        if resumes {
+            self.switch(last.replica, true);
+        }
+        self.writes_before_sync |= !resumes;
+        resumes
+    }
+
+    /// Checks the leased ID once the document has a relay's changes. Returns `None` if there is nothing to do.
     pub fn verify(&mut self, lease: Option<ReplicaId>, version: &VersionVector) -> Option<Verdict> {
         self.is_lease_trusted = true;
         let (leased, seen) = self.unverified_lease.take()?;
@@ -208,6 +237,9 @@ impl Identity {
         let lease = lease.filter(|&lease| salted(lease, self.salt) == leased)?;
         if version.get(leased) > seen {
             return Some(Verdict::Retire(lease));
+        }
+        if self.is_pinned {
+            return None;
         }
         self.switch(leased, false);
         Some(Verdict::Confirmed)
@@ -383,6 +415,55 @@ mod tests {
         let verdict = identity.verify(Some(LEASE), &version(&[(LEASE, 6)]));
         assert_eq!(verdict, Some(Verdict::Retire(LEASE)));
         assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn a_pinned_id_is_used_by_the_edits_before_and_after_the_lease_is_confirmed() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = Identity::open(&opening(&stored), &PreviousIds::default(), &|| OTHER);
+        assert!(identity.pin(Some(LEASE), &stored, &|| PRIVATE));
+        assert!(!identity.before_edit(Some(LEASE), &stored, &|| OTHER));
+        assert_eq!(identity.verify(Some(LEASE), &stored), None);
+        assert!(!identity.before_edit(Some(LEASE), &stored, &|| OTHER));
+        assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn pinning_does_not_prevent_the_retirement_of_a_lease_that_was_used_elsewhere() {
+        let stored = version(&[(LEASE, 5)]);
+        let mut identity = Identity::open(&opening(&stored), &PreviousIds::default(), &|| OTHER);
+        identity.pin(Some(LEASE), &stored, &|| PRIVATE);
+        let verdict = identity.verify(Some(LEASE), &version(&[(LEASE, 6)]));
+        assert_eq!(verdict, Some(Verdict::Retire(LEASE)));
+    }
+
+    #[test]
+    fn a_pinned_lease_is_replaced_once_it_is_lost() {
+        let (mut identity, stored) = (Identity::trusted(LEASE), version(&[]));
+        assert!(!identity.pin(Some(LEASE), &stored, &|| OTHER));
+        assert!(identity.pin(None, &stored, &|| PRIVATE));
+        assert_eq!(identity.current(), PRIVATE);
+    }
+
+    #[test]
+    fn an_unstored_document_resumes_its_id_only_if_it_was_not_pinned_before_the_download() {
+        let (empty, downloaded) = (version(&[]), version(&[(PRIVATE, 3)]));
+        let volatile = Opening {
+            is_volatile: true,
+            ..opening(&empty)
+        };
+        let previous = first_edit(&volatile).close(&downloaded, true);
+        // Reading the ID without an edit must not forget the earlier one.
+        let mut reader = Identity::open(&volatile, &previous, &|| OTHER);
+        reader.pin(None, &empty, &|| OTHER);
+        let previous = reader.close(&empty, true);
+        for (when_pinned, expected) in [(&downloaded, PRIVATE), (&empty, OTHER)] {
+            let mut identity = Identity::open(&volatile, &previous, &|| OTHER);
+            identity.pin(None, when_pinned, &|| OTHER);
+            assert!(!identity.pin(None, &downloaded, &|| OTHER));
+            assert!(!identity.before_edit(None, &downloaded, &|| OTHER));
+            assert_eq!(identity.current(), expected);
+        }
     }
 
     #[test]

@@ -1,11 +1,13 @@
 //! Keeps a document's journal in step with the document, and reverts a document to a past version.
 //!
-//! A shell stores the journal as one record: when a version is named, after an erasure and on close. Changes that the stored
-//! journal has missed are added as one step.
+//! A shell stores the journal as one record: when a version is named, after an erasure and on close. The deltas that the stored
+//! journal lacks are still in the document's log, whichever tab or process stored them. A shell adds them to the journal when
+//! it reads the journal, and before it compacts the log. Changes that are in neither become one version.
 //!
 //! A shell that is the only writer of a journal keeps it in memory, with [`resume`] and [`record`]. A shell that shares the
-//! stored journal with other processes keeps only a [`Backlog`], and [adds](load) it to the stored journal under a lock.
+//! stored journal with other processes keeps only a [`Backlog`], and [adds](extend) it to the stored journal under a lock.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::{
@@ -15,42 +17,60 @@ use driftwood_crdt::{
 /// The number of deltas in a [`Backlog`] at which a short journal is stored.
 const BACKLOG_MIN: usize = 1_024;
 
-/// Continues a stored journal, or starts a new one. If the stored one is damaged, the error is returned with a new journal.
+/// Continues a stored journal with the encoded deltas of the document's `log`, or starts a new one. If the stored one is damaged, the error is returned with a new journal.
 ///
 /// # Errors
 /// If a later version stored the journal. It must not be overwritten.
 pub fn resume(
     stored: Option<&[u8]>,
+    log: &[&[u8]],
     doc: &Doc,
 ) -> Result<(Journal, Option<JournalError>), JournalError> {
-    match stored.map(|bytes| load(bytes, &[], doc)) {
+    match stored.map(|bytes| load(bytes, log, doc)) {
         Some(Ok(journal)) => Ok((journal, None)),
         Some(Err(error @ JournalError::FormatTooNew { .. })) => Err(error),
         other => Ok((Journal::new(doc), other.and_then(Result::err))),
     }
 }
 
-/// Decodes a stored journal, and records each of the encoded `deltas` as a version. The changes of `doc` that are still
-/// missing after that become one more version.
+/// Decodes a stored journal and [extends](extend) it.
 ///
 /// # Errors
 /// If the stored journal is damaged, has a newer format, or conflicts with the document.
-pub fn load(stored: &[u8], deltas: &[Arc<[u8]>], doc: &Doc) -> Result<Journal, JournalError> {
-    let mut journal = Journal::from_bytes(stored)?;
-    if !deltas.is_empty() {
-        journal = with_deltas(&journal, deltas).unwrap_or(journal);
-    }
+pub fn load(stored: &[u8], deltas: &[&[u8]], doc: &Doc) -> Result<Journal, JournalError> {
+    extend(Journal::from_bytes(stored)?, deltas, doc)
+}
+
+/// Records each of the encoded `deltas` that `doc` has as a version. They may be in any order. The changes of `doc` that are
+/// still missing after that become one more version.
+///
+/// # Errors
+/// If the journal conflicts with the document.
+pub fn extend(journal: Journal, deltas: &[&[u8]], doc: &Doc) -> Result<Journal, JournalError> {
+    let mut journal = with_deltas(&journal, deltas, doc).unwrap_or(journal);
     journal.catch_up(doc)?;
     Ok(journal)
 }
 
-/// Returns a copy of the journal with the deltas up to the first one that cannot be recorded. Returns `None` if that copy
-/// cannot be replayed, because a delta needs garbage-collected tombstones that only the document has regained.
-fn with_deltas(journal: &Journal, deltas: &[Arc<[u8]>]) -> Option<Journal> {
-    let mut journal = journal.clone();
+/// Returns a copy of the journal with the deltas that can be recorded. Returns `None` if none is new, or if that copy cannot
+/// be replayed, because a delta needs garbage-collected tombstones that only the document has regained.
+fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal> {
+    let mut waiting = VecDeque::new();
     for bytes in deltas {
-        if !Delta::decode(bytes).is_ok_and(|delta| journal.record(&delta).is_ok()) {
-            break;
+        let span = Delta::span(bytes).ok();
+        let is_new = |(_, to): &_| doc.version().includes(to) && !journal.version().includes(to);
+        waiting.extend(span.filter(is_new).map(|(from, _)| (from, bytes)));
+    }
+    waiting.front()?;
+    let mut journal = journal.clone();
+    // Taking the first delta that is ready keeps the given order wherever it is causal.
+    while let Some(ready) = waiting
+        .iter()
+        .position(|(from, _)| journal.version().includes(from))
+    {
+        if let Ok(delta) = Delta::decode(waiting.remove(ready)?.1) {
+            // The caller takes the changes of a delta that cannot be recorded from the document.
+            let _ = journal.record(&delta);
         }
     }
     journal.at(journal.version()).is_ok().then_some(journal)
@@ -85,7 +105,7 @@ impl Backlog {
         self.deltas.push(delta);
     }
 
-    /// Returns the deltas, for [`load`].
+    /// Returns the deltas, for [`extend`].
     pub fn deltas(&self) -> &[Arc<[u8]>] {
         &self.deltas
     }
@@ -166,18 +186,42 @@ mod tests {
     fn a_new_journal_starts_at_the_current_content() {
         let mut doc = new_doc(1);
         insert(&mut doc, 0, "a");
-        let (journal, error) = resume(None, &doc).unwrap();
+        let (journal, error) = resume(None, &[], &doc).unwrap();
         assert_eq!(bodies(&journal), ["a"]);
         assert_eq!(error, None);
     }
 
     #[test]
-    fn changes_that_the_stored_journal_missed_become_one_version() {
+    fn changes_that_are_neither_in_the_stored_journal_nor_in_the_log_become_one_version() {
         let mut doc = new_doc(1);
         let stored = Journal::new(&doc).to_bytes();
         insert(&mut doc, 0, "a");
         insert(&mut doc, 1, "b");
-        assert_eq!(bodies(&resume(Some(&stored), &doc).unwrap().0), ["", "ab"]);
+        assert_eq!(
+            bodies(&resume(Some(&stored), &[], &doc).unwrap().0),
+            ["", "ab"]
+        );
+    }
+
+    #[test]
+    fn each_delta_of_an_unordered_log_becomes_a_version_if_the_document_has_it() {
+        let mut doc = new_doc(1);
+        let stored = Journal::new(&doc).to_bytes();
+        let [a, b, c] = ["a", "b", "c"].map(|text| insert(&mut doc, 0, text).encode());
+        let ahead = insert(&mut doc.clone(), 0, "d").encode();
+        let log: [&[u8]; 6] = [&c, &ahead, b"damaged", &a, &b, &a];
+        let (journal, error) = resume(Some(&stored), &log, &doc).unwrap();
+        assert_eq!(bodies(&journal), ["", "a", "ba", "cba"]);
+        assert_eq!(error, None);
+    }
+
+    #[test]
+    fn content_that_a_later_delta_of_the_log_erases_is_not_recorded() {
+        let mut doc = new_doc(1);
+        let stored = Journal::new(&doc).to_bytes();
+        let (written, erasure) = (insert(&mut doc, 0, "ab").encode(), erase(&mut doc).encode());
+        let journal = load(&stored, &[&erasure, &written], &doc).unwrap();
+        assert_eq!(bodies(&journal), ["", "b", "b"]);
     }
 
     #[test]
@@ -186,7 +230,7 @@ mod tests {
         let mut stored = Journal::new(&doc).to_bytes();
         stored.push(0);
         insert(&mut doc, 0, "a");
-        let (journal, error) = resume(Some(&stored), &doc).unwrap();
+        let (journal, error) = resume(Some(&stored), &[], &doc).unwrap();
         assert_eq!(bodies(&journal), ["a"]);
         assert_eq!(error, Some(JournalError::Damaged));
     }
@@ -197,7 +241,7 @@ mod tests {
         let mut stored = Journal::new(&doc).to_bytes();
         stored[4] += 1;
         assert!(matches!(
-            resume(Some(&stored), &doc),
+            resume(Some(&stored), &[], &doc),
             Err(JournalError::FormatTooNew { .. })
         ));
     }
@@ -229,7 +273,12 @@ mod tests {
         let deltas = ["a", "b", "c", "d", "e"].map(|text| insert(&mut doc, 0, text));
         journal.record(&deltas[0]).unwrap();
         let backlog = [0, 1, 3, 4].map(|index| encoded(&deltas[index]));
-        let loaded = load(&journal.to_bytes(), &backlog, &doc).unwrap();
+        let loaded = load(
+            &journal.to_bytes(),
+            &backlog.each_ref().map(|it| &**it),
+            &doc,
+        )
+        .unwrap();
         assert_eq!(bodies(&loaded), ["", "a", "ba", "edcba"]);
     }
 
@@ -244,7 +293,7 @@ mod tests {
         let delta = insert(&mut remote, 3, "d");
         doc.merge(&delta).unwrap();
         assert_eq!(
-            bodies(&load(&stored, &[encoded(&delta)], &doc).unwrap()),
+            bodies(&load(&stored, &[&encoded(&delta)], &doc).unwrap()),
             ["a", "ad"]
         );
     }

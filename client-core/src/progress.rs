@@ -109,4 +109,9 @@ impl Progress {
     pub fn unsent(&self) -> u64 {
         self.to_upload.ahead_of(&self.acks.relay)
     }
+
+    /// Like [`Self::unsent`], but includes the edits in `version` that the shell has not reported yet.
+    pub fn unsent_of(&self, version: &VersionVector) -> u64 {
+        self.unsent() + version.ahead_of(&self.queued)
+    }
 }

@@ -30,6 +30,7 @@ use crate::Names;
 pub(crate) enum Call {
     Input(Input),
     ReceiveEarly(LinkId, DocumentName, Arc<[u8]>),
+    RequestAck(DocumentName),
     OpenWorkspace(Arc<str>, Keep, Vec<WorkspaceEntry>),
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
@@ -131,6 +132,7 @@ impl Session {
             Call::ReceiveEarly(link, name, delta) => {
                 keep(&mut node.receive_early(now, link, &name, delta));
             }
+            Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
             Call::OpenWorkspace(prefix, kept, entries) => {
                 keep(&mut node.open_workspace(now, &prefix, kept, entries));
             }

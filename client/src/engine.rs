@@ -195,6 +195,10 @@ impl Engine {
         });
     }
 
+    pub(crate) fn request_ack(&mut self, name: &DocumentName) {
+        self.client.update(|core| core.request_ack(name));
+    }
+
     /// Passes a document's local commits to the protocol.
     pub(crate) fn collect_commits(&mut self, name: &DocumentName) {
         let Some(replica) = self.loaded(name) else {
@@ -255,7 +259,7 @@ impl Engine {
             .publish(&mut self.client, &self.attachments, &mut self.events);
         self.attachments.publish(&mut self.events);
         self.workspaces.publish(&mut self.client);
-        self.report_failed_redactions();
+        self.report_failed_rewrites();
         let failure = self.check_storage().err();
         let message = failure.as_ref().map(Error::to_string);
         if let Some(error) = failure.filter(|_| message != self.reported_failure) {

@@ -96,6 +96,15 @@ impl RawDocument {
     pub fn journal_names(&self) -> Result<Array, Failure> {
         Ok(flatten(&self.named_versions()?))
     }
+
+    /// Returns the document's content at a recorded version, without the IDs of tree nodes.
+    ///
+    /// # Errors
+    /// As [`Self::journal_snapshot`].
+    pub fn journal_at(&self, version: &[u8]) -> Result<JsValue, Failure> {
+        let past = self.document().past(version)?;
+        Ok(crate::platform::convert::to_js(&past.root().to_value()))
+    }
 }
 
 #[doc(hidden)]

@@ -5,10 +5,10 @@ import { type Doc, onSaving, open, type SavingState } from "driftwood-sync";
 type Told = Pick<Doc, "on" | "saved" | "status">;
 
 /** A document of which the test says how it stands. */
-function fake(saved: boolean) {
+function fake(saved: boolean, unsaved = saved ? 0 : 1) {
   const listeners = new Set<[string, () => void]>();
   const waiting: (() => void)[] = [];
-  const status = { state: "online", saved: { local: true, relay: saved, replicated: false } };
+  const status = { state: "online", unsaved, saved: { local: true, relay: saved, replicated: false } };
   const doc = {
     status,
     saved: (level: string) => new Promise<void>((resolve) => { expect(level).toBe("relay"); waiting.push(resolve); }),
@@ -20,7 +20,10 @@ function fake(saved: boolean) {
   } as unknown as Told;
   return {
     doc, listeners, waiting,
-    tell: (event: string) => { for (const [name, fn] of [...listeners]) if (name === event) fn(); },
+    tell: (event: string) => {
+      if (event === "delta") status.unsaved += 1;
+      for (const [name, fn] of [...listeners]) if (name === event) fn();
+    },
     is: (state: string) => { status.state = state; for (const [name, fn] of [...listeners]) if (name === "status") fn(); },
   };
 }
@@ -69,6 +72,12 @@ test("what an earlier visit left unsaved is being saved", async () => {
   await vi.waitFor(() => expect(waiting.length).toBe(1));
   waiting.shift()?.();
   await vi.waitFor(() => expect(told).toEqual(["saving", "saved"]));
+});
+
+test("a badge starts as saved if only other users' changes are unconfirmed", () => {
+  const told: SavingState[] = [];
+  onSaving(fake(false, 0).doc, (state) => told.push(state));
+  expect(told).toEqual(["saved"]);
 });
 
 test("what others write leaves a badge alone", async () => {

@@ -1,5 +1,8 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { open, type Doc } from "driftwood-sync";
+import { fileStorage } from "driftwood-sync/node";
+
+import { temporaryFolder } from "./folders.js";
 
 let serial = 0;
 let doc: Doc;
@@ -28,7 +31,7 @@ test("a named version is read and brought back, as a change like any other", asy
   doc.text("body").replace(0, 5, "second");
   doc.list("todos").delete(0);
   doc.map("meta").set("a", 1);
-  expect(doc.journal.at("draft")).toEqual({ body: "first draft", todos: ["tent"], outline: [{ data: {} }] });
+  expect(doc.journal.at("draft")).toEqual({ body: "first draft", todos: ["tent"], outline: then["outline"] });
   expect(Object.isFrozen(doc.journal.at(version))).toBe(true);
   expect(doc.journal.names()).toEqual([{ label, version, time }]);
 
@@ -91,4 +94,61 @@ test("what came before a name can be forgotten", () => {
   doc.text("body").delete(0, 5);
   doc.revert("three");
   expect(doc.toJSON()).toEqual({ body: "threetwoone" });
+});
+
+test("a past version has the form of toJSON, with the IDs of tree nodes", () => {
+  const tree = doc.tree("outline");
+  const child = tree.create(tree.create());
+  tree.data(child).set("title", "Tent");
+  doc.map("meta").tree("nested").create();
+  doc.counter("count").add(2);
+  doc.set("tags").add("trip");
+  const [then, version] = [doc.toJSON(), doc.version()];
+  tree.delete(child);
+  expect(doc.journal.at(version)).toEqual(then);
+  expect(doc.journal.at(version)).toMatchObject({ outline: [{ children: [{ id: child }] }] });
+});
+
+/** Stores a document with a journal and the named version "empty". Then opens it without the journal. */
+async function withClosedJournal(storage: ReturnType<typeof fileStorage>): Promise<Doc> {
+  const first = await open("closed journal", { storage, journal: true });
+  first.journal.name("empty");
+  await first.close();
+  return open("closed journal", { storage });
+}
+
+test("local and imported changes while the journal is closed are each a version", async () => {
+  const storage = fileStorage(temporaryFolder());
+  const plain = await withClosedJournal(storage);
+  const states = [];
+  for (let round = 0; round < 5; round++) {
+    await plain.map("own").set("round", round).saved();
+    states.push({ version: plain.version(), content: plain.toJSON() });
+    const since = doc.version();
+    doc.map("remote").set("round", round);
+    await plain.import(doc.export({ since })).saved();
+    states.push({ version: plain.version(), content: plain.toJSON() });
+  }
+  await plain.close();
+  const again = await open("closed journal", { storage, journal: true });
+  for (const { version, content } of states) expect(again.journal.at(version)).toEqual(content);
+  await again.close();
+});
+
+test("a compaction while the journal is closed keeps its versions and names, and removes erased content", async () => {
+  const storage = fileStorage(temporaryFolder());
+  const plain = await withClosedJournal(storage);
+  await plain.map("meta").set("secret", "s3cr3t").saved();
+  const versions = [];
+  for (const status of ["todo", "doing", "done"]) {
+    await plain.map("meta").set("status", status).saved();
+    versions.push(plain.version());
+  }
+  // Closing a document after an erasure compacts it.
+  plain.map("meta").erase("secret");
+  await plain.close();
+  const again = await open("closed journal", { storage, journal: true });
+  expect(versions.map((version) => again.journal.at(version))).toEqual(["todo", "doing", "done"].map((status) => ({ meta: { status } })));
+  expect(again.journal.at("empty")).toEqual({});
+  await again.close();
 });

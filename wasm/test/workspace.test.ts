@@ -3,6 +3,9 @@ import { build } from "rolldown";
 import { expect, onTestFinished, test } from "vitest";
 
 import { type Workspace, workspace } from "driftwood-sync";
+import { fileStorage } from "driftwood-sync/node";
+
+import { temporaryFolder } from "./folders.js";
 
 type Note = { body: string };
 
@@ -93,4 +96,16 @@ test.each([["open", false], ["workspace", true]])("a bundle that imports %s cont
   for (const marker of ["outside this workspace", "dw-workspace", "SUMMARY_FAILED", "takeChange", "takeOver", ".ring("]) {
     expect(output[0].code.includes(marker), marker).toBe(isIncluded);
   }
+});
+
+test("without a relay, the status is not synced until an edit is stored", async () => {
+  const notes = await workspace<Note>("notes/", { storage: fileStorage(temporaryFolder()) });
+  const note = await notes.open("notes/a");
+  await notes.synced();
+  note.text("body").insert(0, "Trip");
+  expect(notes.status).toMatchObject({ synced: false, unsent: 0 });
+  await notes.synced();
+  expect(notes.status.synced).toBe(true);
+  await note.close();
+  await notes.close();
 });

@@ -23,10 +23,12 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
   const level = doc.status.state === "local" ? "local" : "relay";
   let [written, isSaving, isOver, wasRejected] = [0, false, false, false];
   let told: SavingState | undefined;
+  // Unlike `saved`, `unsaved` leaves out the changes that came from a relay.
+  const isOwnWorkSaved = () => doc.status.unsaved === 0;
   const look = () => {
-    const { state, saved, upload } = doc.status;
+    const { state, upload } = doc.status;
     // A refused attachment was accepted or discarded since.
-    if (wasRejected && saved[level]) isSaving = wasRejected = false;
+    if (wasRejected && isOwnWorkSaved()) isSaving = wasRejected = false;
     const now = state === "offline" || state === "refused" ? state : isSaving || upload ? "saving" : "saved";
     if (isOver || now === told) return;
     told = now;
@@ -39,7 +41,7 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
       seen = written;
       await new Promise((resolve) => { setTimeout(resolve, PAUSE_MS); });
       // Where it cannot be, nothing is ever said to be saved.
-      wasRejected = await doc.saved(level).then(() => false, () => true);
+      wasRejected = !isOwnWorkSaved() && await doc.saved(level).then(() => false, () => true);
       if (wasRejected) return;
     }
     isSaving = false;
@@ -52,7 +54,7 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
       if (!isSaving) void follow();
     }),
   ];
-  if (doc.status.saved[level]) look();
+  if (isOwnWorkSaved()) look();
   else void follow();
   return () => {
     isOver = true;

@@ -215,6 +215,7 @@ export class RawWorkspace {
   status(): RawWorkspaceStatus;
   observeOutbox(): Promise<void>;
   outcome(): RawOutcome;
+  unsentCount(): number;
   upload(): void;
   token(): string | undefined;
   setLogin(login: Login): void;
@@ -350,7 +351,7 @@ export class RawDocument {
   journalOpen(): Promise<void>;
   journalName(label: string): Uint8Array;
   journalNames(): NamedVersion[];
-  journalAt(version: Uint8Array): unknown;
+  journalAt(version: Uint8Array): number;
   journalForget(before: Uint8Array): void;
   revert(version: Uint8Array): Changes;
   importChanges(bytes: Uint8Array): void;
@@ -359,6 +360,7 @@ export class RawDocument {
   /** 0 local, 1 relay, 2 replicated. */
   isSaved(level: number, mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
+  requestAck(): void;
   /** Throws `NOT_REPLICATED`. */
   checkReplication(): void;
   /** `undefined` if it is the same as at the last call. */

@@ -9,6 +9,9 @@ const LEVELS = ["local", "relay", "replicated"] as const satisfies readonly Leve
 /** The marks of one replica id differ by less than this; `src/document.rs` has the same number. */
 const MARK_SEQ = 2 ** 42;
 
+/** Stands in for the index of a replica ID in a wait for the whole document. */
+const ALL_WRITERS = -1;
+
 interface Waiting {
   /** Those of a line are saved in the order of their places. */
   readonly line: string;
@@ -38,7 +41,7 @@ export class Saving {
 
   /** Waits until the document is saved as far as it is now. */
   version(version: Uint8Array, level: Level): Promise<void> {
-    return this.#wait(level, -1, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version));
+    return this.#wait(level, ALL_WRITERS, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version));
   }
 
   /** Something was saved: resolves those who waited for it. */
@@ -89,6 +92,8 @@ export class Saving {
       throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
     }
     if (this.session.closed) throw new DriftwoodError("CLOSED", "the document was closed before it was saved");
+    // A version may have other clients' changes, which a relay otherwise acknowledges in batches.
+    if (level !== "local" && writer === ALL_WRITERS) this.session.ask((raw) => raw.requestAck());
     await new Promise<void>((resolve, reject) => {
       this.#waiting.add({ line: level + writer, place, isSaved: ask, resolve, reject });
     });

@@ -1,4 +1,5 @@
 import type { Handle } from "./core.js";
+import { DriftwoodError } from "./error.js";
 import { takeBytes } from "./hatch.js";
 import type { AnyNode } from "./node.js";
 import type { MapSnapshot, TreeNode, TreeSnapshot, Value } from "./types.js";
@@ -32,6 +33,11 @@ const grown: Grow = (id, data, children) => Object.freeze({ id, data, children }
  */
 export function takeSnapshot(length: number, node: (handle: Handle) => AnyNode, grow = grown): Value | undefined {
   return new Reader(takeBytes(length), node, grow).value();
+}
+
+/** Reads the snapshot of a whole document that is not open, and whose containers therefore have no handles. */
+export function takeDocument(length: number): Value | undefined {
+  return takeSnapshot(length, () => { throw new DriftwoodError("INTERNAL", "a document snapshot contains a container handle"); });
 }
 
 class Reader {

@@ -190,7 +190,7 @@ export interface Status {
   readonly peers: number;
   /** Whether everything that this document holds is saved at each level, as far as this tab knows. */
   readonly saved: { readonly local: boolean; readonly relay: boolean; readonly replicated: boolean };
-  /** How many changes no relay is known to hold; without a relay, how many are not yet committed on this device. */
+  /** How many changes wait for their upload, which excludes those from a relay. Without a relay, how many are not yet stored on this device. */
   readonly unsaved: number;
   /** Whether the document is stored on this device or lives in memory only. */
   readonly persistent: boolean;
@@ -331,7 +331,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   discardUnsent(): Promise<void>;
   /** The version vector, encoded: what to pass to `changesSince`, and to `export` of another copy. */
   version(): Uint8Array;
-  /** The replica ID that this tab currently writes under. It can change while the document is open, so read it after an edit. */
+  /** The replica ID of this tab's next edit. It changes only in rare cases, such as `discardUnsent()`, so read it in the same task as the edit. */
   readonly replica: string;
   /** Storage and traffic figures for diagnostics. No event reports their changes. */
   stats(): DocStats;
@@ -401,7 +401,7 @@ export interface NamedVersion {
 }
 
 /**
- * The past of a document that was opened with `{ journal: true }`: every change since then. It is stored beside the
+ * The past of a document that was opened with `{ journal: true }`: every change since then, also while it was closed. It is stored beside the
  * document on this device, by one tab: of two tabs with the same journal, the one that stores last has the last word.
  * What is erased goes from it. Without one, all throw `INVALID_ARGUMENT`.
  */
@@ -411,8 +411,8 @@ export interface Journal {
   /** The named versions, in the order in which they were named. */
   names(): readonly NamedVersion[];
   /**
-   * The whole document as it was at a name, or at what {@link Doc.version} gave: plain, frozen values, texts as strings,
-   * tree nodes as `{ data, children }`, without `children` where there are none. Throws `NOT_RECORDED` when the journal does not know it.
+   * The whole document as it was at a name, or at what {@link Doc.version} gave, in the form of {@link Doc.toJSON}.
+   * Throws `NOT_RECORDED` when the journal does not know it.
    */
   at(version: string | Uint8Array): DocSnapshot;
   /**

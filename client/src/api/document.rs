@@ -160,6 +160,10 @@ impl Document {
     pub fn saved(&self, level: Level) -> impl Future<Output = Result<()>> + Send + '_ {
         let (name, version) = (self.name().clone(), self.read(|doc| doc.version().clone()));
         async move {
+            if level > Level::Local {
+                let name = name.clone();
+                self.worker().send(move |engine| engine.request_ack(&name));
+            }
             let changes = self
                 .worker()
                 .wait_until(move |engine| engine.is_saved(&name, level, &version));

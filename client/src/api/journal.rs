@@ -10,8 +10,8 @@ use crate::error::{Error, Result};
 
 /// The recorded versions of a document. The journal is stored in the data folder and is never synced.
 ///
-/// Each local, remote or other process's change is a version, from the call of [`Document::journal`] until the document's
-/// last handle is dropped. This value counts as a handle. Changes at any other time become one version together.
+/// Each local, remote or other process's change is a version, from the first call of [`Document::journal`] until the journal
+/// is removed. That includes the changes while the document is closed. This value counts as a handle of the document.
 ///
 /// Every method reads the stored journal, and costs time in proportion to its size.
 ///
@@ -34,7 +34,7 @@ pub struct Journal(Document);
 pub enum VersionRef<'a> {
     /// A label that was passed to [`Journal::name`].
     Label(&'a str),
-    /// A result of [`Doc::version`] while the journal was recording.
+    /// A result of [`Doc::version`] since the journal was started.
     Vector(&'a VersionVector),
 }
 

@@ -42,10 +42,10 @@ impl Disk {
         self.transaction.take().is_some()
     }
 
-    /// Returns the journals from which the open transaction could not remove erased content.
-    pub(super) fn take_failed_redactions(&mut self) -> Vec<(DocumentName, Error)> {
+    /// Returns the journals that the open transaction could not rewrite.
+    pub(super) fn take_failed_rewrites(&mut self) -> Vec<(DocumentName, Error)> {
         match &mut self.transaction {
-            Some(Ok(transaction)) => take(&mut transaction.redactions.failures),
+            Some(Ok(transaction)) => take(&mut transaction.rewrites.failures),
             _ => Vec::new(),
         }
     }
@@ -87,6 +87,11 @@ pub(super) struct Entry {
 impl Entry {
     pub(super) fn is_flushed(&self) -> bool {
         self.pending.is_empty()
+    }
+
+    /// Returns the deltas that are not written yet.
+    pub(super) fn pending(&self) -> impl Iterator<Item = &Arc<[u8]>> {
+        self.pending.iter().map(|(delta, _)| delta)
     }
 
     fn has_open_journal(&self) -> bool {
@@ -264,7 +269,9 @@ impl Cache {
                 entry.write(name, transaction)?;
                 if entry.has_open_journal() {
                     // The engine removes erased content from an open journal, and keeps each change as its own version.
-                    transaction.redactions.due.remove(name);
+                    transaction.rewrites.open.insert(name.clone());
+                } else {
+                    transaction.rewrites.open.remove(name);
                 }
                 if entry.purged {
                     transaction.sync_state.clear_acknowledged(name);

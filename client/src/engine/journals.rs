@@ -11,6 +11,7 @@ use driftwood_client_core::journal::Backlog;
 use driftwood_crdt::Journal;
 use driftwood_sync::DocumentName;
 
+use super::cache::Entry;
 use super::Engine;
 use crate::error::{Error, Result};
 use crate::event::Event;
@@ -34,7 +35,18 @@ impl Engine {
     /// Starts recording an open document's changes, and stores its journal.
     pub(crate) fn open_journal(&mut self, name: &DocumentName) -> Result<()> {
         let replica = self.loaded(name).ok_or(Error::Closed)?;
-        replica.lock().journal.get_or_insert_default();
+        let mut locked = replica.lock();
+        if locked.journal.is_none() {
+            // The journal finds the earlier changes in the log, except those that are not written yet.
+            let entry = self.client.host().entries.get(name);
+            let pending = entry.into_iter().flat_map(Entry::pending);
+            let mut backlog = Backlog::default();
+            for delta in pending.chain(&locked.outbox) {
+                backlog.push(delta.clone());
+            }
+            locked.journal = Some(backlog);
+        }
+        drop(locked);
         let result = self.update_journal(name, |_| Ok(()));
         if result.is_ok() {
             self.journals.insert(name.clone(), None);
@@ -170,9 +182,9 @@ impl Engine {
         result
     }
 
-    /// Reports the journals from which a flush could not remove erased content.
-    pub(super) fn report_failed_redactions(&mut self) {
-        for (name, error) in self.client.host_mut().disk.take_failed_redactions() {
+    /// Reports the journals that a flush could not rewrite.
+    pub(super) fn report_failed_rewrites(&mut self) {
+        for (name, error) in self.client.host_mut().disk.take_failed_rewrites() {
             self.report_journal_failure(name, error);
         }
     }

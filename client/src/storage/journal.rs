@@ -23,11 +23,13 @@ const FOLDER: &str = "journals";
 /// The extension of a journal that is being written. The name is fixed so that a file left by a crash is replaced or removed.
 const PARTIAL: &str = "partial";
 
-/// Tracks the removal of erased content from stored journals.
+/// Tracks the stored journals that a flush must rewrite.
 #[derive(Default)]
-pub(crate) struct Redactions {
-    /// The documents with an appended erasure. The next flush rewrites their journals.
-    pub(crate) due: BTreeSet<DocumentName>,
+pub(crate) struct Rewrites {
+    /// The documents with an appended erasure.
+    pub(super) erased: BTreeSet<DocumentName>,
+    /// The documents whose journal the engine has open and stores itself. The next flush leaves those journals alone.
+    pub(crate) open: BTreeSet<DocumentName>,
     /// The journals that a flush could not rewrite.
     pub(crate) failures: Vec<(DocumentName, Error)>,
 }
@@ -60,15 +62,15 @@ impl Transaction {
         }
     }
 
-    /// Decodes the bytes of a journal, and adds `deltas` and then any other changes of `doc` to it.
+    /// Decodes the bytes of a journal, and adds the changes of `doc` to it: those in `backlog`, those in the log, and the rest.
     pub(crate) fn load_journal(
         &self,
         name: &DocumentName,
         stored: &[u8],
-        deltas: &[Arc<[u8]>],
+        backlog: &[Arc<[u8]>],
         doc: &Doc,
     ) -> Result<Journal> {
-        journal::load(stored, deltas, doc).map_err(|cause| {
+        let failed = |cause| {
             let (document, path) = (name.clone(), self.journal_path(name));
             match cause {
                 JournalError::FormatTooNew { found, .. } => Error::JournalTooNew {
@@ -82,7 +84,11 @@ impl Transaction {
                     reason: cause.to_string(),
                 },
             }
-        })
+        };
+        let journal = Journal::from_bytes(stored).map_err(failed)?;
+        let log = self.records_since(name, journal.version())?;
+        let deltas: Vec<&[u8]> = backlog.iter().chain(&log).map(|it| &**it).collect();
+        journal::extend(journal, &deltas, doc).map_err(failed)
     }
 
     /// Replaces a journal atomically and durably, unless it equals the `stored` bytes. The log must have been flushed.
@@ -115,17 +121,22 @@ impl Transaction {
             .map_err(Error::io("write", &path))
     }
 
-    /// Removes the content that the flushed deltas have erased from the journals of their documents. If this fails, the
-    /// content is removed when the journal is next opened.
-    pub(super) fn redact_journals(&mut self) {
-        for name in take(&mut self.redactions.due) {
-            if let Err(error) = self.redact_journal(&name) {
-                self.redactions.failures.push((name, error));
+    /// Adds the flushed deltas to the journals that cannot wait: those that may hold erased content, and those whose log is about
+    /// to be `compacted`. If this fails, the journal catches up when it is next opened.
+    pub(super) fn rewrite_journals(&mut self, compacted: &[DocumentName]) {
+        let (mut due, open) = (
+            take(&mut self.rewrites.erased),
+            take(&mut self.rewrites.open),
+        );
+        due.extend(compacted.iter().cloned());
+        for name in due.difference(&open) {
+            if let Err(error) = self.rewrite_journal(name) {
+                self.rewrites.failures.push((name.clone(), error));
             }
         }
     }
 
-    fn redact_journal(&self, name: &DocumentName) -> Result<()> {
+    fn rewrite_journal(&self, name: &DocumentName) -> Result<()> {
         let Some(stored) = self.read_journal(name)? else {
             return Ok(());
         };

@@ -12,7 +12,7 @@ use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 
 use super::attachments::AttachmentStore;
-use super::journal::Redactions;
+use super::journal::Rewrites;
 use super::lock::FolderLock;
 use super::sync_state::SyncState;
 use super::{replica_pool, Lease, Storage};
@@ -28,7 +28,7 @@ pub struct Transaction {
     // Fields drop in order: the log closes before the lock is released.
     pub(super) store: LogStore,
     pub(crate) sync_state: SyncState,
-    pub(crate) redactions: Redactions,
+    pub(crate) rewrites: Rewrites,
     appended: bool,
     /// Whether the folder may be a restored backup, whose replica IDs have been used since.
     may_be_restored: bool,
@@ -46,7 +46,7 @@ impl Transaction {
         let mut transaction = Self {
             store: storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?,
             sync_state: SyncState::read(&storage.sync_state_path()),
-            redactions: Redactions::default(),
+            rewrites: Rewrites::default(),
             appended: false,
             may_be_restored: false,
             storage: storage.clone(),
@@ -186,7 +186,7 @@ impl Transaction {
         self.sync_state.touch(name, now().as_millis());
         self.appended = true;
         if Delta::is_erasing(delta) {
-            self.redactions.due.insert(name.clone());
+            self.rewrites.erased.insert(name.clone());
         }
         Ok(())
     }
@@ -248,8 +248,9 @@ impl Transaction {
             // The changes are durable, so the remaining steps do not return errors. An error would make the caller repeat the
             // changes.
             let _ = self.write_sync_state();
-            self.redact_journals();
-            for document in self.store.due() {
+            let due = self.store.due();
+            self.rewrite_journals(&due);
+            for document in due {
                 let _ = self.store.checkpoint(&document);
             }
             if self.store.is_untidy() {

@@ -124,22 +124,41 @@ fn local_remote_undone_and_other_processes_changes_are_each_a_version() -> Resul
 }
 
 #[test]
-fn changes_while_the_journal_is_closed_become_one_version() -> Result<()> {
+fn changes_while_the_journal_is_closed_are_each_a_version() -> Result<()> {
     run(async |dir| {
         store_first_version(dir).await?;
         let doc = Repo::open(dir)?.doc("trip").await?;
         prepend(&doc, "big ")?;
-        let skipped = version(&doc);
+        let first = version(&doc);
         prepend(&doc, "a ")?;
-        let caught_up = version(&doc);
+        let second = version(&doc);
         let journal = doc.journal().await?;
         prepend(&doc, "not ")?;
         assert_eq!(body_at(&journal, "first").await?, "tent");
-        assert_eq!(body_at(&journal, &caught_up).await?, "a big tent");
-        assert!(matches!(
-            journal.at(&skipped).await,
-            Err(Error::NotRecorded { label: None, .. })
-        ));
+        assert_eq!(body_at(&journal, &first).await?, "big tent");
+        assert_eq!(body_at(&journal, &second).await?, "a big tent");
+        Ok(())
+    })
+}
+
+#[test]
+fn changes_of_a_closed_journal_survive_a_checkpoint_of_the_log() -> Result<()> {
+    run(async |dir| {
+        store_first_version(dir).await?;
+        let doc = Repo::open(dir)?.doc("trip").await?;
+        let mut states = Vec::new();
+        // Only a checkpoint rewrites the file of a closed journal.
+        while stored_journal(dir)?.versions().count() == 2 {
+            assert!(states.len() < 100, "the log gets a checkpoint");
+            prepend(&doc, "x")?;
+            states.push((version(&doc), body(&doc)));
+            (0..49).try_for_each(|_| prepend(&doc, "y"))?;
+            doc.saved(Level::Local).await?;
+        }
+        let journal = doc.journal().await?;
+        for (version, expected) in states {
+            assert_eq!(body_at(&journal, &version).await?, expected);
+        }
         Ok(())
     })
 }

@@ -215,8 +215,9 @@ impl RawDocument {
         self.0.doc.borrow().version().encode()
     }
 
-    /// The current replica ID, as 16 hexadecimal digits.
+    /// The replica ID of the next edit, as 16 hexadecimal digits.
     pub fn replica(&self) -> String {
+        self.0.pin_id();
         self.0.replica().to_string()
     }
 
@@ -332,6 +333,12 @@ impl RawDocument {
     pub fn is_version_saved(&self, level: u8, version: &[u8]) -> Result<bool, Failure> {
         let version = VersionVector::decode(version)?;
         Ok(self.0.is_version_saved(self::level(level), &version))
+    }
+
+    /// Asks the relays to acknowledge other clients' changes before their next batch.
+    #[wasm_bindgen(js_name = requestAck)]
+    pub fn request_ack(&self) {
+        self.0.client.update(|core| core.request_ack(&self.0.name));
     }
 
     /// Checks that changes can reach the replicated level.

@@ -9,6 +9,7 @@ use crate::bindings::document::RawDocument;
 use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::host;
+use crate::runtime::document::snapshot::write_document;
 
 #[wasm_bindgen]
 impl RawDocument {
@@ -63,14 +64,13 @@ impl RawDocument {
         })
     }
 
-    /// The document's content at a recorded version, as a plain value.
+    /// Writes the document's content at a recorded version to the shared buffer, and returns its length in bytes.
     ///
     /// # Errors
     /// `BAD_BYTES`, `NOT_RECORDED`, `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = journalAt)]
-    pub fn journal_at(&self, version: &[u8]) -> Result<JsValue, Failure> {
-        let past = self.document().past(version)?;
-        Ok(convert::to_js(&past.root().to_value()))
+    pub fn journal_snapshot(&self, version: &[u8]) -> Result<usize, Failure> {
+        Ok(write_document(&self.document().past(version)?))
     }
 
     /// Drops the history before a version.

@@ -252,7 +252,7 @@ impl RawWorkspace {
     /// Whether the workspace's uploads and downloads have finished, and whether any of them failed.
     pub fn outcome(&self) -> JsValue {
         let core = self.0.client.driver.core();
-        let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
+        let (outcome, unsent) = (core.outcome(&self.0.prefix), self.0.unsent());
         let mut raw = RawOutcome {
             unsent: unsent.iter().map(DocumentName::as_str).collect(),
             ..RawOutcome::default()
@@ -262,8 +262,19 @@ impl RawWorkspace {
             Outcome::DownloadsFailed(count) => raw.failed = *count as u32,
             _ => {}
         }
-        raw.settled = !matches!(outcome, Outcome::Pending | Outcome::Refused(_));
+        raw.settled = match outcome {
+            Outcome::Pending | Outcome::Refused(_) => false,
+            Outcome::Failed(_) => true,
+            // The core's outcome does not cover the edits of the current task.
+            Outcome::Synced | Outcome::DownloadsFailed(_) => unsent.is_empty(),
+        };
         convert::serialize(&raw)
+    }
+
+    /// The number of documents with unsent changes. It is cheaper than [`Self::outcome`].
+    #[wasm_bindgen(js_name = unsentCount)]
+    pub fn unsent_count(&self) -> usize {
+        self.0.unsent().len()
     }
 
     /// Starts uploading the stored documents that have unsent changes, if a relay is reachable.

@@ -106,7 +106,7 @@ pub(crate) struct Document {
     /// The document's history, if the app has enabled the journal.
     pub(crate) journal: RefCell<Option<Journal>>,
     /// Whether a seed callback is running. `doc` is then a temporary empty document that receives the initial content.
-    seeding: Cell<bool>,
+    pub(super) seeding: Cell<bool>,
     /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
     /// Whether there are relay acknowledgements that are not stored yet.
@@ -200,7 +200,7 @@ impl Document {
         })
     }
 
-    /// The replica ID of the next edit.
+    /// The current replica ID. [`Self::before_edit`] may still replace it.
     pub(crate) fn replica(&self) -> ReplicaId {
         self.doc.borrow().replica()
     }

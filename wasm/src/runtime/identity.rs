@@ -97,6 +97,21 @@ impl Document {
         }
     }
 
+    /// Chooses the replica ID of the next edit and keeps it, because the app is about to read it.
+    pub(crate) fn pin_id(&self) {
+        if self.seeding.get() || !self.client.documents.contains(self) {
+            return;
+        }
+        let has_changed = self.ids.borrow_mut().pin(
+            self.client.storage.leased_id(),
+            self.doc.borrow().version(),
+            &random_id,
+        );
+        if has_changed {
+            self.announce();
+        }
+    }
+
     pub(crate) fn use_private_id(&self) {
         self.ids.borrow_mut().use_private(&random_id);
         self.announce();

@@ -93,7 +93,7 @@ impl Document {
                 relay: relay == 0 && is_settled,
                 replicated: replicated == 0 && is_settled,
             },
-            unsaved: if is_local { local } else { relay } as f64,
+            unsaved: if is_local { local } else { self.unsent() } as f64,
             persistent: self.persistent.get(),
             synced,
             loaded,
@@ -109,6 +109,11 @@ impl Document {
             }),
             refusal,
         }
+    }
+
+    /// How many changes this device still has to upload, including the edits of the current task.
+    pub(crate) fn unsent(&self) -> u64 {
+        self.progress().unsent_of(self.doc.borrow().version())
     }
 
     /// Why the connected relays refuse this document or its changes, if they do.

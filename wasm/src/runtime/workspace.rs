@@ -91,6 +91,20 @@ impl Workspace {
         name.as_str().starts_with(&self.prefix)
     }
 
+    /// The documents with changes that this device still has to upload. The core learns of an edit only at the end of its task,
+    /// so the open documents are checked too.
+    pub(crate) fn unsent(&self) -> Vec<DocumentName> {
+        let mut names = self.client.driver.core().unsent(&self.prefix);
+        if !self.client.setup.borrow().relays.is_empty() {
+            for document in self.client.documents.all() {
+                if self.covers(&document.name) && document.unsent() > 0 && !document.has_unsent() {
+                    names.push(document.name.clone());
+                }
+            }
+        }
+        names
+    }
+
     pub(crate) fn store(&self) -> Option<Rc<Store>> {
         self.client
             .storage

@@ -183,6 +183,25 @@ impl StoredCopy {
     }
 }
 
+/// The key ranges of a document's journal and then of its records, for [`journal_and_records`].
+pub(crate) fn journal_ranges(
+    owner: Option<&str>,
+    name: &DocumentName,
+) -> Result<Vec<IdbKeyRange>, Failure> {
+    ranges(&[JOURNALS, RECORDS], owner, name)
+}
+
+/// Separates the stored journal, if there is one, from the document's records.
+pub(crate) fn journal_and_records(
+    owner: Owner,
+    rows: &[(JsValue, JsValue)],
+) -> (Option<Vec<u8>>, Records) {
+    let journals = section(JOURNALS, owner.as_deref());
+    let journal = rows.iter().find(|(key, _)| part(key, 0) == journals);
+    let journal = journal.and_then(|(_, value)| bytes_of(value));
+    (journal, StoredCopy::from_rows(owner, rows).records)
+}
+
 /// Starts a transaction that moves the guest copy of a document to `user`. If the user has a copy too, the records are
 /// combined, which merges the two; the user's metadata and journal are kept.
 pub(crate) fn adopt(

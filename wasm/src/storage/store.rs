@@ -209,7 +209,7 @@ impl Store {
         self.owners.borrow_mut().insert(name.clone(), owner);
     }
 
-    fn owner(&self, name: &DocumentName) -> Owner {
+    pub(crate) fn owner(&self, name: &DocumentName) -> Owner {
         self.owners.borrow().get(name).cloned().flatten()
     }
 

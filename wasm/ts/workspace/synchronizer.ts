@@ -4,7 +4,7 @@ import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { fromModule, onPoison } from "../load.js";
 import { parseToken } from "../login.js";
-import { takeSnapshot } from "../snapshot.js";
+import { takeDocument } from "../snapshot.js";
 import { Catalog } from "./catalog.js";
 import { Leadership } from "./leadership.js";
 import { type IndexOptions, LocalIndex } from "./local-index.js";
@@ -48,6 +48,8 @@ export class Synchronizer implements WorkspaceSink {
   /** The number of documents with unsent changes, at the last read of the outbox. */
   #unsent = 0;
   #isRunning = false;
+  /** Whether `currentStatus` has replaced `status` since the last event. */
+  #isStatusUnannounced = false;
   #isWakeQueued = false;
   #isWorking = false;
   #isStoringListing = false;
@@ -91,6 +93,18 @@ export class Synchronizer implements WorkspaceSink {
     this.#lifetime.signal.throwIfAborted();
   }
 
+  /** Events are delayed, but a status that is read must already cover this tab's latest edit. */
+  get currentStatus(): WorkspaceStatus {
+    if (!this.#isRunning) return this.status;
+    const unsent = Math.max(this.status.unsent, this.raw.unsentCount());
+    if (unsent > this.status.unsent || (this.status.synced && this.raw.status().storing)) {
+      this.status = Object.freeze({ ...this.status, unsent, synced: false });
+      this.#isStatusUnannounced = true;
+      this.wake();
+    }
+    return this.status;
+  }
+
   wake(): void {
     if (this.#isWakeQueued) return;
     this.#isWakeQueued = true;
@@ -116,7 +130,7 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   content(length: number): unknown {
-    return takeSnapshot(length, () => { throw new DriftwoodError("INTERNAL", "a document snapshot contains a container handle"); });
+    return takeDocument(length);
   }
 
   rescan(): void {
@@ -257,9 +271,11 @@ export class Synchronizer implements WorkspaceSink {
 
   #emit(status: WorkspaceStatus): void {
     const [change, isNew] = [this.catalog.takeChange(), JSON.stringify(status) !== JSON.stringify(this.status)];
+    const announces = isNew || this.#isStatusUnannounced;
+    this.#isStatusUnannounced = false;
     if (isNew) this.status = Object.freeze(status);
     if (change !== undefined) this.events.change.call(change);
-    if (isNew) this.events.status.call(this.status);
+    if (announces) this.events.status.call(this.status);
   }
 
   synced(): Promise<void> {

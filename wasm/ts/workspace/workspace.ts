@@ -64,7 +64,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
   };
   return {
     prefix,
-    get status() { return synchronizer.status; },
+    get status() { return synchronizer.currentStatus; },
     names: () => catalog.names(),
     deletedNames: () => [...catalog.deleted].sort(),
     has: (name) => catalog.live.has(name),

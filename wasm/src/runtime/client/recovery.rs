@@ -122,7 +122,7 @@ pub(crate) async fn attach_storage(document: &Rc<Document>) -> Result<(), Failur
         return Err(Failure::new("STORE_CORRUPT", message));
     }
     if let Some(bytes) = journal.filter(|_| document.journal.borrow().is_some()) {
-        document.start_journal(Some(&bytes))?;
+        document.start_journal(Some(&bytes), &copy.records)?;
     }
     let Metadata { acks, salt } = Metadata::decode(copy.metadata.as_deref());
     document.open_in_core(&LocalCopy {

@@ -201,6 +201,10 @@ impl Document {
         {
             return;
         }
+        let has_closed_journal = self.has_closed_journal().await;
+        if !self.client.documents.contains(self) {
+            return;
+        }
         // Records of other tabs may hold or reference the erased content.
         let has_erased = self.stored.borrow().has_erased;
         if has_erased && !durability::merge_stored(self).await {
@@ -214,18 +218,25 @@ impl Document {
         } else {
             Vec::new()
         };
-        self.write_snapshot(backups.into_iter().map(|key| (key, None)).collect())
-            .await;
+        let backups = backups.into_iter().map(|key| (key, None)).collect();
+        self.write_snapshot(backups, has_closed_journal).await;
     }
 
     /// Replaces the known records with a snapshot, and writes or deletes `backups` in the same transaction. Returns whether it committed.
-    pub(crate) async fn write_snapshot(&self, backups: Vec<(Rc<str>, Option<Vec<u8>>)>) -> bool {
+    /// The caller passes the result of [`Self::has_closed_journal`], because nothing may wait between its decision and the write.
+    pub(crate) async fn write_snapshot(
+        &self,
+        backups: Vec<(Rc<str>, Option<Vec<u8>>)>,
+        has_closed_journal: bool,
+    ) -> bool {
         let (Some(store), Some((snapshot, version))) =
             (self.client.storage.store(), self.snapshot())
         else {
             return false;
         };
         self.put_journal();
+        // Transactions run in order, so this one still finds the records that the snapshot replaces.
+        let journal_update = has_closed_journal.then(|| self.extend_closed_journal());
         let key: Rc<str> =
             record::key(Kind::Snapshot, &VersionVector::new(), &version, &snapshot).into();
         let bytes = record::encode(Kind::Snapshot, &snapshot);
@@ -251,6 +262,10 @@ impl Document {
         let is_written = store.write_best_effort(records).await.is_ok();
         if !is_written {
             self.stored.borrow_mut().roll_back(&key, gone);
+        }
+        if let Some(update) = journal_update.flatten() {
+            // After a failure, the journal records the replaced changes as one version when it is next opened.
+            let _ = update.complete().await;
         }
         is_written
     }

@@ -291,6 +291,7 @@ impl Document {
         if has_live_backup() {
             return Some(());
         }
+        let has_closed_journal = self.has_closed_journal().await;
         durability::merge_stored(self).await.then_some(())?;
         if has_live_backup() || self.stored.borrow().has_erased {
             return Some(());
@@ -308,7 +309,7 @@ impl Document {
             self.collector.backups.borrow_mut().push(key);
             self.drop_tombstones(&mut self.doc.borrow_mut());
         }
-        if !changes.is_empty() && !self.write_snapshot(changes).await {
+        if !changes.is_empty() && !self.write_snapshot(changes, has_closed_journal).await {
             // The write failed and the old records remain. Restore their tombstones, or a later compaction would drop them.
             self.collector.backups.replace(expired);
             let backup = Doc::load(self.replica(), &backup).ok()?;

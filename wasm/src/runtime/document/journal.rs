@@ -1,15 +1,19 @@
 //! A document's optional journal, which records its history and named versions.
 //!
-//! The journal is one record. It is written when a version is named, after an erasure, with each compaction and on
-//! close. Changes that it missed in a crash are added as one step.
+//! The journal is one record. It is written when it is started, when a version is named, after an erasure, with each compaction
+//! and on close. Changes that it lacks are still among the document's records, so they are added when the journal is opened.
+//! A tab that has not opened the journal adds them before it compacts those records.
 
 use driftwood_client_core::journal::{self, RevertError};
-use driftwood_crdt::{Delta, Doc, Journal, JournalError, VersionVector};
+use driftwood_crdt::{Delta, Doc, Journal, JournalError, ReplicaId, VersionVector};
+use js_sys::Uint8Array;
 
 use crate::platform::error::Failure;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
-use crate::storage::layout::Key;
+use crate::storage::database::{between, Queued};
+use crate::storage::layout::{self, Key};
+use crate::storage::loading::{self, Records};
 use crate::storage::record::{self, Kind, Unreadable};
 
 impl Document {
@@ -19,23 +23,67 @@ impl Document {
     /// `FORMAT_TOO_NEW`, `STORAGE_UNAVAILABLE` or `STORAGE_FAILED`. The journal then stays disabled, so that it cannot overwrite
     /// the stored one.
     pub(crate) async fn open_journal(&self) -> Result<(), Failure> {
-        let stored = match self
-            .client
-            .storage
-            .store()
-            .filter(|_| self.persistent.get())
-        {
-            Some(store) => store.get(&Key::Journal(self.name.clone())).await?,
-            None => None,
-        };
-        if self.journal.borrow().is_some() {
+        let (mut stored, mut records) = (None, Records::new());
+        let store = self.client.storage.store();
+        if let Some(store) = store.filter(|_| self.persistent.get() && !self.has_journal()) {
+            // The read must see the changes that have arrived since the document was opened.
+            if store.failure().is_none() {
+                store.commit_now();
+            }
+            let owner = store.owner(&self.name);
+            let ranges = layout::journal_ranges(owner.as_deref(), &self.name)?;
+            let rows = store.connection()?.read(&ranges).await?;
+            (stored, records) = layout::journal_and_records(owner, &rows);
+        }
+        if self.has_journal() {
             return Ok(());
         }
-        self.start_journal(stored.as_deref())
+        self.start_journal(stored.as_deref(), &records)?;
+        if stored.is_none() && self.client.documents.contains(self) {
+            // Only a stored journal tells other tabs and later sessions to keep the history.
+            self.put_journal();
+        }
+        Ok(())
     }
 
-    /// Continues a stored journal, or starts a new one.
-    pub(crate) fn start_journal(&self, stored: Option<&[u8]>) -> Result<(), Failure> {
+    fn has_journal(&self) -> bool {
+        self.journal.borrow().is_some()
+    }
+
+    /// Whether storage has a journal that this tab has not opened.
+    pub(crate) async fn has_closed_journal(&self) -> bool {
+        let read = async {
+            let store = self.client.storage.store();
+            let store = store.filter(|_| !self.has_journal())?;
+            let key = Key::Journal(self.name.clone()).to_js(store.owner(&self.name).as_deref());
+            let range = between(&key, &key).ok()?;
+            store.connection().ok()?.keys(&range).await.ok()?.pop()
+        };
+        read.await.is_some()
+    }
+
+    /// Starts a transaction that adds the stored deltas to the stored journal. It reads and writes atomically, so it keeps the
+    /// versions that other tabs have named. A journal that cannot be read is left for [`Self::open_journal`] to report.
+    pub(crate) fn extend_closed_journal(&self) -> Option<Queued> {
+        let store = self.client.storage.store()?;
+        store.commit_now();
+        let owner = store.owner(&self.name);
+        let key = Key::Journal(self.name.clone()).to_js(owner.as_deref());
+        let ranges = layout::journal_ranges(owner.as_deref(), &self.name).ok()?;
+        let update = store.connection().ok()?.update(&ranges, move |rows| {
+            let (stored, records) = layout::journal_and_records(owner, &rows);
+            let bytes = stored.and_then(|stored| extended(&stored, &records));
+            Vec::from_iter(bytes.map(|it| (key, Some(Uint8Array::from(&*it).into()))))
+        });
+        update.ok()
+    }
+
+    /// Continues a stored journal with the deltas among the document's `records`, or starts a new one.
+    pub(crate) fn start_journal(
+        &self,
+        stored: Option<&[u8]>,
+        records: &Records,
+    ) -> Result<(), Failure> {
         self.commit();
         let (payload, failure) = match stored.map(record::decode) {
             None => (None, None),
@@ -43,7 +91,7 @@ impl Document {
             Some(Err(Unreadable::TooNew)) => return Err(too_new()),
             Some(_) => (None, Some(damaged())),
         };
-        let (journal, error) = journal::resume(payload, &self.doc.borrow())?;
+        let (journal, error) = journal::resume(payload, &deltas(records), &self.doc.borrow())?;
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = failure.or(error.map(Failure::from)) {
             self.emit(Event::Storage(failure));
@@ -97,6 +145,27 @@ impl Document {
         let version = VersionVector::decode(version)?;
         Ok(self.with_journal(|journal| journal.at(&version))??)
     }
+}
+
+/// The encoded deltas among a document's records.
+fn deltas(records: &Records) -> Vec<&[u8]> {
+    let mut deltas = Vec::new();
+    for (_, bytes) in records {
+        if let Ok((Kind::Delta, payload)) = record::decode(bytes) {
+            deltas.push(payload);
+        }
+    }
+    deltas
+}
+
+/// A journal's record, with all changes of the document's records added.
+fn extended(stored: &[u8], records: &Records) -> Option<Vec<u8>> {
+    let (Kind::Journal, payload) = record::decode(stored).ok()? else {
+        return None;
+    };
+    let loaded = loading::load(ReplicaId::new(0), records).ok()?;
+    let journal = journal::load(payload, &deltas(records), &loaded.doc).ok()?;
+    Some(record::encode(Kind::Journal, &journal.to_bytes()))
 }
 
 fn too_new() -> Failure {
