@@ -25,8 +25,8 @@ struct Watch {
     held_at_connection: Versions,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,
-    /// For each document with a journal: the versions that it reached, and whether the app had it open then.
-    journaled: BTreeMap<DocumentName, Vec<(VersionVector, bool)>>,
+    /// For each document with a journal: the versions that it reached.
+    journaled: BTreeMap<DocumentName, Vec<VersionVector>>,
 }
 
 /// The state of the checks.

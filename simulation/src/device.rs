@@ -8,7 +8,7 @@ mod host;
 mod native;
 
 use driftwood_client_core::{Action, Core};
-use driftwood_crdt::{Doc, Journal, VersionVector};
+use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_sync::{Backoff, DocumentName, ErrorCode, Frame, Input, Level, LinkId};
 
 use self::browser::Browser;
@@ -47,6 +47,14 @@ pub(crate) trait Shell {
     fn open(&mut self, host: &mut Host, name: &DocumentName);
 
     fn close(&mut self, host: &mut Host, name: &DocumentName);
+
+    /// Returns the replica ID that an open document shows to the app.
+    fn show_replica(&mut self, _: &mut Host, name: &DocumentName) -> Option<ReplicaId> {
+        self.document(name).map(Doc::replica)
+    }
+
+    /// Starts the app's wait until a relay has saved an open document.
+    fn request_ack(&mut self, host: &mut Host, name: &DocumentName);
 
     /// Edits a document, if the app has it open.
     fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit);

@@ -94,21 +94,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
         name: "clock-corrected",
         matches: |it| matches!(it.kind, Kind::NotUploaded(Lack::FromTheFuture, _)),
     },
-    // An edit uses a private ID until a relay has confirmed the leased one.
-    KnownFault {
-        name: "replica-id-changes",
-        matches: |it| it.kind == Kind::ReplicaIdChanged && is_browser(it),
-    },
-    // A relay acknowledges other clients' changes only with its periodic batch.
-    KnownFault {
-        name: "saved-after-remote-edit",
-        matches: |it| {
-            it.kind
-                == Kind::SlowAcknowledgement {
-                    are_own_changes: false,
-                }
-        },
-    },
     // The first release stored no outbox entries.
     KnownFault {
         name: "old-unsent-edits",
@@ -119,11 +104,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             }
             _ => false,
         },
-    },
-    // A document that is opened in the background has no journal.
-    KnownFault {
-        name: "journal-misses-changes",
-        matches: |it| it.kind == Kind::JournalGap { was_open: false },
     },
 ];
 

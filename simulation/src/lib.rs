@@ -18,6 +18,6 @@ mod violation;
 mod world;
 
 pub use known::{KnownFault, KNOWN_FAULTS};
-pub use search::{run, shrink, Run};
+pub use search::{run, shrink, shrink_while, Run};
 pub use story::Story;
 pub use violation::{Promise, Violation};

@@ -59,7 +59,15 @@ pub fn shrink(story: &Story, violation: &Violation) -> (Story, Violation) {
         discriminant(&other.kind) == discriminant(&violation.kind)
             && other.known_as() == violation.known_as()
     };
-    let (mut story, mut found) = (story.clone(), violation.clone());
+    let like = |story: &Story| run(story, false).violations.into_iter().find(is_like);
+    let story = shrink_while(story, |shorter| like(shorter).is_some());
+    let found = like(&story).unwrap_or_else(|| violation.clone());
+    (story, found)
+}
+
+/// Removes steps while the story still has a property. No single step of the result can be removed.
+pub fn shrink_while(story: &Story, holds: impl Fn(&Story) -> bool) -> Story {
+    let mut story = story.clone();
     let mut length = story.steps.len().div_ceil(2).max(1);
     loop {
         let (before, mut start) = (story.steps.len(), 0);
@@ -68,13 +76,14 @@ pub fn shrink(story: &Story, violation: &Violation) -> (Story, Violation) {
             shorter
                 .steps
                 .drain(start..(start + length).min(story.steps.len()));
-            match run(&shorter, false).violations.into_iter().find(is_like) {
-                Some(violation) => (story, found) = (shorter, violation),
-                None => start += length,
+            if holds(&shorter) {
+                story = shorter;
+            } else {
+                start += length;
             }
         }
         if length == 1 && story.steps.len() == before {
-            return (story, found);
+            return story;
         }
         length = length.div_ceil(2);
     }

@@ -52,15 +52,11 @@ pub(crate) enum Kind {
     /// The document is reported as synced, and lacks changes that the relay had when the connection began.
     SyncedTooEarly,
     /// `saved()` still waits a second after the relay has all changes.
-    SlowAcknowledgement {
-        are_own_changes: bool,
-    },
+    SlowAcknowledgement,
     /// An edit got another replica ID than the document showed before.
     ReplicaIdChanged,
     /// The journal lacks a version that the device had.
-    JournalGap {
-        was_open: bool,
-    },
+    JournalGap,
     /// The relay lacks changes. The error is the one that the app got.
     NotUploaded(Lack, Option<ErrorCode>),
     NotDownloaded,
@@ -123,7 +119,7 @@ impl Violation {
     /// Returns the promise that was broken.
     pub fn promise(&self) -> Promise {
         match self.kind {
-            Kind::NotStored | Kind::JournalGap { .. } | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::NotStored | Kind::JournalGap | Kind::Crash(_) => Promise::NothingIsLost,
             Kind::NotUploaded(..)
             | Kind::NotDownloaded
             | Kind::NeverSynced
@@ -132,7 +128,7 @@ impl Violation {
             | Kind::NotReplicated
             | Kind::StaleRefusal(_)
             | Kind::RefusedAfterDiscard(_)
-            | Kind::SlowAcknowledgement { .. } => Promise::NothingIsStuck,
+            | Kind::SlowAcknowledgement => Promise::NothingIsStuck,
             Kind::FalseClaim(..) | Kind::SyncedTooEarly | Kind::ReplicaIdChanged => {
                 Promise::StatusIsTrue
             }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::{env, thread};
 
-use driftwood_simulation::{run, shrink, Story, Violation, KNOWN_FAULTS};
+use driftwood_simulation::{run, shrink, shrink_while, Story, Violation, KNOWN_FAULTS};
 
 /// The number of stories that the gate runs.
 const GATE_STORIES: u64 = 1_000;
@@ -127,26 +127,22 @@ fn some_story_of_the_gate_drops_tombstones() {
 
 #[test]
 fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
-    let violating = (1..=GATE_STORIES).find_map(|seed| {
-        let violation = run(&Story::generate(seed), false).violations.pop()?;
-        Some((seed, violation))
-    });
-    let (seed, violation) = violating.expect("a known fault occurs");
-    let (story, shrunk) = shrink(&Story::generate(seed), &violation);
-    let replay = |numbers: &[usize]| run(&Story::generate(seed).only(numbers), false).violations;
+    // Dropping tombstones stands in for a violation: it is rare, and it takes several steps.
+    let collects = |story: &Story| run(story, false).collections > 0;
+    let seed = (1..=GATE_STORIES).find(|&seed| collects(&Story::generate(seed)));
+    let seed = seed.expect("a story drops tombstones");
+    let story = shrink_while(&Story::generate(seed), collects);
+    let replay = |numbers: &[usize]| Story::generate(seed).only(numbers);
     let numbers = story.numbers();
-    assert!(numbers.len() <= 8, "{story}");
-    assert!(replay(&numbers)
-        .iter()
-        .any(|it| it.to_string() == shrunk.to_string()));
+    assert!((2..=8).contains(&numbers.len()), "{story}");
+    assert!(collects(&replay(&numbers)));
+    assert_eq!(
+        run(&replay(&numbers), false).digest,
+        run(&story, false).digest
+    );
     for left_out in &numbers {
-        let fewer: Vec<_> = numbers
-            .iter()
-            .copied()
-            .filter(|it| it != left_out)
-            .collect();
-        assert!(replay(&fewer)
-            .iter()
-            .all(|it| it.to_string() != shrunk.to_string()));
+        let mut fewer = numbers.clone();
+        fewer.retain(|it| it != left_out);
+        assert!(!collects(&replay(&fewer)));
     }
 }

@@ -18,7 +18,7 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
   /** @type {Map<number, (reply: Reply) => void>} */
   const waiting = new Map();
   let nextId = 0;
-  const accountOf = (/** @type {string} */ user, signedInAt = 0) => ({ index, profile, relay, user, signedInAt, label: `device ${index} (${profile}, ${user})` });
+  const accountOf = (/** @type {string} */ user) => ({ index, profile, relay, user, label: `device ${index} (${profile}, ${user})` });
 
   /** @param {Reply} reply */
   function onReply(reply) {
@@ -48,10 +48,10 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
       waiting.set(nextId, resolve);
       program.send({ id: nextId++, op, ...options });
     }),
-    /** Launches the program if necessary, and signs a user in. @param {string} user @param {string} token @param {number} step */
-    async start(user, token, step) {
+    /** Launches the program if necessary, and signs a user in. @param {string} user @param {string} token */
+    async start(user, token) {
       abandonRequests();
-      device.accounts.set(user, (device.account = accountOf(user, step)));
+      device.accounts.set(user, (device.account = accountOf(user)));
       program ??= await PROGRAMS[profile]({ folder, origin, onReply });
       return device.request("start", { folder, user, token, relay: link.url });
     },

@@ -5,7 +5,7 @@ import { NOTES, notesOf } from "./story.mjs";
 
 /** @typedef {import("./app.mjs").Report} Report */
 /** @typedef {import("./relays.mjs").Holdings} Holdings */
-/** @typedef {{ index: number, profile: string, user: string, relay: number, label: string, signedInAt: number }} Account A user on a device. */
+/** @typedef {{ index: number, profile: string, user: string, relay: number, label: string }} Account A user on a device. */
 /**
  * @typedef {object} Action A write, deletion, discard or restoration.
  * @property {string} op
@@ -103,9 +103,7 @@ export class Ledger {
   claimReport(account, { saved, unsent, unsentCount, isSynced }, writes) {
     this.claim(account, "the note's status", writes.filter(({ name }) => saved.includes(name)));
     if (unsent) this.claim(account, "unsent()", writes.filter(({ name }) => !unsent.includes(name)));
-    const trails = account.profile !== "rust" && tolerates("workspace-status-trails");
-    const counted = writes.filter(({ began }) => !trails || began < account.signedInAt);
-    if (isSynced || unsentCount === 0) this.claimWorkspace(account, `the workspace's status.${isSynced ? "synced" : "unsent"}`, counted);
+    if (isSynced || unsentCount === 0) this.claimWorkspace(account, `the workspace's status.${isSynced ? "synced" : "unsent"}`, writes);
   }
 
   /** Returns the claims about a relay so far, so that they can be checked against a later reading. @param {number} relay */

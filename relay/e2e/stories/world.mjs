@@ -94,7 +94,7 @@ export class World {
 
   /** @param {Device} device */
   #signIn(device, user = device.account.user) {
-    return this.#complete(device, "start", device.start(user, tokenFor(user, this.#rights[user]), this.#ledger.now));
+    return this.#complete(device, "start", device.start(user, tokenFor(user, this.#rights[user])));
   }
 
   /** @param {Device} device @param {string} user */

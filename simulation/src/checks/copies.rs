@@ -32,9 +32,9 @@ impl World {
                     self.report_on(Kind::DotReused, device, &name);
                 }
             }
-            Effect::Reached(name, version, is_open) => {
+            Effect::Reached(name, version) => {
                 if let Some(versions) = self.monitor.watches[device].journaled.get_mut(&name) {
-                    versions.push((version, is_open));
+                    versions.push(version);
                 }
             }
             Effect::DroppedExport => self.monitor.watches[device].had_dropped_export = true,
@@ -64,9 +64,9 @@ impl World {
             .filter(|_| device.host.disk.fault.is_none())
         {
             let journaled = &mut self.monitor.watches[index].journaled;
-            for (version, was_open) in journaled.entry(name.clone()).or_default().drain(..) {
+            for version in journaled.entry(name.clone()).or_default().drain(..) {
                 if journal.at(&version).is_err() {
-                    found.push(Kind::JournalGap { was_open });
+                    found.push(Kind::JournalGap);
                 }
             }
         }

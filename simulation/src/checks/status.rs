@@ -1,6 +1,6 @@
 //! Checks after each event of a device that its status is true.
 
-use driftwood_crdt::{Dot, VersionVector};
+use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::device::Shell;
@@ -122,18 +122,8 @@ impl World {
                 .map_or(now, |(since, _)| *since);
             waits.insert(name.clone(), (since, current));
         }
-        if let Some((_, changes)) = before.filter(|(since, _)| now > since + ACKNOWLEDGEMENT_MAX_MS)
-        {
-            let ledger = &self.monitor.ledger;
-            // A relay that has lost this client's changes may have got them back from another one.
-            let is_sender = !self.monitor.history.had_data_loss;
-            let own = (index, self.devices[index].host.user);
-            let are_own_changes = is_sender
-                && changes.iter().all(|(replica, seq)| {
-                    let mut authors = ledger.authors(name, Dot::new(replica, seq));
-                    authors.all(|author| author == own)
-                });
-            self.report_on(Kind::SlowAcknowledgement { are_own_changes }, index, name);
+        if before.is_some_and(|(since, _)| now > since + ACKNOWLEDGEMENT_MAX_MS) {
+            self.report_on(Kind::SlowAcknowledgement, index, name);
         }
     }
 }

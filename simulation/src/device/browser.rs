@@ -604,6 +604,22 @@ impl Shell for Browser {
         }
     }
 
+    fn show_replica(&mut self, host: &mut Host, name: &DocumentName) -> Option<ReplicaId> {
+        self.document(name)?;
+        let Document { doc, ids, .. } = self.documents.get_mut(name)?;
+        if ids.pin(Some(self.lease.replica), doc.version(), &|| {
+            host.rng.replica()
+        }) {
+            self.announce(host, name);
+        }
+        self.document(name).map(Doc::replica)
+    }
+
+    fn request_ack(&mut self, host: &mut Host, name: &DocumentName) {
+        self.core.request_ack(name);
+        self.run(host);
+    }
+
     fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
         if self.document(name).is_some() {
             self.edit_as_app(host, name, edit);

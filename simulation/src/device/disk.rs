@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::gc::Scan;
-use driftwood_client_core::Acks;
+use driftwood_client_core::{journal, Acks};
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
@@ -26,6 +26,20 @@ pub(crate) struct StoredCopy {
 }
 
 impl StoredCopy {
+    /// Returns the deltas in reverse, because the browser's database does not keep their order.
+    pub(super) fn log(&self) -> Vec<&[u8]> {
+        self.deltas.iter().rev().map(|it| &**it).collect()
+    }
+
+    /// Replaces the records with a snapshot, after adding them to the journal.
+    fn compact(&mut self, snapshot: Vec<u8>) {
+        if let Some(stored) = &self.journal {
+            let extended = journal::load(stored, &self.log(), &self.load(ReplicaId::new(0)));
+            self.journal = Some(extended.expect("the journal is intact").to_bytes());
+        }
+        (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
+    }
+
     pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
         let mut doc = match &self.snapshot {
             Some(snapshot) => Doc::load(replica, snapshot).expect("a stored snapshot loads"),
@@ -124,7 +138,7 @@ impl Disk {
                     copy.version.merge(&to);
                     flushed.entry((user, name)).or_default().merge(&to);
                 }
-                Write::Snapshot(saved) => (copy.snapshot, copy.deltas) = (Some(saved), Vec::new()),
+                Write::Snapshot(saved) => copy.compact(saved),
                 Write::Acks(acks) => copy.acks = acks,
                 Write::Salt(salt) => copy.salt = Some(salt),
                 Write::Outbox(entry) => copy.outbox = entry,

@@ -19,8 +19,8 @@ pub(crate) enum Effect {
     /// Sends a message, or with `None` closes the connection.
     Send(LinkId, Option<Frame>),
     Changed(User, DocumentName, Change),
-    /// The document reached this version, and the app had it open or not.
-    Reached(DocumentName, VersionVector, bool),
+    /// The document reached this version.
+    Reached(DocumentName, VersionVector),
     /// A request for a stored document's changes got an empty answer, because another document could not be stored.
     DroppedExport,
     /// Tombstones were dropped.

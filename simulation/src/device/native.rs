@@ -523,6 +523,11 @@ impl Shell for Native {
         }
     }
 
+    fn request_ack(&mut self, host: &mut Host, name: &DocumentName) {
+        self.core.request_ack(name);
+        self.turn(host);
+    }
+
     fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
         if self.handles.contains(name) {
             self.commit(host, name, edit);

@@ -101,10 +101,19 @@ impl World {
     fn edit(&mut self, index: usize, name: &DocumentName, edit: Edit) {
         let was_open = self.document(index, name).is_some();
         self.open(index, name);
-        let shown = self.document(index, name).map(Doc::replica);
-        self.devices[index].with(|shell, host| shell.edit(host, name, edit));
+        // Reading the replica ID and waiting for the relay both affect the client, so only some apps do them.
+        let (is_careful, mut shown) = (index.is_multiple_of(2), None);
+        self.devices[index].with(|shell, host| {
+            if is_careful {
+                shown = shell.show_replica(host, name);
+                shell.request_ack(host, name);
+            }
+            shell.edit(host, name, edit);
+        });
         self.after_device(index);
-        self.check_edited(index, name, shown);
+        if is_careful {
+            self.check_edited(index, name, shown);
+        }
         if !was_open {
             self.devices[index].with(|shell, host| shell.close(host, name));
         }

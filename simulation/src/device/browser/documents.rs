@@ -69,8 +69,7 @@ impl Document {
     /// Records a delta that the document has applied.
     fn record(&mut self, host: &mut Host, delta: &Delta) {
         let (name, version) = (self.name.clone(), self.doc.version().clone());
-        host.effects
-            .push(Effect::Reached(name, version, self.is_held));
+        host.effects.push(Effect::Reached(name, version));
         let journal = self.journal.as_mut();
         if journal.is_some_and(|it| journal::record(it, delta, &self.doc)) {
             self.store_journal(host);
@@ -168,7 +167,7 @@ impl Browser {
         }
         // Only the app's `open()` has the option that keeps a journal.
         let resume = || {
-            journal::resume(copy.journal.as_deref(), &doc)
+            journal::resume(copy.journal.as_deref(), &copy.log(), &doc)
                 .expect("a known format")
                 .0
         };
@@ -184,6 +183,9 @@ impl Browser {
             has_outbox_entry: false,
             has_new_acks: false,
         };
+        if copy.journal.is_none() {
+            document.store_journal(host);
+        }
         self.documents.insert(name.clone(), document);
         self.inherit_outbox(host, name);
         self.pump(host);
