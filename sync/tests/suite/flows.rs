@@ -107,7 +107,8 @@ fn a_reader_gets_an_ack_within_half_a_second_and_at_most_one_per_keystroke_or_qu
             world.type_text(anna, "notes", "x");
         }
         world.run(Duration::from_millis(500));
-        assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 40);
+        let made = world.made(anna, "notes");
+        assert_eq!(world.saved(anna, ben, "notes", Level::Relay), made);
         // The writer gets one ack for each keystroke.
         assert!(world.delivered[&ACK] - 40 <= acks_max, "{pause_ms} ms");
     }
@@ -130,7 +131,8 @@ fn a_requested_ack_arrives_as_soon_as_the_changes_are_durable() {
     assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 0);
     assert!(!world.hosts[relay].jobs.is_empty());
     world.settle();
-    assert_eq!(world.saved(anna, ben, "notes", Level::Relay), 3);
+    let made = world.made(anna, "notes");
+    assert_eq!(world.saved(anna, ben, "notes", Level::Relay), made);
     world.check_saved();
 }
 
