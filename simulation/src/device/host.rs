@@ -25,8 +25,8 @@ pub(crate) enum Effect {
     /// The app's `saved()` has confirmed that a relay has this file.
     FileSaved(FileId),
     Changed(User, DocumentName, Change),
-    /// The document reached this version, and the app had it open or not.
-    Reached(DocumentName, VersionVector, bool),
+    /// The document reached this version.
+    Reached(DocumentName, VersionVector),
     /// A request for a stored document's changes got an empty answer, because another document could not be stored.
     DroppedExport,
     /// Tombstones were dropped.
