@@ -114,7 +114,7 @@ impl<S: DotStore> Replicated<S> {
     /// Begins an edit, which lasts until [`Self::end`].
     #[inline(always)]
     pub(crate) fn begin(&mut self, now_ms: u64) {
-        self.stamp = self.stamp.next(now_ms);
+        self.stamp = self.stamp.next_or_rewind(now_ms);
         let last = self.version.get(self.replica);
         self.change.renew(self.replica, last, self.stamp);
         if last == 0 || last > limits::SEQ_MAX - SEQ_ROOM {

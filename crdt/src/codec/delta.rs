@@ -111,6 +111,14 @@ impl Delta {
             .filter_map(|body| body.max_stamp(None))
             .max()
     }
+
+    /// Returns the greatest timestamp that one replica wrote in the delta's payload.
+    pub fn max_stamp_of(&self, replica: ReplicaId) -> Option<Timestamp> {
+        self.items
+            .bodies()
+            .filter_map(|body| body.max_stamp(Some(replica)))
+            .max()
+    }
 }
 
 /// Moves the bytes of `plain` into `out`, and compresses those from `start` on if that makes them smaller.

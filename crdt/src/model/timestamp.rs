@@ -2,11 +2,18 @@
 
 use std::fmt;
 
+/// A replica whose last timestamp is further ahead of the clock than this starts again from the clock. Two days.
+const REWIND_MS: u64 = 2 * 86_400_000;
+
+/// The start of 2020. A clock that shows an earlier time has been reset, not corrected.
+const PLAUSIBLE_MS: u64 = 1_577_836_800_000;
+
 /// A hybrid logical clock value: 48 bits of Unix milliseconds and a 16-bit counter.
 ///
 /// Timestamps rank only concurrent writes, because a write removes the values it has seen. A
 /// replica's timestamp increases with each edit and ignores remote timestamps, so a fast clock
-/// cannot affect other replicas (Kulkarni et al. 2014, without the receive rule).
+/// cannot affect other replicas (Kulkarni et al. 2014, without the receive rule). It decreases only when the clock is
+/// set back by more than two days.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Timestamp(u64);
 
@@ -59,6 +66,17 @@ impl Timestamp {
             now
         } else {
             Self(self.0.saturating_add(1))
+        }
+    }
+
+    /// Like [`Self::next`], but follows a clock that was corrected after running far ahead. Otherwise the replica would win
+    /// every conflict until the clock reached `self`.
+    #[inline(always)]
+    pub(crate) const fn next_or_rewind(self, now_ms: u64) -> Self {
+        if self.millis() > now_ms.saturating_add(REWIND_MS) && now_ms >= PLAUSIBLE_MS {
+            Self::new(now_ms, 0)
+        } else {
+            self.next(now_ms)
         }
     }
 }

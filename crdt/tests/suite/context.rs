@@ -2,7 +2,7 @@
 
 use crate::docs::{doc, write};
 use crate::testing::test;
-use driftwood_crdt::{Doc, MergeError};
+use driftwood_crdt::{Doc, Item, MergeError};
 
 #[test]
 fn syncing_uncommitted_edit_keeps_causal_dependencies_of_later_deltas() {
@@ -43,4 +43,21 @@ fn reloaded_replica_does_not_advance_its_clock_to_remote_timestamps() {
     let mut a = Doc::load(a.replica(), &a.save()).unwrap();
     let delta = write(&mut a, 1_001, |e| e.map("m").set("k", "a").unwrap());
     assert_eq!(delta.max_stamp().unwrap().millis(), 1_001);
+}
+
+#[test]
+fn replica_follows_a_corrected_clock_but_not_a_small_step_back_or_a_reset() {
+    const DAY_MS: u64 = 86_400_000;
+    const NOW_MS: u64 = 1_800_000_000_000;
+    let ahead = NOW_MS + 30 * DAY_MS;
+    for (clock, expected) in [(NOW_MS, NOW_MS), (ahead - DAY_MS, ahead), (1_000, ahead)] {
+        let mut a = doc(1);
+        write(&mut a, ahead, |e| e.map("m").set("k", "old").unwrap());
+        let mut b = Doc::load(doc(2).replica(), &a.save()).unwrap();
+        let mut a = Doc::load(a.replica(), &a.save()).unwrap();
+        let delta = write(&mut a, clock, |e| e.map("m").set("k", "new").unwrap());
+        assert_eq!(delta.max_stamp().unwrap().millis(), expected);
+        b.merge(&delta).unwrap();
+        assert_eq!(b.map("m").get("k"), Some(Item::Value("new".into())));
+    }
 }
