@@ -256,6 +256,35 @@ impl Node {
         &self.cx.config
     }
 
+    /// Makes this client emit [`Event::LoginAccepted`] for the next connection that a relay admits. Otherwise only an answer
+    /// about a document or a workspace shows that.
+    pub fn confirm_next_login(&mut self) {
+        self.cx.confirms_login = true;
+    }
+
+    /// Tells a relay that has answered `CLOCK_AHEAD` the time on this device's system clock. If that time is not too far ahead,
+    /// the relay requests the refused changes again and accepts them. Released relays ignore it.
+    pub fn state_time(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        system_time: Time,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if self.cx.is_uplink(link) {
+            let statement = (ErrorCode::ClockAhead, None, system_time.as_millis());
+            self.cx.outbox.send_error(link, None, statement);
+        }
+        self.finish_call()
+    }
+
+    /// Moves the next attempt of an upload that a quota or a size limit has refused. A change to the document brings it forward.
+    pub fn retry_upload_at(&mut self, document: &DocumentName, at: Time) {
+        if let Some(key) = self.cx.documents.key(document) {
+            uplink::move_retry(&mut self.cx, key, at);
+        }
+    }
+
     /// Makes this relay ask its I/O layer about every `Open` message for which the client's token grants less than
     /// write access. The `Open` message waits, without delaying other documents, until the I/O layer answers the
     /// [`Event::AccessRequest`] with [`Node::set_access`].

@@ -4,6 +4,7 @@ pub(crate) mod access;
 pub(crate) mod admission;
 pub(crate) mod anti_entropy;
 pub(crate) mod change_feed;
+pub(crate) mod clock;
 pub(crate) mod exchanges;
 pub(crate) mod idle;
 pub(crate) mod index_budget;

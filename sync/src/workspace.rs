@@ -153,11 +153,7 @@ impl Workspaces {
         for workspace in &mut self.open {
             workspace.advance(cx, link, &mut self.last_request);
         }
-        let retry = self
-            .open
-            .iter()
-            .filter_map(|it| it.downloads.retry_at)
-            .min();
+        let retry = self.open.iter().filter_map(Workspace::retry_at).min();
         cx.timers.set(Alarm::Downloads, retry);
     }
 

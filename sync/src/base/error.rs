@@ -261,7 +261,7 @@ impl ProtocolError {
             ErrorCode::ACCESS_UNAVAILABLE => "the relay cannot reach its authorization service; syncing resumes when it can",
             ErrorCode::LIMIT_DOCUMENT_SIZE => "the change exceeds the document size limit of # bytes, stored or decoded; delete content, and if that does not help, raise the relay's --max-document-bytes or --memory",
             ErrorCode::QUOTA_BYTES => "the change exceeds the storage quota of # bytes; delete content, or raise the relay's --quota",
-            ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; purge a document, or raise the relay's --quota or --memory",
+            ErrorCode::QUOTA_DOCUMENTS => "a quota or the relay's memory allows no more than # documents; discard this one, purge a document, or raise the relay's --quota or --memory",
             ErrorCode::WORKSPACES_UNSUPPORTED => "the relay does not support workspaces; upgrade the relay",
             ErrorCode::NOT_REPLICATED => "the relay's database has no synchronous standby; add one, or wait for the level `relay`",
             ErrorCode::LIMIT_WORKSPACES => "the limit of # workspaces per connection is reached; close one, or use a shorter prefix",

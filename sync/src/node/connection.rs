@@ -10,6 +10,7 @@ use crate::base::config::{Role, RELAY};
 use crate::base::error::{Denial, ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentKey, LinkId};
 use crate::base::rights::{Rights, Token};
+use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::control::{Control, PROTOCOL_VERSION_MAX};
 use crate::protocol::event::Event;
@@ -20,7 +21,7 @@ use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
 use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
 use crate::relay::admission::Arrival;
 use crate::relay::revocations::Revocations;
-use crate::relay::{access, anti_entropy, reconcile};
+use crate::relay::{access, anti_entropy, clock, reconcile};
 use crate::replication::opens::BATCH_PING;
 use crate::replication::{acks, catch_up, fork_detection, opens, presence, transfer, uplink};
 use crate::state::document::Document;
@@ -28,6 +29,9 @@ use crate::state::link::Link;
 
 /// The `number` field of a `Ping` that is sent as a heartbeat.
 const HEARTBEAT: u64 = 0;
+
+/// The `number` field of a `Ping` that confirms a login. A relay answers only a client that it has admitted.
+const LOGIN_PING: u64 = 2;
 
 /// The longest pause that a peer's `RATE_LIMITED` can impose, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60_000;
@@ -192,6 +196,10 @@ impl Node {
                 self.revocations.join(&mut self.cx, link);
             }
         } else if self.cx.config.role() == Role::Client {
+            if self.cx.confirms_login && self.cx.is_uplink(link) {
+                let number = LOGIN_PING;
+                self.cx.outbox.send(link, &Message::Ping { number });
+            }
             // The link may be short-lived, so open the documents with unsent changes first.
             let waits = |key: &DocumentKey| {
                 self.cx
@@ -279,6 +287,10 @@ impl Node {
     pub(super) fn dispatch(&mut self, link: LinkId, message: Message) {
         match message {
             Message::Pong { number: BATCH_PING } => opens::batch_arrived(&mut self.cx, link),
+            Message::Pong { number: LOGIN_PING } if self.cx.is_uplink(link) => {
+                self.cx.confirms_login = false;
+                self.cx.events.push(Event::LoginAccepted { link });
+            }
             // `received` has already handled the handshake and the heartbeat.
             Message::Hello(_) | Message::Pong { .. } => {}
             Message::Open {
@@ -307,6 +319,13 @@ impl Node {
             } => acks::on_ack(&mut self.cx, link, channel, level, &version),
             Message::Gap { channel, version } => {
                 catch_up::on_gap(&mut self.cx, link, channel, version);
+            }
+            Message::Error {
+                code: ErrorCode::ClockAhead,
+                about: None,
+                value,
+            } if RELAY && self.cx.config.role() == Role::Relay => {
+                clock::on_client_time(&mut self.cx, link, Time::from_millis(value));
             }
             Message::Error { code, about, value } => self.on_error(link, code, about, value),
             Message::NeedSkeleton { channel, dots } => {

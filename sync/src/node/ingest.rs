@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::limits::Limit;
-use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, Timestamp, VersionVector};
+use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, VersionVector};
 
 use crate::algo::reassembly::{Assembled, TransferId};
 use crate::base::capacity::is_near_limit;
@@ -13,7 +13,6 @@ use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{counted_bytes, Growth};
 use crate::base::rights::Right;
-use crate::base::time::Time;
 use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
@@ -21,7 +20,7 @@ use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
 use crate::relay::state_budget::ENTRY_BYTES;
-use crate::relay::{exchanges, ownership, recovery};
+use crate::relay::{clock, exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, incoming, opens, uplink};
 use crate::state::document::Unsent;
 use crate::state::header_compression::LastWrite;
@@ -84,7 +83,7 @@ impl Node {
         if !document.open || document.failed_until.is_some() {
             return; // closed, or suspended after a storage failure
         }
-        if self.is_clock_ahead(link, &delta) {
+        if RELAY && clock::is_ahead(&mut self.cx, link, key, &delta) {
             let code = ErrorCode::ClockAhead;
             return self.cx.reject(link, key, code, self.cx.now.as_millis());
         }
@@ -221,24 +220,6 @@ impl Node {
             && document.version.includes(&from)
             && to.iter().all(is_own_or_known);
         peer.their_channel.filter(|_| applies)
-    }
-
-    /// Whether a client's delta has a timestamp too far in the future; if so, arranges to request the delta again
-    /// later. Deltas from relays are exempt, because they were already acknowledged.
-    fn is_clock_ahead(&mut self, link: LinkId, delta: &Delta) -> bool {
-        if self.cx.config.role() == Role::Client {
-            return false;
-        }
-        let stamp = Time::from_millis(delta.max_stamp().map_or(0, Timestamp::millis));
-        let wait = stamp - (self.cx.now + self.cx.config.limits.clock_ahead);
-        let session = self.cx.links.get_mut(&link).filter(|it| !it.is_mesh());
-        let Some(session) = session.filter(|_| !wait.is_zero()) else {
-            return false;
-        };
-        let taken_at = self.cx.now + wait;
-        session.early = Some(session.early.map_or(taken_at, |at| at.min(taken_at)));
-        self.cx.arm_link(link);
-        true
     }
 
     /// Advances the document's version by a validated delta, and passes the delta to storage.

@@ -143,6 +143,11 @@ pub enum Event {
         /// depends on.
         code: ErrorCode,
     },
+    /// Answers [`Node::confirm_next_login`](crate::Node::confirm_next_login).
+    LoginAccepted {
+        /// The link to the relay.
+        link: LinkId,
+    },
     /// Answers [`Node::refresh`](crate::Node::refresh).
     Refreshed {
         /// The ticket that was passed to `Node::refresh`.

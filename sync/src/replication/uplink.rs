@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::rights::Right;
+use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::output::Output;
 use crate::replication::{opens, transfer};
@@ -241,6 +242,19 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
     if moved {
         cx.arm_document(key);
     }
+}
+
+/// Sets the time of each upload retry that is scheduled.
+pub(crate) fn move_retry(cx: &mut Context, key: DocumentKey, at: Time) {
+    let Some(document) = cx.documents.get_mut(key) else {
+        return;
+    };
+    for peer in document.peers.values_mut().filter(|it| it.theirs.is_none()) {
+        if let Some(subscription) = &mut peer.subscription {
+            subscription.retry_at = subscription.retry_at.and(Some(at));
+        }
+    }
+    cx.arm_document(key);
 }
 
 /// Repeats the `Open` message on each link whose retry is due.

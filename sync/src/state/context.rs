@@ -39,6 +39,8 @@ pub(crate) struct Context {
     /// Whether an `Open` message that the client's token does not fully permit waits for an access decision from the I/O
     /// layer.
     pub(crate) defers_opens: bool,
+    /// Whether a client asks each relay that it connects to for a sign that the login was accepted.
+    pub(crate) confirms_login: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
     /// When a relay's store was last found to be rolled back.
@@ -61,6 +63,7 @@ impl Context {
             outbox: Outbox::default(),
             events: Vec::new(),
             defers_opens: false,
+            confirms_login: false,
             shared: None,
             rollback: None,
             memory: None,

@@ -74,6 +74,10 @@ pub(crate) struct Link {
     pub(crate) bucket: TokenBucket,
     /// When a delta that was refused with `CLOCK_AHEAD` becomes acceptable.
     pub(crate) early: Option<Time>,
+    /// The latest timestamp that was refused with `CLOCK_AHEAD`.
+    pub(crate) refused_stamp: Time,
+    /// The value of `refused_stamp` when the client last stated a time that is not too far ahead.
+    pub(crate) excused_stamp: Time,
     pub(crate) access: Option<Box<LinkAccess>>,
     pub(crate) opens: Option<Box<OpenWindow>>,
     /// Whether the peer has ever answered `LIMIT_DOCUMENTS`.
@@ -120,6 +124,8 @@ impl Link {
             exchange: None,
             bucket: TokenBucket::new(now, limits.messages),
             early: None,
+            refused_stamp: Time::default(),
+            excused_stamp: Time::default(),
             access: None,
             opens: None,
             was_full: false,

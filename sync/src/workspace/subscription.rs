@@ -1,6 +1,7 @@
 //! One open workspace: keeps its index equal to a relay's listing, and queues the documents that differ.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
@@ -24,6 +25,8 @@ use crate::workspace::index::{Index, WorkspaceStatus};
 const FIRST_SYMBOLS: usize = 128;
 /// The factor by which the set reconciliation sketch grows after the relay has failed to decode it.
 const SKETCH_GROWTH: usize = 4;
+/// The time after which a refused subscription is requested again.
+const RESUBSCRIBE_DELAY: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -45,6 +48,8 @@ pub(crate) struct Workspace {
     pub(super) changed: bool,
     keep: Keep,
     phase: Phase,
+    /// When a refused subscription is requested again.
+    resubscribe_at: Option<Time>,
     symbols: usize,
     /// Entries to mark as missing when the running listing completes, unless one of the relay's `Listing` messages
     /// contains them.
@@ -67,6 +72,7 @@ impl Workspace {
             changed: true,
             keep,
             phase: Phase::Unsubscribed,
+            resubscribe_at: None,
             symbols: FIRST_SYMBOLS,
             unconfirmed: BTreeSet::new(),
         };
@@ -120,6 +126,7 @@ impl Workspace {
             .then_some(ErrorCode::LimitName)
             .or(error);
         self.phase = error.map_or(Phase::Unsubscribed, Phase::Refused);
+        self.resubscribe_at = None;
         self.symbols = FIRST_SYMBOLS;
         self.unconfirmed.clear();
         self.changed = true;
@@ -146,11 +153,19 @@ impl Workspace {
         for name in &self.downloads.take_retries(cx.now) {
             self.schedule(name);
         }
+        let is_due = self.resubscribe_at.take_if(|at| cx.now >= *at).is_some();
         match (link, self.phase) {
             (Some(link), Phase::Unsubscribed) => {
-                *last_request += 1;
-                self.request = *last_request;
-                self.subscribe(cx, link);
+                self.phase = Phase::Listing;
+                self.subscribe(cx, link, last_request);
+            }
+            // Asking the same relay again cannot change these answers.
+            (_, Phase::Refused(ErrorCode::LimitName | ErrorCode::WORKSPACES_UNSUPPORTED)) => {}
+            // The refusal stays in the status until the relay sends a listing.
+            (Some(link), Phase::Refused(_)) if is_due => self.subscribe(cx, link, last_request),
+            (Some(_), Phase::Refused(_)) => {
+                self.resubscribe_at
+                    .get_or_insert(cx.now + RESUBSCRIBE_DELAY);
             }
             (Some(link), Phase::Live) => self.downloads.start(cx, &self.index, link, self.request),
             _ => {}
@@ -162,12 +177,20 @@ impl Workspace {
         }
     }
 
+    /// When a download or the subscription is next tried again.
+    pub(super) fn retry_at(&self) -> Option<Time> {
+        let times = [self.downloads.retry_at, self.resubscribe_at];
+        times.into_iter().flatten().min()
+    }
+
     /// The hash key for set reconciliation. It differs for each request, so that a hash collision does not persist.
     fn key(&self, cx: &Context) -> u64 {
         mix(cx.config.node.0 ^ self.request)
     }
 
-    fn subscribe(&mut self, cx: &mut Context, link: LinkId) {
+    fn subscribe(&mut self, cx: &mut Context, link: LinkId, last_request: &mut u64) {
+        *last_request += 1;
+        self.request = *last_request;
         let key = self.key(cx);
         // If the set reconciliation sketch would be too large, request the whole listing instead. At two symbols per entry,
         // the sketch is already about as large as the listing.
@@ -181,7 +204,6 @@ impl Workspace {
                 sketch.toggle(item);
             }
         }
-        self.phase = Phase::Listing;
         let message = WorkspaceMessage::Subscribe {
             request: self.request,
             prefix: self.prefix.clone(),
@@ -206,6 +228,10 @@ impl Workspace {
         stale: &[u64],
         entries: &[(DocumentName, Summary)],
     ) {
+        let is_listing = matches!(status, ListingStatus::Partial | ListingStatus::Complete);
+        if is_listing && matches!(self.phase, Phase::Refused(_)) {
+            (self.phase, self.resubscribe_at) = (Phase::Listing, None);
+        }
         let key = self.key(cx);
         if !stale.is_empty() {
             self.unconfirm(key, &|item| stale.binary_search(&item).is_ok());
@@ -293,9 +319,16 @@ impl Workspace {
         if self.phase == Phase::Refused(ErrorCode::Forbidden) {
             // Access ended while the download was being stored. No retry would reveal that, because none runs.
             self.on_open_result(name, Some(ErrorCode::Forbidden));
-        } else {
+        } else if !(ok && self.is_unlisted_deletion(name)) {
             self.downloads.retry_later(now, name, !ok);
         }
+    }
+
+    /// Whether a deleted document exists only on this device. It has nothing to download, and the I/O layer decides about its upload.
+    fn is_unlisted_deletion(&self, name: &DocumentName) -> bool {
+        self.index
+            .get(name)
+            .is_some_and(|it| it.remote == Summary::Missing && it.state() == DocumentState::Deleted)
     }
 
     fn update(&mut self, name: &DocumentName, edit: &dyn Fn(&mut WorkspaceEntry)) -> bool {

@@ -565,6 +565,65 @@ fn a_change_from_the_future_is_refused_until_the_clock_catches_up() {
     world.check_converged("notes");
 }
 
+/// Sets a title with a timestamp that is this many days ahead, and returns that time.
+fn write_ahead(world: &mut World, client: usize, days: u64) -> driftwood_sync::Time {
+    let ahead = world.now + Duration::from_secs(days * 86_400);
+    let effects = world.hosts[client].edit(ahead, &name("notes"), |edit| {
+        edit.map("meta").set("title", "from the future").unwrap();
+    });
+    world.apply(client, effects);
+    world.run(Duration::from_secs(1));
+    ahead
+}
+
+fn state_time(world: &mut World, client: usize, relay: usize, time: driftwood_sync::Time) {
+    let link = world.link_between(client, relay).unwrap();
+    world.call(client, |node, now| {
+        node.state_time(now, link, time).collect()
+    });
+    world.run(Duration::from_secs(1));
+}
+
+#[test]
+fn a_change_from_the_future_is_accepted_once_its_sender_states_the_right_time() {
+    let (mut world, relay, anna, _) = three();
+    let right = world.now;
+    state_time(&mut world, anna, relay, right);
+    let wrong = write_ahead(&mut world, anna, 30);
+    state_time(&mut world, anna, relay, wrong);
+    assert_eq!(world.hosts[relay].stores, 0);
+
+    state_time(&mut world, anna, relay, right);
+    assert_eq!(world.hosts[relay].stores, 1);
+    world.check_converged("notes");
+
+    write_ahead(&mut world, anna, 60);
+    assert_eq!(
+        world.hosts[relay].stores, 1,
+        "a later timestamp is refused again"
+    );
+}
+
+#[test]
+fn a_whole_state_may_repeat_a_future_timestamp_that_the_relay_has_accepted() {
+    let (mut world, relay, anna, ben) = three();
+    let right = world.now;
+    write_ahead(&mut world, anna, 30);
+    state_time(&mut world, anna, relay, right);
+
+    let mut doc = world.hosts[ben].docs[&name("notes")].clone();
+    doc.edit(right.as_millis())
+        .map("meta")
+        .set("tag", "x")
+        .unwrap();
+    let (document, delta) = (name("notes"), doc.whole().encode().into());
+    world.hosts[ben].docs.insert(name("notes"), doc);
+    world.input(ben, Input::Local { document, delta });
+    world.settle();
+    assert_eq!(world.hosts[ben].problems, []);
+    assert_eq!(world.hosts[relay].stores, 2);
+}
+
 #[test]
 fn new_client_downloads_a_document_stored_as_many_deltas() {
     let (mut world, relay, anna, _) = three();

@@ -336,6 +336,28 @@ fn workspace_over_the_subscription_limit_syncs_when_another_closes() {
 }
 
 #[test]
+fn a_refused_subscription_is_requested_again_and_keeps_its_error_meanwhile() {
+    let mut world = shared_note("bob", Keep::All);
+    let link = world.link_between(BOB, RELAY).unwrap();
+    // The relay refuses the first request, and never announces that the cause has ended.
+    let refusal = WorkspaceMessage::Listing {
+        request: 1,
+        status: ListingStatus::Unavailable,
+        stale: Vec::new(),
+        entries: Vec::new(),
+    };
+    let bytes = refusal.encode().to_vec();
+    world.input(BOB, Input::Received { link, bytes });
+    world.serve_for(20);
+    assert_eq!(
+        world.status(BOB).error.unwrap().code,
+        ErrorCode::ACCESS_UNAVAILABLE
+    );
+    world.serve_for(20);
+    assert!(world.status(BOB).is_synced());
+}
+
+#[test]
 fn client_reports_workspaces_as_unsupported_on_an_older_relay() {
     let (now, link) = (Time::from_millis(1), LinkId(1));
     let mut node = Node::new(Config::new(Role::Client, NodeId(1)));
