@@ -19,7 +19,7 @@ pub(crate) fn explain(error: ProtocolError) -> String {
         ErrorCode::StorageFull => "the relay's disk is full",
         ErrorCode::StoreCorrupt => "the relay's copy is damaged",
         ErrorCode::ClockAhead => {
-            "a change has a timestamp in the future; correct this computer's clock, and the relay will accept the change when its own clock catches up"
+            "a change has a timestamp in the future; correct this computer's clock and sync again"
         }
         _ => &error.explanation(),
     };

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::{
-    Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, Node,
-    ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
+    ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level,
+    LinkId, Node, ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
 };
 
+use crate::clock::ClockCheck;
 use crate::command::{Command, Notice};
 use crate::outbox::OutboxEntry;
-use crate::problem::{Impact, MergeRefusal};
+use crate::problem::{is_over_capacity, Impact, MergeRefusal};
 use crate::progress::{Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{earliest, Call, Session};
@@ -26,6 +27,7 @@ pub struct Core {
     scheduler: Scheduler,
     workspaces: Workspaces,
     renewal: Renewal,
+    clock: ClockCheck,
 }
 
 /// Running the core.
@@ -37,6 +39,7 @@ impl Core {
             scheduler: Scheduler::default(),
             workspaces: Workspaces::default(),
             renewal: Renewal::default(),
+            clock: ClockCheck::default(),
         }
     }
 
@@ -63,7 +66,9 @@ impl Core {
     /// Returns the next command. The shell must complete or start it before it polls again.
     pub fn poll(&mut self, now: Time) -> Option<Command> {
         loop {
-            let mut command = self.session.poll(now)?;
+            let Some(mut command) = self.session.poll(now) else {
+                return self.clock.start_read(now).then_some(Command::ReadClock);
+            };
             match command {
                 Command::Notify(Notice::Event(Event::Refresh { document })) => {
                     self.workspaces.to_refresh.push(document);
@@ -79,10 +84,17 @@ impl Core {
                 Command::Notify(Notice::Problem {
                     document: Some(ref name),
                     error,
+                    link,
                     ref mut impact,
-                    ..
                 }) if *impact == Impact::Document => {
-                    *impact = self.on_fault(name, error);
+                    *impact = match link.filter(|_| error.code == ErrorCode::ClockAhead) {
+                        Some(link) => {
+                            self.clock
+                                .on_refusal(&self.session, now, (link, name), error);
+                            Impact::None
+                        }
+                        None => self.on_fault(name, error),
+                    };
                     return Some(command);
                 }
                 command => return Some(command),
@@ -97,6 +109,9 @@ impl Core {
                 .scheduler
                 .on_document_limit(&mut self.session, name, error.value as usize)
         {
+            return Impact::None;
+        }
+        if is_over_capacity(error.code) && self.session.excuses_refusal(name, error) {
             return Impact::None;
         }
         if let Some(progress) = self.session.update(name) {
@@ -121,7 +136,18 @@ impl Core {
     /// Returns when the shell must next pass [`Input::Tick`], poll and advance.
     pub fn next_deadline(&self) -> Option<Time> {
         let policies = earliest(self.scheduler.next_deadline(), self.renewal.due);
-        earliest(self.session.next_deadline(), policies)
+        earliest(
+            self.session.next_deadline(),
+            earliest(policies, self.clock.due),
+        )
+    }
+
+    /// Answers [`Command::ReadClock`].
+    pub fn clock_read(&mut self, now: Time, system_time: Time) {
+        if self.clock.on_read(&mut self.session, now, system_time) {
+            self.scheduler
+                .retry_refused(&mut self.session, &|code| code == ErrorCode::ClockAhead);
+        }
     }
 
     /// Returns the protocol state. It does not reflect the inputs that are still queued.
@@ -328,9 +354,14 @@ impl Core {
     /// Returns whether the relay refuses a document's changes, or did so at their last upload.
     pub fn is_refused(&self, name: &DocumentName) -> bool {
         match self.scheduler.outbox.closed.get(name) {
-            Some(unsent) => unsent.is_refused,
+            Some(unsent) => unsent.refusal.is_some(),
             None => self.status(name).is_some_and(|status| status.is_refused),
         }
+    }
+
+    /// Returns the documents under a prefix whose changes a relay refuses, each with its error. O(documents).
+    pub fn refusals(&self, prefix: &str) -> Vec<(DocumentName, ProtocolError)> {
+        self.scheduler.refusals(&self.session, prefix)
     }
 
     /// Returns the documents under a prefix that have unsent changes. O(documents).
@@ -396,7 +427,12 @@ impl Core {
 
     /// See [`Node::take_workspace_changes`].
     pub fn take_workspace_changes(&mut self, prefix: &str) -> Vec<WorkspaceChange> {
-        self.session.node.take_workspace_changes(prefix)
+        let changes = self.session.node.take_workspace_changes(prefix);
+        let frees_room = |it: &WorkspaceChange| {
+            matches!(it.kind, Some(ChangeKind::Deleted | ChangeKind::Purged))
+        };
+        self.session.has_made_room |= changes.iter().any(frees_room);
+        changes
     }
 
     /// Returns whether a deletion or restoration can be applied. `may_connect` is whether a relay is connected or being dialled.

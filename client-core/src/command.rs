@@ -82,6 +82,9 @@ pub enum Command {
         /// Why it was open.
         goal: Goal,
     },
+    /// Pass the time of the system clock to [`Core::clock_read`](crate::Core::clock_read). The time in other calls never
+    /// decreases, so it does not show a correction.
+    ReadClock,
     /// Ask the app for a new token, and then call [`Core::renew_token_before`](crate::Core::renew_token_before) again.
     RenewToken,
     /// Tell the app, if it is interested.
@@ -136,7 +139,9 @@ pub enum Notice {
     },
     /// The [`Core::status`](crate::Core::status) of a document with the goal [`Goal::Confirm`] may have changed.
     Status(DocumentName),
-    /// A relay refused the changes of a closed document.
+    /// An open document has nothing to upload any more; see [`Progress::abandoned`](crate::Progress::abandoned).
+    UploadAbandoned(DocumentName),
+    /// A relay refused the changes of a closed document. A retry that gets the same error is not reported.
     UploadFailed(DocumentName, ProtocolError),
     /// A document of a workspace could not be downloaded. It is tried again later.
     DownloadFailed(DocumentName, ProtocolError),

@@ -31,6 +31,7 @@
 pub mod account;
 pub mod attachments;
 mod client;
+mod clock;
 mod command;
 pub mod gc;
 pub mod identity;

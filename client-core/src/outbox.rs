@@ -5,10 +5,13 @@
 use std::time::Duration;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_sync::{DocumentName, Time};
+use driftwood_sync::{DocumentName, ProtocolError, Time};
 
 /// The time between two rounds. A round reads the outbox, and gives each closed document that is not current another turn.
 const ROUND_PERIOD: Duration = Duration::from_secs(30);
+
+/// The most rounds between two attempts to upload a refused document.
+const RETRY_ROUNDS_MAX: u8 = 3;
 
 /// A document that the stored outbox lists.
 #[derive(Clone, Debug)]
@@ -19,11 +22,39 @@ pub struct OutboxEntry {
     pub has_other_grants: bool,
 }
 
+/// A failed upload. It is tried again after some rounds, because the relay does not announce that a refusal has ended.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Refusal {
+    /// `None` if the shell could not read the document.
+    pub(crate) error: Option<ProtocolError>,
+    /// The number of attempts that have failed before the last one.
+    repeats: u8,
+    pub(crate) rounds_left: u8,
+}
+
+impl Refusal {
+    pub(crate) fn new(error: Option<ProtocolError>, previous: Option<Self>) -> Self {
+        let repeats = previous.map_or(0, |it| it.repeats.saturating_add(1));
+        Self {
+            error,
+            repeats,
+            rounds_left: RETRY_ROUNDS_MAX.min(1 + repeats / 2),
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Unsent {
-    /// Whether the upload failed. It is then not tried again until the next connection or token.
-    pub(crate) is_refused: bool,
+    /// Set if the last upload on this connection and with this token failed.
+    pub(crate) refusal: Option<Refusal>,
     pub(crate) has_other_grants: bool,
+}
+
+impl Unsent {
+    /// Returns whether the next round uploads the document.
+    pub(crate) fn is_due(&self) -> bool {
+        self.refusal.is_none_or(|it| it.rounds_left == 0)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -46,7 +77,7 @@ impl Outbox {
 
     pub(crate) fn forget_refusals(&mut self) {
         for unsent in self.closed.values_mut() {
-            unsent.is_refused = false;
+            unsent.refusal = None;
         }
     }
 
@@ -58,7 +89,16 @@ impl Outbox {
     /// Runs the timer. Returns whether the period between two rounds has just ended.
     pub(crate) fn end_period(&mut self, now: Time) -> bool {
         let has_ended = self.next_round.take_if(|due| now >= *due).is_some();
-        self.is_round_due |= has_ended;
+        if has_ended {
+            self.is_round_due = true;
+            for refusal in self
+                .closed
+                .values_mut()
+                .filter_map(|it| it.refusal.as_mut())
+            {
+                refusal.rounds_left = refusal.rounds_left.saturating_sub(1);
+            }
+        }
         has_ended
     }
 
@@ -91,11 +131,11 @@ impl Outbox {
         {
             // An open document deletes its entry some time after the acknowledgement.
             if !is_open(&document) {
-                let is_refused = before.get(&document).is_some_and(|it| it.is_refused);
+                let refusal = before.get(&document).and_then(|it| it.refusal);
                 self.closed.insert(
                     document,
                     Unsent {
-                        is_refused,
+                        refusal,
                         has_other_grants,
                     },
                 );

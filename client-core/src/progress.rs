@@ -57,6 +57,18 @@ pub enum Fault {
     Storage,
 }
 
+/// What is known about the upload of a deleted document.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Upload {
+    /// The document has changed since it was last encoded for a relay.
+    #[default]
+    Unknown,
+    /// The relay has nothing of the document, and its content is discarded.
+    Pointless,
+    /// The upload has content, or the relay holds changes that it must delete.
+    Needed,
+}
+
 /// The sync state of an open document.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
@@ -74,6 +86,10 @@ pub struct Progress {
     pub access: Access,
     /// The latest error, until the document recovers or a new connection starts.
     pub fault: Option<Fault>,
+    /// The quota error of a document that the user has discarded, and of which the relay has nothing. There is then nothing to
+    /// save and nothing to delete, so the document has no fault and no unsent changes until it changes again.
+    pub abandoned: Option<ProtocolError>,
+    pub(crate) upload: Upload,
     /// The changes that this device must upload. Those from a relay are left out.
     pub(crate) to_upload: VersionVector,
 }
@@ -82,6 +98,9 @@ impl Progress {
     /// Adds a copy whose content the document now has.
     pub(crate) fn include(&mut self, copy: &LocalCopy, has_relay: bool) {
         let LocalCopy { version, acks, .. } = copy;
+        if !self.queued.includes(version) {
+            self.reconsider_upload();
+        }
         if has_relay {
             let new = version.difference(&self.queued).collect();
             self.to_upload.merge(&new);
@@ -96,6 +115,11 @@ impl Progress {
         self.is_loaded |= !acks.relay.is_empty() && version.includes(&acks.relay);
     }
 
+    /// Forgets what an earlier upload has shown, because the document or the relay's copy has changed.
+    pub(crate) fn reconsider_upload(&mut self) {
+        (self.upload, self.abandoned) = (Upload::Unknown, None);
+    }
+
     /// Returns the version that is durable at a level.
     pub fn saved(&self, level: Level) -> &VersionVector {
         match level {
@@ -107,6 +131,9 @@ impl Progress {
 
     /// Returns the number of changes that this device must upload and no relay has acknowledged.
     pub fn unsent(&self) -> u64 {
-        self.to_upload.ahead_of(&self.acks.relay)
+        match self.abandoned {
+            Some(_) => 0,
+            None => self.to_upload.ahead_of(&self.acks.relay),
+        }
     }
 }

@@ -4,6 +4,7 @@
 //! their [`Goal`]. A *followed* document instead stays open to receive live changes. It is closed after all if a workspace
 //! reports its changes, or if the relay limits the documents per connection; it then gets a turn in each round.
 
+mod refusals;
 mod review;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_sync::{DocumentName, Level, Time};
 
 use crate::command::Command;
-use crate::outbox::{Outbox, OutboxEntry};
+use crate::outbox::{Outbox, OutboxEntry, Refusal};
 use crate::progress::{Fault, LocalCopy, Progress};
 use crate::session::{earliest, Session};
 use crate::status::{Goal, Status};
@@ -27,6 +28,7 @@ enum Awaited {
 
 /// A document that the app holds, or that syncs in the background.
 #[derive(Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
 struct Job {
     handles: usize,
     goal: Goal,
@@ -35,6 +37,10 @@ struct Job {
     is_refresh: bool,
     /// Whether a refusal of the upload is expected; see [`OutboxEntry::has_other_grants`].
     has_other_grants: bool,
+    /// The refusal after which the scheduler has opened the document again.
+    retries: Option<Refusal>,
+    /// Whether the cause of a refusal may have ended while the upload was running. Its failure then earns another attempt at once.
+    is_outdated: bool,
     awaited: Option<Awaited>,
     /// When an upload is given up, unless the number of bytes sent has changed from the second value by then.
     stall: Option<(Time, u64)>,
@@ -159,16 +165,22 @@ impl Scheduler {
             changes,
             unsent,
             fault,
+            is_abandoned,
             ..
         } = job.status;
         let is_intact = changes > 0 && unsent == 0 && fault != Some(Fault::Storage);
         let synced = is_subscribed && is_intact && !job.is_refresh;
-        let saved = Some(if synced { Level::Relay } else { Level::Local });
+        let saved = Some(if synced && !is_abandoned {
+            Level::Relay
+        } else {
+            Level::Local
+        });
         job.status = Status {
             saved,
             synced,
             changes,
             unsent,
+            is_abandoned,
             ..Status::default()
         };
         if !job.uses_outbox() && job.status.is_settled(job.goal) {
@@ -240,7 +252,7 @@ impl Scheduler {
             .outbox
             .closed
             .iter()
-            .filter(|(_, it)| self.is_reachable && !it.is_refused);
+            .filter(|(_, it)| self.is_reachable && it.is_due());
         for name in due.map(|(name, _)| name.clone()).collect::<Vec<_>>() {
             self.job(session, &name, Goal::Upload);
             self.enqueue(session, &name);
@@ -275,6 +287,9 @@ impl Scheduler {
             self.outbox.postpone_round(now);
         }
         self.give_up_stalled(session, now);
+        if std::mem::take(&mut session.has_made_room) {
+            self.on_room_made(session, now);
+        }
         while let Some(name) = session.changed.pop_first() {
             self.review(session, &name, now);
         }

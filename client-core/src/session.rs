@@ -4,6 +4,7 @@
 //! may report events while it executes a command.
 
 mod deferral;
+mod discarded;
 mod outputs;
 mod sending;
 
@@ -34,6 +35,7 @@ pub(crate) enum Call {
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
     JobDone(DocumentName, bool),
+    StateTime(LinkId, Time),
 }
 
 #[derive(Debug, Default)]
@@ -52,6 +54,8 @@ pub(crate) struct Session {
     documents: BTreeMap<DocumentName, Box<Document>>,
     /// The documents whose status may have changed since the scheduler last looked.
     pub(crate) changed: Names,
+    /// Whether a relay may have gained room under a quota since the scheduler last looked.
+    pub(crate) has_made_room: bool,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent although storage is failing.
     bypasses_storage: bool,
@@ -73,6 +77,7 @@ impl Session {
             now: Time::default(),
             documents: BTreeMap::default(),
             changed: Names::default(),
+            has_made_room: false,
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
@@ -139,6 +144,7 @@ impl Session {
                 keep(&mut node.workspace_stored(now, &name, &version));
             }
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
+            Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
         }
         self.events.extend(self.node.events());
     }
@@ -174,6 +180,10 @@ impl Session {
             document.exports.retain(|export| export.link != link);
             self.changed.insert(name.clone());
         }
+    }
+
+    pub(crate) fn has_link(&self, link: LinkId) -> bool {
+        self.link_kind(link).is_some()
     }
 
     fn link_kind(&self, link: LinkId) -> Option<LinkKind> {

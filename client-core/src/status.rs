@@ -1,7 +1,7 @@
 //! A summary of a document's progress, and the goals that it is compared with.
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, Level, Node};
+use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError};
 
 use crate::problem::is_over_capacity;
 use crate::progress::{Fault, Progress};
@@ -33,6 +33,8 @@ pub struct Status {
     pub fault: Option<Fault>,
     /// Whether there is a fault, and no connected relay accepts the document's changes.
     pub is_refused: bool,
+    /// See [`Progress::abandoned`].
+    pub is_abandoned: bool,
 }
 
 impl Status {
@@ -42,6 +44,7 @@ impl Status {
             changes: progress.queued.ahead_of(&VersionVector::new()),
             unsent: progress.unsent(),
             fault: progress.fault,
+            is_abandoned: progress.abandoned.is_some(),
             ..Self::default()
         }
     }
@@ -49,11 +52,22 @@ impl Status {
     pub(crate) fn of(node: &Node, name: &DocumentName, progress: &Progress) -> Self {
         let is_confirmed = |level: &Level| node.unsaved(name, *level, &progress.queued).is_empty();
         let levels = [Level::Local, Level::Relay, Level::Replicated].into_iter();
+        // The node keeps sending after `CLOCK_AHEAD`, because a later change may remove the timestamp.
+        let is_ahead = matches!(progress.fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::ClockAhead);
         Self {
             saved: levels.take_while(is_confirmed).last(),
             synced: node.is_synced(name),
-            is_refused: progress.fault.is_some() && node.is_refused(name),
+            is_refused: progress.fault.is_some() && node.is_refused(name)
+                || is_ahead && progress.unsent() > 0,
             ..Self::offline(progress)
+        }
+    }
+
+    /// Returns the fault, if it is a protocol error.
+    pub(crate) fn error(&self) -> Option<ProtocolError> {
+        match self.fault? {
+            Fault::Protocol(error) => Some(error),
+            Fault::Storage => None,
         }
     }
 
@@ -63,7 +77,9 @@ impl Status {
             (_, Some(Fault::Storage)) => true,
             (Goal::Upload, _) => self.unsent == 0 || self.is_refused,
             (Goal::Exchange, None) => self.synced && self.unsent == 0,
-            (Goal::Confirm(level), None) => self.synced && self.saved >= Some(level),
+            (Goal::Confirm(level), None) => {
+                self.synced && (self.saved >= Some(level) || self.is_abandoned)
+            }
             (_, Some(Fault::Protocol(error))) => {
                 !is_over_capacity(error.code) || self.synced && self.saved.is_some()
             }

@@ -7,11 +7,11 @@ mod status;
 use std::collections::BTreeMap;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, Limits};
+use driftwood_sync::DocumentName;
 
 use crate::ledger::Ledger;
 use crate::server::{Server, Versions};
-use crate::story::{DeviceSetup, Notebook, Setup};
+use crate::story::{DeviceSetup, Notebook, Setup, User};
 use crate::violation::{History, Kind, Lack, Violation};
 use crate::world::{World, START_MS};
 
@@ -19,8 +19,6 @@ use crate::world::{World, START_MS};
 #[derive(Default)]
 struct Watch {
     connected_at: u64,
-    /// See [`History::had_dropped_export`].
-    had_dropped_export: bool,
     /// What the relay held when the connection began.
     held_at_connection: Versions,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
@@ -37,6 +35,8 @@ pub(crate) struct Monitor {
     watches: Vec<Watch>,
     /// The changes that the first release has stored.
     pub(crate) first_release: Versions,
+    /// The versions of discarded documents that a device need not upload, because a quota has refused them.
+    abandoned: BTreeMap<(usize, User, DocumentName), VersionVector>,
     pub(crate) history: History,
     pub(crate) violations: Vec<Violation>,
     /// How often a device dropped tombstones.
@@ -51,6 +51,7 @@ impl Monitor {
             ledger: Ledger::default(),
             watches: setup.devices.iter().map(|_| Watch::default()).collect(),
             first_release: Versions::default(),
+            abandoned: BTreeMap::new(),
             history: History {
                 had_restriction: setup.quota.is_some(),
                 ..History::default()
@@ -69,7 +70,6 @@ impl Monitor {
         let watch = &mut self.watches[device];
         (watch.connected_at, watch.held_at_connection) = (now, server.holds.clone());
         watch.unacknowledged.clear();
-        watch.had_dropped_export = false;
     }
 
     /// Records that a device's client has ended.
@@ -93,6 +93,17 @@ impl World {
         &self.servers[self.monitor.setup(device).relay]
     }
 
+    /// Returns whether a device has given up the upload of its stored copy, and that copy is discarded.
+    fn is_abandoned(&self, device: usize, name: &DocumentName) -> bool {
+        let host = &self.devices[device].host;
+        let abandoned = self
+            .monitor
+            .abandoned
+            .get(&(device, host.user, name.clone()));
+        abandoned.is_some_and(|it| *it == host.disk.version(host.user, name))
+            && self.is_discarded(device, name)
+    }
+
     /// Returns the changes that any relay has ever held.
     fn published(&self, name: &DocumentName) -> VersionVector {
         let mut all = VersionVector::new();
@@ -109,11 +120,8 @@ impl World {
             return Lack::Forgotten;
         }
         explained.merge(&self.monitor.first_release.of(name));
-        let acceptable_ms = self.now + Limits::default().clock_ahead.as_millis() as u64;
         if explained.includes(version) {
             Lack::FirstRelease
-        } else if self.monitor.ledger.latest_ms(name, version) > acceptable_ms {
-            Lack::FromTheFuture
         } else {
             Lack::NeverReceived
         }
@@ -137,8 +145,6 @@ impl World {
                 .is_some_and(|(shell, name)| shell.document(name).is_some()),
             history: History {
                 had_disk_fault: host.is_some_and(|it| it.disk.fault.is_some()),
-                had_dropped_export: device
-                    .is_some_and(|it| self.monitor.watches[it].had_dropped_export),
                 has_foreign_changes: host.zip(name).is_some_and(|(host, name)| {
                     let version = host.disk.version(host.user, name);
                     self.monitor

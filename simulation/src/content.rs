@@ -29,8 +29,6 @@ pub(crate) struct Change {
     pub(crate) base: VersionVector,
     pub(crate) last: Dot,
     pub(crate) removed: Vec<char>,
-    /// The time on the device's clock.
-    pub(crate) made_ms: u64,
 }
 
 /// Returns the letter of a story's step. It takes one UTF-16 code unit.
@@ -88,7 +86,6 @@ pub(crate) fn apply(doc: &mut Doc, edit: Edit, now_ms: u64, rng: &Rng) -> Option
         last: Dot::new(replica, seq),
         removed: before.chars().filter(|it| !after.contains(*it)).collect(),
         base,
-        made_ms: now_ms,
     };
     Some((delta, change))
 }

@@ -52,48 +52,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             is_refused && it.history.had_data_loss && it.history.has_foreign_changes
         },
     },
-    // The Rust client learns that a login has succeeded only from an answer about a document or a workspace.
-    KnownFault {
-        name: "login-refusal-lingers",
-        matches: |it| {
-            it.kind
-                == Kind::LingeringLoginRefusal {
-                    has_documents: false,
-                }
-                && !is_browser(it)
-        },
-    },
-    // While any document cannot be stored, the Rust client answers a request for changes with nothing, and the relay does
-    // not ask again. The document then keeps its place in the window, so others may wait too.
-    KnownFault {
-        name: "upload-dropped-while-storage-fails",
-        matches: |it| {
-            it.history.had_dropped_export
-                && matches!(it.kind, Kind::NotUploaded(_, None) | Kind::NotDownloaded)
-        },
-    },
-    // The outbox retries a refused document only with a new connection or token.
-    KnownFault {
-        name: "quota-freed",
-        matches: |it| {
-            it.kind == Kind::StaleRefusal(ErrorCode::QUOTA_BYTES) && is_browser(it) && !it.is_open
-        },
-    },
-    // The deletion is itself an upload, which a full quota refuses.
-    KnownFault {
-        name: "refused-note-deleted",
-        matches: |it| {
-            matches!(
-                it.kind,
-                Kind::RefusedAfterDiscard(ErrorCode::QUOTA_DOCUMENTS | ErrorCode::QUOTA_BYTES)
-            )
-        },
-    },
-    // An edit keeps its timestamp from the future, and later edits depend on it.
-    KnownFault {
-        name: "clock-corrected",
-        matches: |it| matches!(it.kind, Kind::NotUploaded(Lack::FromTheFuture, _)),
-    },
     // An edit uses a private ID until a relay has confirmed the leased one.
     KnownFault {
         name: "replica-id-changes",

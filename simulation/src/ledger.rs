@@ -46,12 +46,6 @@ impl Ledger {
         entries.filter(|entry| version.contains(entry.change.last))
     }
 
-    /// Returns the latest time on a device's clock at which a change of this version was made.
-    pub(crate) fn latest_ms(&self, name: &DocumentName, version: &VersionVector) -> u64 {
-        let times = self.within(name, version).map(|entry| entry.change.made_ms);
-        times.max().unwrap_or(0)
-    }
-
     pub(crate) fn has_changes_by(
         &self,
         name: &DocumentName,

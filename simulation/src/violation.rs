@@ -37,8 +37,6 @@ pub(crate) enum Lack {
     Forgotten,
     /// The first release stored the ones that it never held.
     FirstRelease,
-    /// One was made at a time that the relay considers too far ahead.
-    FromTheFuture,
     /// Some have never reached it.
     NeverReceived,
 }
@@ -69,9 +67,7 @@ pub(crate) enum Kind {
     /// A document that is in sync keeps its error.
     LingeringError,
     /// The client still reports a refused login, although it has a connection with a valid token.
-    LingeringLoginRefusal {
-        has_documents: bool,
-    },
+    LingeringLoginRefusal,
     /// The linked relays hold different changes.
     NotReplicated,
     /// The refusal's cause had ended, and only a new connection retried the upload.
@@ -99,8 +95,6 @@ pub(crate) struct History {
     pub(crate) had_data_loss: bool,
     /// Whether the disk of the violation's device failed or was full.
     pub(crate) had_disk_fault: bool,
-    /// Whether that device has withheld a stored document on its current connection, because storage failed for another one.
-    pub(crate) had_dropped_export: bool,
     /// Whether that device's copy of the document has changes of the other user.
     pub(crate) has_foreign_changes: bool,
 }
@@ -128,7 +122,7 @@ impl Violation {
             | Kind::NotDownloaded
             | Kind::NeverSynced
             | Kind::LingeringError
-            | Kind::LingeringLoginRefusal { .. }
+            | Kind::LingeringLoginRefusal
             | Kind::NotReplicated
             | Kind::StaleRefusal(_)
             | Kind::RefusedAfterDiscard(_)

@@ -189,6 +189,8 @@ export interface RawOutcome {
   /** If they have ended: a document whose upload failed, or else the number of failed downloads. */
   readonly refused: string | undefined;
   readonly failed: number;
+  /** The documents whose changes a relay refuses, each with the reason. */
+  readonly refusals: readonly (readonly [name: string, reason: NonNullable<Status["refusal"]>])[];
 }
 
 export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink): Promise<RawWorkspace>;

@@ -6,7 +6,7 @@ use driftwood_sync::{DocumentName, Level, Time};
 
 use super::{Awaited, Job, Scheduler};
 use crate::command::{Command, Notice};
-use crate::outbox::Unsent;
+use crate::outbox::{Refusal, Unsent};
 use crate::progress::{Access, Fault};
 use crate::session::{earliest, Call, Session};
 use crate::status::{Goal, Status};
@@ -45,6 +45,9 @@ impl Scheduler {
         if let Some(job) = self.jobs.get_mut(name) {
             job.awaited.take_if(|it| *it == Awaited::Load);
             job.has_other_grants |= unsent.is_some_and(|it| it.has_other_grants);
+            if self.in_flight.contains(name) {
+                job.retries = unsent.and_then(|it| it.refusal).or(job.retries);
+            }
         }
     }
 
@@ -53,7 +56,7 @@ impl Scheduler {
         self.queued.remove(name);
         self.in_flight.remove(name);
         if let Some(unsent) = self.outbox.closed.get_mut(name) {
-            unsent.is_refused = true;
+            unsent.refusal = Some(Refusal::new(None, unsent.refusal));
         }
         if let Some(job) = self.jobs.get_mut(name) {
             job.awaited = None;
@@ -96,6 +99,9 @@ impl Scheduler {
             && job.status.is_settled(Goal::Confirm(Level::Local))
         {
             job.end_refresh(session, name);
+        }
+        if job.status.unsent == 0 {
+            job.retries = None;
         }
         let is_settled = job.status.is_settled(job.goal);
         let must_close = if job.is_followed {
@@ -166,24 +172,35 @@ impl Scheduler {
         if is_settled {
             job.end_refresh(session, name);
         }
+        let (previous, is_outdated) = (job.retries.take(), std::mem::take(&mut job.is_outdated));
         if job.uses_outbox() && status.unsent > 0 {
-            let is_refused = status.is_refused && job.handles == 0;
+            // An upload that has stalled on an error, such as a full disk on the relay, is reported like a refusal. A document that
+            // was held gets a turn of its own first, because it may be closing in order to be removed.
+            let has_failed = status.is_refused || self.is_reachable && status.error().is_some();
+            let refusal = (has_failed && job.handles == 0).then(|| {
+                let mut refusal = Refusal::new(status.error(), previous);
+                if is_outdated {
+                    refusal.rounds_left = 0;
+                }
+                refusal
+            });
             let has_other_grants = job.has_other_grants;
             self.outbox.closed.insert(
                 name.clone(),
                 Unsent {
-                    is_refused,
+                    refusal,
                     has_other_grants,
                 },
             );
-            match status.fault {
-                Some(Fault::Protocol(error)) if is_refused && !has_other_grants => {
-                    session
-                        .commands
-                        .push_back(Command::Notify(Notice::UploadFailed(name.clone(), error)));
-                }
-                _ if job.handles > 0 && !status.is_refused => self.outbox.request_round(),
-                _ => {}
+            let known = previous.and_then(|it| it.error).map(|it| it.code);
+            let error = refusal.and_then(|it| it.error);
+            if let Some(error) = error.filter(|it| !has_other_grants && Some(it.code) != known) {
+                session
+                    .commands
+                    .push_back(Command::Notify(Notice::UploadFailed(name.clone(), error)));
+            }
+            if job.handles > 0 || refusal.is_some() && is_outdated {
+                self.outbox.request_round();
             }
         }
         if !is_settled && (job.is_refresh || !job.uses_outbox()) {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, Event, Input, Level, LinkId, LinkKind, Output, Right};
+use driftwood_sync::{
+    deletion, DocumentName, Event, Input, Level, LinkId, LinkKind, Output, Right,
+};
 
 use super::Session;
 use crate::command::{Command, Notice};
@@ -55,12 +57,15 @@ impl Session {
                 document,
                 since,
                 anchors,
-            } => Some(Command::Export {
-                document,
-                link,
-                since,
-                anchors,
-            }),
+            } => {
+                self.on_export(&document, link, &since);
+                Some(Command::Export {
+                    document,
+                    link,
+                    since,
+                    anchors,
+                })
+            }
             output => self.notice_of(output).map(Command::Notify),
         }
     }
@@ -73,7 +78,13 @@ impl Session {
                 version,
             } => {
                 if let Some(progress) = self.update(&document) {
+                    let was_unsent = !progress.acks.relay.includes(&progress.queued);
                     progress.acks.add(level, &version);
+                    if was_unsent && progress.acks.relay.includes(&progress.queued) {
+                        progress.abandoned = None;
+                        let is_deleted = deletion::is_deleted(&progress.queued);
+                        self.has_made_room |= is_deleted;
+                    }
                 }
                 self.clear_fault_if_recovered(&document);
                 Notice::Saved {
@@ -113,6 +124,9 @@ impl Session {
                     }
                     impact => impact,
                 };
+                if impact == Impact::Login {
+                    self.node.confirm_next_login();
+                }
                 Notice::Problem {
                     document,
                     link,
@@ -186,6 +200,7 @@ impl Session {
         let is_from_tab = origin.and_then(|link| self.link_kind(link)) == Some(LinkKind::Tab);
         let progress = self.update(&document)?;
         progress.queued.merge(&to);
+        progress.reconsider_upload();
         if origin.is_none() {
             // The edit may have made room, so the relay decides again.
             let is_full = |fault: &mut _| matches!(fault, Fault::Protocol(error) if is_over_capacity(error.code));

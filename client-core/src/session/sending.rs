@@ -50,6 +50,7 @@ impl Session {
     pub(crate) fn applied(&mut self, name: &DocumentName, version: &VersionVector) {
         if let Some(progress) = self.update(name) {
             progress.queued.merge(version);
+            progress.reconsider_upload();
             self.mark_unsent(name, version);
             let (document, version) = (name.clone(), version.clone());
             self.input(Input::Flushed { document, version });
@@ -74,6 +75,7 @@ impl Session {
         version: VersionVector,
         deltas: Vec<Arc<[u8]>>,
     ) {
+        self.on_exported(name, link, &deltas);
         if let Some(document) = self.documents.get_mut(name) {
             document.exports.push(Export {
                 link,

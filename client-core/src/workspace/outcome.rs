@@ -69,7 +69,7 @@ impl Outcome {
         }
         for (name, unsent) in &scheduler.outbox.closed {
             if name.as_str().starts_with(prefix) {
-                if !unsent.is_refused {
+                if unsent.is_due() {
                     return Self::Pending;
                 }
                 outcome = outcome.and(Self::Failed(name.clone()));

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::{Arc, MutexGuard};
 
 use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
-use driftwood_net::clock::now;
+use driftwood_net::clock;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Limits, PeerId, ProtocolError, Reporter};
 
 use crate::engine::worker::Worker;
@@ -88,7 +88,7 @@ impl Document {
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
         let mut result = Err(Error::Closed);
         self.commit_with(|doc| {
-            let mut pending = doc.edit(now().as_millis()).watch();
+            let mut pending = doc.edit(clock::system().as_millis()).watch();
             result = edit(&mut pending).map_err(Error::from);
             Ok(Some(pending.commit_with_changes()))
         })?;

@@ -2,7 +2,7 @@
 
 use driftwood_client_core::journal::{self, RevertError};
 use driftwood_crdt::{Doc, JournalError, NamedVersion, VersionVector};
-use driftwood_net::clock::now;
+use driftwood_net::clock;
 use driftwood_sync::DocumentName;
 
 use super::Document;
@@ -87,7 +87,7 @@ impl Journal {
         let (name, label) = (self.0.name().clone(), label.to_owned());
         let named = self.0.worker().call(move |engine| {
             engine.update_journal(&name, |journal| {
-                let named = journal.name(&label, now().as_millis());
+                let named = journal.name(&label, clock::system().as_millis());
                 named.map_err(|error| convert(&name, error))?;
                 let newest = journal.names().last();
                 Ok(newest.expect("a version was just named").clone())
@@ -131,7 +131,7 @@ impl Journal {
                     return Ok(None);
                 }
                 is_reverted = true;
-                match journal::revert(&mut replica.doc, &past, now().as_millis()) {
+                match journal::revert(&mut replica.doc, &past, clock::system().as_millis()) {
                     Ok(applied) => Ok(Some(applied)),
                     Err(RevertError::Edit(error)) => Err(error.into()),
                     Err(RevertError::Merge(error)) => Err(error.into()),

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use driftwood_crdt::{self as crdt, Doc, Edit, EditError, UndoOptions, Undone};
-use driftwood_net::clock::now;
+use driftwood_net::clock;
 
 use super::Document;
 use crate::error::{Error, Result};
@@ -71,7 +71,7 @@ impl UndoManager {
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
         let mut result = Err(Error::Closed);
         self.document.commit_in(|replica| {
-            let now_ms = now().as_millis();
+            let now_ms = clock::system().as_millis();
             let manager = replica.undo.begin_edit(self.number, now_ms).expect(OPEN);
             let mut pending = replica.doc.edit_recorded(now_ms, manager).watch();
             result = edit(&mut pending).map_err(Error::from);
@@ -133,7 +133,7 @@ impl UndoManager {
         let mut step = None;
         self.document.commit_in(|replica| {
             let manager = replica.undo.get(self.number).expect(OPEN);
-            let Some(undone) = act(manager, &mut replica.doc, now().as_millis()) else {
+            let Some(undone) = act(manager, &mut replica.doc, clock::system().as_millis()) else {
                 return Ok(None);
             };
             step = Some(UndoStep { data: undone.data });

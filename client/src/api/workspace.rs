@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use driftwood_client_core::{Action, Deletion};
-use driftwood_net::clock::now;
+use driftwood_net::clock;
 use driftwood_sync::{deletion, DocumentName, DocumentState, Keep, Level};
 
 use super::Document;
@@ -103,7 +103,7 @@ impl Workspace {
         document.commit_with(|doc| {
             // Clear a copy, so that a failure leaves the document unchanged. Merging the resulting delta yields the change
             // events.
-            let (mut copy, now_ms) = (doc.clone(), now().as_millis());
+            let (mut copy, now_ms) = (doc.clone(), clock::system().as_millis());
             deletion::clear(&mut copy, now_ms)?;
             let delta = copy.edit(now_ms).commit();
             let changes = doc.merge(&delta)?;

@@ -383,12 +383,13 @@ impl<H: Host> Client<H> {
                 anchors,
             } => {
                 // Flush first, because a host loads only durable changes. The loaded deltas can then be sent without waiting for
-                // storage.
+                // storage. If the flush fails, a document with unflushed changes gets an empty answer, and the node asks again
+                // after that document's next flush. No flush follows for any other document, so it must be loaded now.
                 self.flush_host();
-                let deltas = if self.unflushed.is_empty() {
-                    self.host.load(&document, &since, &anchors)
-                } else {
+                let deltas = if self.unflushed.contains_key(&document) {
                     Ok(Vec::new())
+                } else {
+                    self.host.load(&document, &since, &anchors)
                 };
                 if let Err(code) = deltas {
                     self.core.handle(Input::StoreFailed {
@@ -402,6 +403,10 @@ impl<H: Host> Client<H> {
                     VersionVector::new(),
                     deltas.unwrap_or_default(),
                 );
+            }
+            Command::ReadClock => {
+                let (now, system) = (driftwood_net::clock::now(), driftwood_net::clock::system());
+                self.core.clock_read(now, system);
             }
             command => self.host.command(command),
         }

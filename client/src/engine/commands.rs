@@ -40,13 +40,19 @@ impl Engine {
 
     fn on_notice(&mut self, notice: Notice) {
         match notice {
-            Notice::Status(document) => _ = self.documents.touch(&document),
+            Notice::Status(document) | Notice::UploadAbandoned(document) => {
+                self.documents.touch(&document);
+            }
             Notice::Saved {
                 document,
                 level: Level::Local,
                 ..
             } => self.events.send(&Event::Stored(document)),
-            Notice::Saved { .. } | Notice::Synced { .. } => self.uplink.on_accepted(),
+            Notice::Saved { .. }
+            | Notice::Synced { .. }
+            | Notice::Event(driftwood_sync::Event::LoginAccepted { .. }) => {
+                self.uplink.on_accepted();
+            }
             Notice::Workspace => {
                 let is_listed = |prefix: &Arc<str>| {
                     self.node()

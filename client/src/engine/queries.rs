@@ -55,6 +55,14 @@ impl Engine {
         if let (Level::Replicated, Some(error)) = (level, self.node().replication_error(name)) {
             return Err(Error::Protocol(error));
         }
+        if let Some(error) = self
+            .client
+            .core()
+            .progress(name)
+            .and_then(|it| it.abandoned)
+        {
+            return Err(Error::Protocol(error));
+        }
         self.document_status(name)?
             .error
             .clone()

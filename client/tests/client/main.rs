@@ -4,6 +4,7 @@ mod attachments;
 mod config_example;
 mod dependencies;
 mod journal;
+mod refusals;
 mod repo;
 mod support;
 mod undo;

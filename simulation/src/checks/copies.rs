@@ -37,7 +37,9 @@ impl World {
                     versions.push((version, is_open));
                 }
             }
-            Effect::DroppedExport => self.monitor.watches[device].had_dropped_export = true,
+            Effect::Abandoned(user, name, version) => {
+                self.monitor.abandoned.insert((device, user, name), version);
+            }
             Effect::Collected => self.monitor.collections += 1,
             Effect::Send(..) => unreachable!("the world sends messages"),
         }

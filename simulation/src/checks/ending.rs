@@ -134,14 +134,17 @@ impl World {
     }
 
     fn is_discarded_and_new(&self, index: usize, name: &DocumentName) -> bool {
+        self.is_discarded(index, name) && self.server_of(index).holds.of(name).is_empty()
+    }
+
+    pub(super) fn is_discarded(&self, index: usize, name: &DocumentName) -> bool {
         let host = &self.devices[index].host;
-        let is_discarded = host.disk.copy(host.user, name).is_some_and(|copy| {
+        host.disk.copy(host.user, name).is_some_and(|copy| {
             let doc = copy.load(ReplicaId::new(0));
             self.monitor.ledger.is_deleted(name, &copy.version)
                 && text(&doc).is_empty()
                 && doc.root().is_empty()
-        });
-        is_discarded && self.server_of(index).holds.of(name).is_empty()
+        })
     }
 
     /// Returns the violations that there would be if nothing more happened.
@@ -169,10 +172,8 @@ impl World {
                         .status(name)
                         .is_some_and(|it| it.fault.is_some())
                 });
-                let has_documents =
-                    host.setup.has_workspace || shell.core().node().document_count() > 0;
                 let kind = match failed {
-                    _ if shell.is_login_refused() => Kind::LingeringLoginRefusal { has_documents },
+                    _ if shell.is_login_refused() => Kind::LingeringLoginRefusal,
                     Some(_) => Kind::LingeringError,
                     None => Kind::NeverSynced,
                 };
@@ -203,6 +204,8 @@ impl World {
             host.right().is_some() && (host.setup.has_workspace || open.is_some() || is_followed);
         if open.is_some_and(|version| !stored.includes(version)) {
             Some(Kind::NotStored)
+        } else if self.is_abandoned(index, name) && (held.is_empty() || !downloads) {
+            None
         } else if !held.includes(&stored) {
             Some(Kind::NotUploaded(
                 self.lack(index, name, &stored),

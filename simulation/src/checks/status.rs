@@ -66,7 +66,10 @@ impl World {
             found.push(Kind::NotStored);
         }
         let saved = shell.saved(host, name, Level::Relay);
-        let made = claims.into_iter().filter(|(_, is_made)| *is_made);
+        let is_owed = !self.is_abandoned(index, name);
+        let made = claims
+            .into_iter()
+            .filter(|(_, is_made)| *is_made && is_owed);
         let made = made.map(|(claim, _)| (claim, &stored));
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
             if !held.includes(version) {

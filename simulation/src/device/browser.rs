@@ -279,6 +279,7 @@ impl Browser {
                 self.storage.loads.push((self.login.user, document));
             }
             Command::Unload { document, goal } => self.unload(host, &document, goal),
+            Command::ReadClock => host.read_clock(&mut self.core),
             Command::RenewToken => self.renews_token = true,
             Command::Notify(notice) => self.on_notice(host, notice),
         }
@@ -293,6 +294,10 @@ impl Browser {
                     document.has_new_acks = true;
                     self.storage.acks_due.get_or_insert(host.now + ACKS_MS);
                 }
+            }
+            Notice::UploadAbandoned(name) => {
+                host.abandoned(&self.core, &name);
+                self.storage.acks_due.get_or_insert(host.now + ACKS_MS);
             }
             Notice::Synced { document, .. } => {
                 let Some(Document { doc, ids, .. }) = self.documents.get_mut(&document) else {

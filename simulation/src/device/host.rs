@@ -1,7 +1,7 @@
 //! What a device offers to the client that runs on it: a clock, a disk, randomness and the app's token function.
 
 use driftwood_client_core::gc::{self, Peers};
-use driftwood_client_core::Settings;
+use driftwood_client_core::{Core, Settings};
 use driftwood_crdt::{Delta, Doc, VersionVector};
 use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, Time};
 use serde_json::json;
@@ -21,8 +21,8 @@ pub(crate) enum Effect {
     Changed(User, DocumentName, Change),
     /// The document reached this version, and the app had it open or not.
     Reached(DocumentName, VersionVector, bool),
-    /// A request for a stored document's changes got an empty answer, because another document could not be stored.
-    DroppedExport,
+    /// The client gave up the upload of a document at this version, because it considers the document discarded.
+    Abandoned(User, DocumentName, VersionVector),
     /// Tombstones were dropped.
     Collected,
 }
@@ -95,6 +95,20 @@ impl Host {
 
     pub(super) fn wall_ms(&self) -> u64 {
         self.now.saturating_add_signed(self.skew_ms)
+    }
+
+    /// Answers `Command::ReadClock`.
+    pub(super) fn read_clock(&self, core: &mut Core) {
+        core.clock_read(self.time(), Time::from_millis(self.wall_ms()));
+    }
+
+    /// Passes `Notice::UploadAbandoned` on to the checks.
+    pub(super) fn abandoned(&mut self, core: &Core, name: &DocumentName) {
+        if let Some(progress) = core.progress(name).filter(|it| it.abandoned.is_some()) {
+            let version = progress.queued.clone();
+            self.effects
+                .push(Effect::Abandoned(self.user, name.clone(), version));
+        }
     }
 
     /// Returns the time for the core.

@@ -10,7 +10,8 @@ use driftwood_client_core::{
 };
 use driftwood_crdt::{Delta, Doc, Dot, Journal, VersionVector};
 use driftwood_sync::{
-    DocumentName, ErrorCode, FetchedDocument, Input, Keep, Level, LinkId, LinkKind, Time, Token,
+    DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, LinkKind, Time,
+    Token,
 };
 
 use super::disk::Write;
@@ -222,6 +223,8 @@ impl Native {
                 since,
                 anchors,
             } => self.export(host, &document, link, &since, &anchors),
+            Command::ReadClock => host.read_clock(&mut self.core),
+            Command::Notify(Notice::UploadAbandoned(name)) => host.abandoned(&self.core, &name),
             command => {
                 if let Command::Notify(Notice::Saved {
                     document,
@@ -251,7 +254,7 @@ impl Native {
             self.flush(host);
         }
         let mut deltas = Vec::new();
-        if self.unflushed.is_empty() {
+        if !self.unflushed.contains_key(name) {
             if let Some(doc) = self.content(host, name) {
                 let delta = doc.delta_with_anchors(since, anchors);
                 deltas.extend((!delta.is_empty()).then(|| delta.encode().into()));
@@ -259,8 +262,6 @@ impl Native {
                 self.unreadable.push(name.clone());
                 self.store_failed(name.clone());
             }
-        } else if !self.unflushed.contains_key(name) {
-            host.effects.push(Effect::DroppedExport);
         }
         self.core.exported(name, link, VersionVector::new(), deltas);
     }
@@ -343,7 +344,9 @@ impl Native {
     fn on_notice(&mut self, host: &mut Host, notice: &Notice) {
         match *notice {
             Notice::Saved { level, .. } if level > Level::Local => self.uplink.accepted(),
-            Notice::Synced { .. } => self.uplink.accepted(),
+            Notice::Synced { .. } | Notice::Event(Event::LoginAccepted { .. }) => {
+                self.uplink.accepted();
+            }
             Notice::Workspace => {
                 let status = self.core.node().workspace_status(host.notebook().prefix);
                 if status.is_some_and(|status| status.listed) {

@@ -302,7 +302,8 @@ impl Generator {
             }
             Fault::Clocks => {
                 let day = DAY_MS.cast_signed();
-                let skew = rng.pick(&[0, 0, 5_000, -5_000, day, -day, 30 * day, -30 * day]);
+                let (month, decade) = (30 * day, 3_650 * day);
+                let skew = rng.pick(&[0, 0, 5_000, -5_000, day, -day, month, -month, decade]);
                 device(DeviceEvent::Clock(skew))
             }
             Fault::Tokens => device(DeviceEvent::StaleTokens(30_000 + time)),

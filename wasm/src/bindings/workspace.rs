@@ -31,6 +31,7 @@ struct RawOutcome<'a> {
     unsent: Vec<&'a str>,
     settled: bool,
     refused: Option<&'a str>,
+    refusals: Vec<(&'a str, Failure)>,
     failed: u32,
 }
 
@@ -253,7 +254,12 @@ impl RawWorkspace {
     pub fn outcome(&self) -> JsValue {
         let core = self.0.client.driver.core();
         let (outcome, unsent) = (core.outcome(&self.0.prefix), core.unsent(&self.0.prefix));
+        let refusals = core.refusals(&self.0.prefix);
         let mut raw = RawOutcome {
+            refusals: refusals
+                .iter()
+                .map(|(name, error)| (name.as_str(), Failure::from(*error)))
+                .collect(),
             unsent: unsent.iter().map(DocumentName::as_str).collect(),
             ..RawOutcome::default()
         };

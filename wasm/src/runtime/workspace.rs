@@ -180,6 +180,10 @@ impl Workspace {
                 );
             }
         }
+        if !changes.is_empty() {
+            // A deletion may have made room for a refused upload, which the core retries when it next runs.
+            self.client.update(|_| ());
+        }
     }
 
     pub(crate) fn set_leading(&self, keep: Option<Keep>) {

@@ -136,7 +136,7 @@ export class Synchronizer implements WorkspaceSink {
     queueMicrotask(() => {
       void this.close();
       this.catalog.clear();
-      this.#emit({ ...this.status, state: "offline", synced: false, documents: 0, stored: 0, unsent: 0, bytes: 0, progress: undefined, leader: false });
+      this.#emit({ ...this.status, state: "offline", synced: false, documents: 0, stored: 0, unsent: 0, refused: [], bytes: 0, progress: undefined, leader: false });
     });
   }
 
@@ -244,14 +244,19 @@ export class Synchronizer implements WorkspaceSink {
     this.#emit({
       state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#isLoaded,
       documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
+      refused: outcome.refusals.map(([name, { code, message }]) => ({ name, code, message })).sort((a, b) => (a.name < b.name ? -1 : 1)),
     });
   }
 
   /** The reason why the workspace cannot finish syncing. */
-  #failure({ state, refusal }: RawWorkspaceStatus, { refused, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
+  #failure({ state, refusal }: RawWorkspaceStatus, { refused, refusals, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
     if (refusal !== undefined) return new DriftwoodError(refusal.code, refusal.message);
     if (!isIdle || state === "local") return undefined;
-    if (refused !== undefined) return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"; open the document for details`);
+    if (refused !== undefined) {
+      const reason = refusals.find(([name]) => name === refused)?.[1];
+      const detail = reason === undefined ? "; open the document for details" : `: ${reason.message} (${reason.code})`;
+      return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"${detail}`);
+    }
     return failed > 0 ? (this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${failed} documents could not be downloaded`)) : undefined;
   }
 

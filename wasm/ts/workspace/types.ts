@@ -34,6 +34,8 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly stored: number;
   /** The number of documents, open or closed, with an edit or deletion that no relay has acknowledged. Attachments do not count. */
   readonly unsent: number;
+  /** The documents, open or closed, whose changes the relay refuses, sorted by name. Each has the relay's error code and its message. */
+  readonly refused: readonly { readonly name: string; readonly code: string; readonly message: string }[];
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;
   /** Counts documents while a download is running. */

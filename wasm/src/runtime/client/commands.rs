@@ -2,7 +2,7 @@
 
 use driftwood_client_core::{Command, Notice};
 use driftwood_crdt::{Dot, VersionVector};
-use driftwood_sync::{DocumentName, Level, LinkId};
+use driftwood_sync::{DocumentName, Level, LinkId, Time};
 use js_sys::Uint8Array;
 use wasm_bindgen::JsValue;
 
@@ -67,6 +67,10 @@ pub(super) fn execute(client: &Client, command: Command) {
         Command::ReadOutbox => background::read_outbox(client),
         Command::Load { document, goal } => background::load(client, document, goal),
         Command::Unload { document, goal } => background::unload(client, &document, goal),
+        Command::ReadClock => {
+            let (now, system) = (client.driver.now(), Time::from_millis(host::now_ms()));
+            client.driver.core_mut().clock_read(now, system);
+        }
         Command::RenewToken => {
             let client = client.lifetime.shared();
             host::spawn(async move { account::renew_token(&client).await });
@@ -83,7 +87,7 @@ fn notify(client: &Client, notice: Notice) {
             ..
         }
         | Notice::Status(_) => {}
-        Notice::Saved { document, .. } => {
+        Notice::Saved { document, .. } | Notice::UploadAbandoned(document) => {
             let Some(document) = client.documents.get(&document) else {
                 return;
             };

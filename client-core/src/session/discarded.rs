@@ -1,0 +1,67 @@
+//! Ends the upload of a document that a quota refuses and that the user has discarded.
+//!
+//! A deletion is itself an upload, and a full quota refuses any new document. If the relay has nothing of the document and its
+//! content is gone, that upload serves no purpose. The local copy stays, so the deletion is still sent if the relay later
+//! gets the content from elsewhere.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::{deletion, DocumentName, LinkId, LinkKind, ProtocolError};
+
+use super::Session;
+use crate::command::{Command, Notice};
+use crate::progress::Upload;
+
+/// The delay before an abandoned upload is retried. It would take the room that the user makes for other documents.
+const NEVER: Duration = Duration::from_secs(365 * 86_400);
+
+impl Session {
+    /// Records that a peer at the version `since` is about to get a document's changes.
+    pub(super) fn on_export(&mut self, name: &DocumentName, link: LinkId, since: &VersionVector) {
+        let is_relay = self.link_kind(link) == Some(LinkKind::Up);
+        match self.update(name).filter(|_| is_relay) {
+            Some(progress) if since.is_empty() => progress.upload = Upload::Unknown,
+            Some(progress) => (progress.upload, progress.abandoned) = (Upload::Needed, None),
+            None => {}
+        }
+    }
+
+    /// Examines the deltas that were encoded for a peer.
+    pub(super) fn on_exported(&mut self, name: &DocumentName, link: LinkId, deltas: &[Arc<[u8]>]) {
+        let is_relay = self.link_kind(link) == Some(LinkKind::Up);
+        let Some(document) = self.documents.get_mut(name).filter(|_| is_relay) else {
+            return;
+        };
+        let progress = &mut document.progress;
+        if progress.upload == Upload::Unknown && deletion::is_deleted(&progress.queued) {
+            let is_empty =
+                |bytes: &Arc<[u8]>| Delta::decode(bytes).is_ok_and(|it| !it.adds_content());
+            progress.upload = match deltas {
+                [] => Upload::Unknown,
+                _ if deltas.iter().all(is_empty) => Upload::Pointless,
+                _ => Upload::Needed,
+            };
+        }
+    }
+
+    /// Returns whether a quota's refusal is no fault of the document, and abandons the upload if it is pointless.
+    pub(crate) fn excuses_refusal(&mut self, name: &DocumentName, error: ProtocolError) -> bool {
+        let Some(progress) = self.update(name) else {
+            return false;
+        };
+        match progress.upload {
+            Upload::Needed => false,
+            // The refusal concerns the document as it was before the deletion. The node's retry decides.
+            Upload::Unknown => deletion::is_deleted(&progress.queued),
+            Upload::Pointless => {
+                (progress.abandoned, progress.fault) = (Some(error), None);
+                self.node.retry_upload_at(name, self.now + NEVER);
+                self.commands
+                    .push_back(Command::Notify(Notice::UploadAbandoned(name.clone())));
+                true
+            }
+        }
+    }
+}
