@@ -290,6 +290,9 @@ impl Browser {
             Notice::Saved {
                 document, level, ..
             } if level > Level::Local => {
+                if self.core.status(&document).is_some_and(|it| it.unsent == 0) {
+                    self.errors.remove(&document);
+                }
                 if let Some(document) = self.documents.get_mut(&document) {
                     document.has_new_acks = true;
                     self.storage.acks_due.get_or_insert(host.now + ACKS_MS);
@@ -322,7 +325,9 @@ impl Browser {
                 impact: Impact::Document,
                 ..
             } => {
-                let is_told = self.documents.get(&name).is_some_and(|it| it.is_held);
+                // The core does not report a retry that gets the same error.
+                let is_told = self.documents.get(&name).is_some_and(|it| it.is_held)
+                    || self.errors.get(&name) == Some(&(error.code, true));
                 self.errors.insert(name, (error.code, is_told));
             }
             Notice::Problem { impact, .. } => self.socket.is_refused |= impact == Impact::Login,
