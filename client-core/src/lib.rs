@@ -31,6 +31,7 @@
 pub mod account;
 pub mod attachments;
 mod client;
+mod clock;
 mod command;
 mod comparison;
 mod comparison_state;
@@ -46,7 +47,6 @@ mod settings;
 mod status;
 mod token;
 pub mod undo;
-mod withheld;
 mod workspace;
 
 pub use client::Core;

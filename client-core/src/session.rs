@@ -4,6 +4,7 @@
 //! may report events while it executes a command.
 
 mod deferral;
+mod discarded;
 mod outputs;
 mod sending;
 mod withdrawal;
@@ -36,6 +37,7 @@ pub(crate) enum Call {
     WorkspaceStored(DocumentName, VersionVector),
     JobDone(DocumentName, bool),
     WithdrawAcks(DocumentName),
+    StateTime(LinkId, Time),
 }
 
 #[derive(Debug, Default)]
@@ -58,6 +60,8 @@ pub(crate) struct Session {
     documents: BTreeMap<DocumentName, Box<Document>>,
     /// The documents whose status may have changed since the scheduler last looked.
     pub(crate) changed: BTreeSet<DocumentName>,
+    /// Whether a relay may have gained room under a quota since the scheduler last looked.
+    pub(crate) has_made_room: bool,
     links: Vec<(LinkId, LinkKind)>,
     /// Whether changes may be sent although storage is failing.
     bypasses_storage: bool,
@@ -81,6 +85,7 @@ impl Session {
             now: Time::default(),
             documents: BTreeMap::default(),
             changed: BTreeSet::default(),
+            has_made_room: false,
             links: Vec::new(),
             bypasses_storage: false,
             deferral_due: None,
@@ -149,6 +154,7 @@ impl Session {
             }
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
+            Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
         }
         self.events.extend(self.node.events());
     }
@@ -189,6 +195,10 @@ impl Session {
             document.exports.retain(|export| export.link != link);
             self.changed.insert(name.clone());
         }
+    }
+
+    pub(crate) fn has_link(&self, link: LinkId) -> bool {
+        self.link_kind(link).is_some()
     }
 
     fn link_kind(&self, link: LinkId) -> Option<LinkKind> {

@@ -35,48 +35,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             it.kind == Kind::FalseFileClaim(Claim::Synced, Lack::NeverReceived) && is_browser(it)
         },
     },
-    // The Rust client learns that a login has succeeded only from an answer about a document or a workspace.
-    KnownFault {
-        name: "login-refusal-lingers",
-        matches: |it| {
-            it.kind
-                == Kind::LingeringLoginRefusal {
-                    has_documents: false,
-                }
-                && !is_browser(it)
-        },
-    },
-    // While any document cannot be stored, the Rust client answers a request for changes with nothing, and the relay does
-    // not ask again. The document then keeps its place in the window, so others may wait too.
-    KnownFault {
-        name: "upload-dropped-while-storage-fails",
-        matches: |it| {
-            it.history.had_dropped_export
-                && matches!(it.kind, Kind::NotUploaded(_, None) | Kind::NotDownloaded)
-        },
-    },
-    // The outbox retries a refused document only with a new connection or token.
-    KnownFault {
-        name: "quota-freed",
-        matches: |it| {
-            it.kind == Kind::StaleRefusal(ErrorCode::QUOTA_BYTES) && is_browser(it) && !it.is_open
-        },
-    },
-    // The deletion is itself an upload, which a full quota refuses.
-    KnownFault {
-        name: "refused-note-deleted",
-        matches: |it| {
-            matches!(
-                it.kind,
-                Kind::RefusedAfterDiscard(ErrorCode::QUOTA_DOCUMENTS | ErrorCode::QUOTA_BYTES)
-            )
-        },
-    },
-    // An edit keeps its timestamp from the future, and later edits depend on it.
-    KnownFault {
-        name: "clock-corrected",
-        matches: |it| matches!(it.kind, Kind::NotUploaded(Lack::FromTheFuture, _)),
-    },
 ];
 
 fn is_browser(violation: &Violation) -> bool {

@@ -38,8 +38,6 @@ pub(crate) enum Lack {
     Forgotten,
     /// The first release stored the ones that it never held.
     FirstRelease,
-    /// One was made at a time that the relay considers too far ahead.
-    FromTheFuture,
     /// Some have never reached it.
     NeverReceived,
 }
@@ -74,9 +72,7 @@ pub(crate) enum Kind {
     /// A document that is in sync keeps its error.
     LingeringError,
     /// The client still reports a refused login, although it has a connection with a valid token.
-    LingeringLoginRefusal {
-        has_documents: bool,
-    },
+    LingeringLoginRefusal,
     /// The linked relays hold different changes.
     NotReplicated,
     /// The refusal's cause had ended, and only a new connection retried the upload.
@@ -99,8 +95,6 @@ pub(crate) enum Kind {
 pub(crate) struct History {
     /// Whether a relay was restored or wiped.
     pub(crate) had_data_loss: bool,
-    /// Whether the violation's device has withheld a stored document on its current connection, because storage failed for another one.
-    pub(crate) had_dropped_export: bool,
 }
 
 /// A broken promise.
@@ -129,7 +123,7 @@ impl Violation {
             | Kind::NotDownloaded
             | Kind::NeverSynced
             | Kind::LingeringError
-            | Kind::LingeringLoginRefusal { .. }
+            | Kind::LingeringLoginRefusal
             | Kind::NotReplicated
             | Kind::StaleRefusal(_)
             | Kind::RefusedAfterDiscard(_)

@@ -5,6 +5,7 @@ mod config_example;
 mod dependencies;
 mod journal;
 mod refill;
+mod refusals;
 mod repo;
 mod support;
 mod undo;

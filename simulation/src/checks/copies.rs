@@ -37,7 +37,9 @@ impl World {
                     versions.push(version);
                 }
             }
-            Effect::DroppedExport => self.monitor.watches[device].had_dropped_export = true,
+            Effect::Abandoned(user, name, version) => {
+                self.monitor.abandoned.insert((device, user, name), version);
+            }
             Effect::Collected => self.monitor.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),
             Effect::Send(..) | Effect::Request(_) => unreachable!("the world sends messages"),
