@@ -172,6 +172,15 @@ describe("content that cannot be stored", () => {
     expect(one.view.state.doc.toJSON()).toEqual(page(p("before"), ...kept, p("after")).toJSON());
   });
 
+  test("is reported for an attribute that repeats an array, in an edit and in a seed", async () => {
+    const bad = page(p("before"), atom("picture", { src: Array.from({ length: 40 }).reduce((part) => [part, part], 1) }));
+    const one = await editor();
+    write(one, bad);
+    await vi.waitFor(() => expect(one.errors).toEqual([expect.stringContaining("LIMIT_VALUE")]));
+    expect(one.view.state.doc.toJSON()).toEqual(page(p("before")).toJSON());
+    expect(() => seedPage(one.doc, one.doc.text("other"), schema, bad)).toThrow(/512 KiB/);
+  });
+
   test("leaves an existing picture as it was", async () => {
     const one = await editor(page(atom("picture")));
     edit((tr) => tr.setNodeAttribute(0, "src", huge))(one);

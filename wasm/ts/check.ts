@@ -34,12 +34,32 @@ export function checkedName(value: unknown, names: readonly string[], what: stri
   return number;
 }
 
+/** The limit for JSON that has no limit of its own. */
+const JSON_LENGTH_MAX = 8 << 20;
+
+/**
+ * `JSON.stringify` that stops once the result is certain to exceed `lengthMax` characters. A value that repeats an object, or a
+ * sparse array, could otherwise block the thread for minutes.
+ */
+export function boundedJson(value: unknown, lengthMax = JSON_LENGTH_MAX, tooLong = jsonTooLong): string {
+  let length = 0;
+  return JSON.stringify(value, function (this: unknown, key, part: unknown) {
+    length += 1 + (part === undefined || Array.isArray(this) ? 0 : key.length);
+    if (typeof part === "string" || part instanceof Uint8Array) length += part.length;
+    if (length + (Array.isArray(part) ? part.length : 0) > lengthMax) throw tooLong();
+    return part;
+  });
+}
+
+const jsonTooLong = (): DriftwoodError => new DriftwoodError("LIMIT_VALUE", "the value exceeds 8 MiB as JSON; put less in it");
+
 /** A value as JSON. */
-export function checkedJson(value: unknown): string {
+export function checkedJson(value: unknown, lengthMax?: number, tooLong?: () => DriftwoodError): string {
   try {
     // Of a function, say, there is none.
-    return checkedText(JSON.stringify(value), "JSON");
+    return checkedText(boundedJson(value, lengthMax, tooLong), "JSON");
   } catch (cause) {
+    if (cause instanceof DriftwoodError && cause.code.startsWith("LIMIT_")) throw cause;
     throw new DriftwoodError("INVALID_VALUE", "the value must be serialisable as JSON", { cause });
   }
 }

@@ -29,6 +29,8 @@ function read(op: DeltaOp, index: number): [kind: number, what: unknown] {
 /** A delta as the module takes it: `[kind, what, attributes]*`. */
 export function flatDelta(ops: readonly DeltaOp[]): unknown[] {
   if (!Array.isArray(ops)) throw new DriftwoodError("INVALID_ARGUMENT", "a delta must be an array of operations");
+  // Skipping the holes of a huge sparse array takes minutes.
+  if (ops.length > 2 ** 24) throw new DriftwoodError("LIMIT_VALUE", "a delta has at most 16,777,216 operations; apply it in parts");
   return ops.flatMap((op: DeltaOp, index) => [...read(op, index), op.attributes ?? undefined]);
 }
 

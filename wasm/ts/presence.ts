@@ -34,10 +34,10 @@ export class PresenceState implements Presence {
       this.#self = undefined;
       return;
     }
-    const bytes = new TextEncoder().encode(checkedJson(state));
-    if (bytes.length > BYTES_MAX) {
-      throw new DriftwoodError("LIMIT_PRESENCE", `a presence has at most ${BYTES_MAX} bytes as JSON`);
-    }
+    const tooLong = () => new DriftwoodError("LIMIT_PRESENCE", `a presence has at most ${BYTES_MAX} bytes as JSON`);
+    // The first check is an estimate that also counts omitted properties, so it has a margin.
+    const bytes = new TextEncoder().encode(checkedJson(state, 16 * BYTES_MAX, tooLong));
+    if (bytes.length > BYTES_MAX) throw tooLong();
     this.session.demand((raw) => raw.setPresence(bytes));
     this.#self = state;
   }

@@ -67,9 +67,11 @@ impl RawDocument {
     /// `INVALID_VALUE`, `DELETED`.
     #[wasm_bindgen(js_name = setErase)]
     pub fn set_erase(&self, handle: Handle, value: &JsValue) -> Result<f64, Failure> {
-        let value = convert::value(value)?;
+        let value = convert::set_element(value)?;
         self.erase_in(handle, Kind::Set, |node| {
-            SetEdit::from(node).erase(&value).map(drop)
+            value
+                .as_ref()
+                .map_or(Ok(()), |it| SetEdit::from(node).erase(it).map(drop))
         })
     }
 

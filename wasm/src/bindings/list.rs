@@ -23,7 +23,9 @@ impl RawDocument {
         index: usize,
         values: &Array,
     ) -> Result<f64, Failure> {
-        let values: Result<Vec<_>, _> = values.iter().map(|value| convert::value(&value)).collect();
+        let mut converter = convert::Converter::new();
+        let values: Result<Vec<_>, _> =
+            values.iter().map(|value| converter.value(&value)).collect();
         self.list_insert_all(handle, index, values?)
     }
 

@@ -27,8 +27,8 @@ impl RawDocument {
     /// `INVALID_VALUE`, `DELETED`.
     #[wasm_bindgen(js_name = setDelete)]
     pub fn set_delete(&self, handle: Handle, value: &JsValue) -> Result<f64, Failure> {
-        let value = convert::value(value)?;
-        let edit = |node: NodeEdit<'_>| SetEdit::from(node).delete(&value);
+        let value = convert::set_element(value)?;
+        let edit = |node: NodeEdit<'_>| value.map(|it| SetEdit::from(node).delete(&it)).transpose();
         self.write(handle, Kind::Set, edit)
     }
 
@@ -47,7 +47,9 @@ impl RawDocument {
     /// `INVALID_VALUE`.
     #[wasm_bindgen(js_name = setHas)]
     pub fn set_has(&self, handle: Handle, value: &JsValue) -> Result<bool, Failure> {
-        let value = convert::value(value)?;
-        self.read(handle, Kind::Set, |node| node.as_set().has(&value))
+        let value = convert::set_element(value)?;
+        self.read(handle, Kind::Set, |node| {
+            value.is_some_and(|it| node.as_set().has(&it))
+        })
     }
 }

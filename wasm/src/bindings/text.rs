@@ -89,10 +89,11 @@ impl RawDocument {
     /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`, `INVALID_VALUE`, `LIMIT_*`, `DELETED`.
     #[wasm_bindgen(js_name = textApplyDelta)]
     pub fn text_apply_delta(&self, handle: Handle, flat: &Array) -> Result<f64, Failure> {
+        let mut converter = convert::Converter::new();
         let ops: Result<Vec<_>, _> = (0..flat.length() / 3)
             .map(|op| {
                 let part = |offset| flat.get(3 * op + offset);
-                let read = delta_op(&part(0), &part(1), &part(2));
+                let read = delta_op(&mut converter, &part(0), &part(1), &part(2));
                 read.map_err(|failure| failure.of_operation(op as usize))
             })
             .collect();
@@ -148,21 +149,26 @@ impl RawDocument {
     clippy::cast_sign_loss,
     reason = "the TypeScript wrapper rejects negative values"
 )]
-fn delta_op(kind: &JsValue, what: &JsValue, attributes: &JsValue) -> Result<DeltaOp, Failure> {
-    let marks = || -> Result<Marks, Failure> {
+fn delta_op(
+    converter: &mut convert::Converter,
+    kind: &JsValue,
+    what: &JsValue,
+    attributes: &JsValue,
+) -> Result<DeltaOp, Failure> {
+    let marks = |converter: &mut convert::Converter| -> Result<Marks, Failure> {
         if attributes.is_undefined() {
             return Ok(Marks::new());
         }
-        match convert::value(attributes)? {
+        match converter.properties(attributes)? {
             Value::Map(marks) => Ok(marks.into_iter().collect()),
             _ => Err(Failure::argument("attributes must be an object")),
         }
     };
     let count = || what.as_f64().unwrap_or_default() as usize;
     Ok(match kind.as_f64().unwrap_or_default() as u8 {
-        0 => DeltaOp::Retain(count(), marks()?),
-        1 => DeltaOp::Insert(convert::string(what.unchecked_ref())?, marks()?),
-        2 => DeltaOp::Embed(convert::value(what)?, marks()?),
+        0 => DeltaOp::Retain(count(), marks(converter)?),
+        1 => DeltaOp::Insert(convert::string(what.unchecked_ref())?, marks(converter)?),
+        2 => DeltaOp::Embed(converter.value(what)?, marks(converter)?),
         _ => DeltaOp::Delete(count()),
     })
 }

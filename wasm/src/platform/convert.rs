@@ -1,7 +1,7 @@
 //! Converts values between Rust and JavaScript. Document values bypass serde, so that results are frozen and an error
 //! names the part that cannot be stored.
 
-use driftwood_crdt::limits::DEPTH_MAX;
+use driftwood_crdt::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 use driftwood_crdt::{Dot, ReplicaId, Value};
 use js_sys::{Array, BigInt, JsString, Object, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
@@ -10,6 +10,13 @@ use crate::platform::error::Failure;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const SAFE: i64 = (1 << 53) - 1;
+
+/// What `Value::check` counts for each part of a value and for each key, in addition to its text or bytes.
+const PART_BYTES: usize = 10;
+/// The limit for all values of one call together. It is twice the size of the largest delta that can be sent.
+const CALL_BYTES_MAX: usize = 128 << 20;
+/// What an `undefined` property counts towards [`CALL_BYTES_MAX`]. It is not stored, but skipping it takes time.
+const SKIPPED_BYTES: usize = 32;
 
 /// Converts a JavaScript string, which must not contain a lone surrogate.
 ///
@@ -33,9 +40,25 @@ pub(crate) fn string(js: &JsString) -> Result<String, Failure> {
 ///
 /// # Errors
 /// `INVALID_VALUE` for functions, symbols, class instances and `undefined`, and if a getter or proxy throws. `LIMIT_DEPTH` if the
-/// value is nested too deeply or is cyclic. `SPLIT_SURROGATE` for a lone surrogate.
+/// value is nested too deeply or is cyclic. `LIMIT_VALUE` if it is too large. `SPLIT_SURROGATE` for a lone surrogate.
 pub(crate) fn value(js: &JsValue) -> Result<Value, Failure> {
-    nested(js, 0)
+    Converter::new().value(js)
+}
+
+/// Converts a value that is looked up in a set. Returns `None` if it is too large to be in one.
+///
+/// # Errors
+/// As [`value`], except for `LIMIT_VALUE`.
+pub(crate) fn set_element(js: &JsValue) -> Result<Option<Value>, Failure> {
+    // The limit for a peer's value applies to its encoding, in which a part can take a single byte.
+    let mut converter = Converter {
+        part_bytes: 1,
+        ..Converter::new()
+    };
+    match converter.value(js) {
+        Err(failure) if failure.code == "LIMIT_VALUE" => Ok(None),
+        result => result.map(Some),
+    }
 }
 
 /// Converts a JavaScript number: a safe integer becomes `Value::Int`, and any other number `Value::Float`.
@@ -51,74 +74,143 @@ pub(crate) fn number(number: f64) -> Value {
     }
 }
 
-fn nested(js: &JsValue, depth: usize) -> Result<Value, Failure> {
-    if depth > DEPTH_MAX {
-        return Err(Failure::new(
-            "LIMIT_DEPTH",
-            "the value is nested deeper than 64 levels",
-        ));
-    }
-    if let Some(text) = js.dyn_ref::<JsString>() {
-        return string(text).map(Value::String);
-    }
-    if let Some(number) = js.as_f64() {
-        return Ok(self::number(number));
-    }
-    if let Some(flag) = js.as_bool() {
-        return Ok(Value::Bool(flag));
-    }
-    if js.is_null() {
-        return Ok(Value::Null);
-    }
-    // Read the prototype first, because this call catches exceptions. A revoked proxy throws on every operation.
-    let prototype = js.is_object().then(|| prototype_of(js)).transpose()?;
-    if let Some(array) = js.dyn_ref::<Array>() {
-        let items = array.iter().enumerate();
-        let values: Result<_, _> = items
-            .map(|(index, item)| part(&item, depth, &|| index.to_string()))
-            .collect();
-        return values.map(Value::List);
-    }
-    if let Some(bytes) = js.dyn_ref::<Uint8Array>() {
-        return Ok(Value::Bytes(bytes.to_vec()));
-    }
-    if js.is_bigint() {
-        let number = i64::try_from(js.clone())
-            .map_err(|_| Failure::new("INVALID_VALUE", "the bigint does not fit in 64 bits"))?;
-        return Ok(Value::Int(number));
-    }
-    if let Some(prototype) = prototype {
-        if is_plain(&prototype)? {
-            let mut map = Vec::new();
-            let entries = Object::entries_typed::<JsValue>(js.unchecked_ref()).map_err(thrown)?;
-            for entry in entries.iter() {
-                let entry: Array = entry.unchecked_into();
-                let item = entry.get(1);
-                // Properties whose value is `undefined` are skipped, as in `JSON.stringify`.
-                if !item.is_undefined() {
-                    let key = string(&entry.get(0).unchecked_into())?;
-                    let value = part(&item, depth, &|| key.clone())?;
-                    map.push((key, value));
-                }
-            }
-            return Ok(Value::Map(map.into_iter().collect()));
-        }
-    }
-    Err(Failure::new(
-        "INVALID_VALUE",
-        "only null, booleans, numbers, bigints, strings, Uint8Array, arrays and plain objects can be \
-         stored",
-    ))
+/// Converts the values of one call, and stops as soon as they exceed a size limit. A value that refers to the same object
+/// many times is small in JavaScript, but can be exponentially larger here.
+pub(crate) struct Converter {
+    /// The depth of the values to which [`VALUE_BYTES_MAX`] applies.
+    value_depth: usize,
+    part_bytes: usize,
+    value_bytes: usize,
+    call_bytes: usize,
 }
 
-/// Converts a nested value. An error is prefixed with the first eight segments of its path.
-fn part(js: &JsValue, depth: usize, name: &dyn Fn() -> String) -> Result<Value, Failure> {
-    nested(js, depth + 1).map_err(|mut failure| {
-        if depth < 8 {
-            failure.message = name() + ": " + &failure.message;
+impl Converter {
+    pub(crate) fn new() -> Self {
+        Self {
+            value_depth: 0,
+            part_bytes: PART_BYTES,
+            value_bytes: 0,
+            call_bytes: 0,
         }
-        failure
-    })
+    }
+
+    /// Converts one of the call's values; see [`value`].
+    pub(crate) fn value(&mut self, js: &JsValue) -> Result<Value, Failure> {
+        self.value_depth = 0;
+        self.nested(js, 0)
+    }
+
+    /// Converts an object whose properties are separate values, such as the attributes of a text.
+    pub(crate) fn properties(&mut self, js: &JsValue) -> Result<Value, Failure> {
+        self.value_depth = 1;
+        self.nested(js, 0)
+    }
+
+    /// Counts bytes towards the limits of the current value and of the call.
+    fn count(&mut self, in_value: usize, in_call: usize) -> Result<(), Failure> {
+        self.value_bytes = self.value_bytes.saturating_add(in_value);
+        self.call_bytes = self.call_bytes.saturating_add(in_call);
+        let message = if self.value_bytes > VALUE_BYTES_MAX {
+            "the value exceeds the limit of 512 KiB; split it, or store it as an attachment"
+        } else if self.call_bytes > CALL_BYTES_MAX {
+            "the values of this call exceed 128 MiB; write them in several calls"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new("LIMIT_VALUE", message))
+    }
+
+    fn count_stored(&mut self, bytes: usize) -> Result<(), Failure> {
+        self.count(bytes, bytes)
+    }
+
+    fn nested(&mut self, js: &JsValue, depth: usize) -> Result<Value, Failure> {
+        if depth > DEPTH_MAX {
+            return Err(Failure::new(
+                "LIMIT_DEPTH",
+                "the value is nested deeper than 64 levels",
+            ));
+        }
+        if depth <= self.value_depth {
+            self.value_bytes = 0;
+        }
+        self.count_stored(self.part_bytes)?;
+        if let Some(text) = js.dyn_ref::<JsString>() {
+            // The UTF-16 length is a lower bound that needs no copy. The engine checks the exact size.
+            self.count_stored(text.length() as usize)?;
+            return string(text).map(Value::String);
+        }
+        if let Some(number) = js.as_f64() {
+            return Ok(self::number(number));
+        }
+        if let Some(flag) = js.as_bool() {
+            return Ok(Value::Bool(flag));
+        }
+        if js.is_null() {
+            return Ok(Value::Null);
+        }
+        // Read the prototype first, because this call catches exceptions. A revoked proxy throws on every operation.
+        let prototype = js.is_object().then(|| prototype_of(js)).transpose()?;
+        if let Some(array) = js.dyn_ref::<Array>() {
+            let items = array.iter().enumerate();
+            let values: Result<_, _> = items
+                .map(|(index, item)| self.part(&item, depth, &|| index.to_string()))
+                .collect();
+            return values.map(Value::List);
+        }
+        if let Some(bytes) = js.dyn_ref::<Uint8Array>() {
+            self.count_stored(bytes.length() as usize)?;
+            return Ok(Value::Bytes(bytes.to_vec()));
+        }
+        if js.is_bigint() {
+            let number = i64::try_from(js.clone())
+                .map_err(|_| Failure::new("INVALID_VALUE", "the bigint does not fit in 64 bits"))?;
+            return Ok(Value::Int(number));
+        }
+        match prototype {
+            Some(prototype) if is_plain(&prototype)? => self.object(js.unchecked_ref(), depth),
+            _ => Err(Failure::new(
+                "INVALID_VALUE",
+                "only null, booleans, numbers, bigints, strings, Uint8Array, arrays and plain objects can be \
+                 stored",
+            )),
+        }
+    }
+
+    fn object(&mut self, object: &Object, depth: usize) -> Result<Value, Failure> {
+        let mut map = Vec::new();
+        let entries = Object::entries_typed::<JsValue>(object).map_err(thrown)?;
+        for entry in entries.iter() {
+            let entry: Array = entry.unchecked_into();
+            let item = entry.get(1);
+            // Properties whose value is `undefined` are skipped, as in `JSON.stringify`.
+            if item.is_undefined() {
+                self.count(0, SKIPPED_BYTES)?;
+                continue;
+            }
+            let key = string(&entry.get(0).unchecked_into())?;
+            let bytes = key.len() + self.part_bytes;
+            self.count(if depth < self.value_depth { 0 } else { bytes }, bytes)?;
+            let value = self.part(&item, depth, &|| key.clone())?;
+            map.push((key, value));
+        }
+        Ok(Value::Map(map.into_iter().collect()))
+    }
+
+    /// Converts a nested value. An error is prefixed with the first eight segments of its path.
+    fn part(
+        &mut self,
+        js: &JsValue,
+        depth: usize,
+        name: &dyn Fn() -> String,
+    ) -> Result<Value, Failure> {
+        self.nested(js, depth + 1).map_err(|mut failure| {
+            if depth < 8 {
+                failure.message = name() + ": " + &failure.message;
+            }
+            failure
+        })
+    }
 }
 
 /// Exceptions must be caught at the call. One that unwinds through WebAssembly leaks shadow stack space.

@@ -6,7 +6,7 @@ import { StepMap } from "prosemirror-transform";
 import { diffText } from "../text-diff.js";
 import type { Hunk } from "../text-diff.js";
 import { bisect } from "./blocks.js";
-import { keyOf } from "./values.js";
+import { asValue, keyOf } from "./values.js";
 
 /** The range outside of which two documents are equal. It covers whole children of one node. */
 export function changedRange(a: Node, b: Node, from = 0, same = (x: Node, y: Node): boolean => x.eq(y)): Hunk {
@@ -60,9 +60,9 @@ export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = f
 
 function attrsKey(attrs: Node["attrs"]): string {
   try {
-    return keyOf(attrs);
+    return keyOf(asValue(attrs));
   } catch {
-    // A cyclic attribute, which sanitize.ts reports.
+    // An attribute that cannot be stored, which sanitize.ts reports.
     return "";
   }
 }

@@ -1,10 +1,10 @@
 import type { Node, Schema } from "prosemirror-model";
 
-import { DriftwoodError } from "../error.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { AnyNode } from "../node.js";
 import type { Doc, DocText, Seed } from "../types.js";
 import { Page } from "./page.js";
-import { digest, keyOf } from "./values.js";
+import { asValue, digest, keyOf } from "./values.js";
 import { writeBlocks } from "./write.js";
 
 /** Implements `seedPage`. */
@@ -14,6 +14,7 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
   }
   const node = parse(schema, content);
   if (text.length > 0) return;
+  checkExpansion(node);
   const path = text.path() as string[];
   doc.seed(`page:${keyOf(path)}`, (roots) => {
     const parent = path.slice(0, -1).reduce<Pick<Seed, "map" | "text">>((outer, key) => outer.map(key), roots);
@@ -23,6 +24,16 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
     let count = 0;
     writeBlocks(page, node, [{ fromA: 0, toA: page.doc.content.size, fromB: 0, toB: node.content.size }], () => prefix + (count++).toString(36).padStart(4, "0"));
   });
+}
+
+/** Refuses attributes that are too large to serialise for the digest. Writing the page reports their other faults. */
+function checkExpansion(node: Node): void {
+  try {
+    for (const { attrs } of [node, ...node.marks]) asValue(attrs);
+  } catch (error) {
+    if (asDriftwoodError(error).code === "LIMIT_VALUE") throw error;
+  }
+  node.forEach(checkExpansion);
 }
 
 function parse(schema: Schema, content: Node | object): Node {

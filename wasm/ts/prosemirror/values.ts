@@ -7,6 +7,11 @@ export const VALUE_BYTES_MAX = 512 * 1024;
 /** Leaves room for the levels that the page format wraps around an attribute. */
 const DEPTH_MAX = 56;
 
+/** Converting stops at this estimated size, because a value that repeats an object can expand exponentially. */
+const CONVERTED_BYTES_MAX = 16 * VALUE_BYTES_MAX;
+/** What each part of a value counts. A value that fits has at most 131,072 parts, since {@link sizeOf} counts four bytes for each. */
+const PART_BYTES = 64;
+
 export const LONE_SURROGATE = /[\ud800-\udfff]/u;
 
 export function isObject(value: unknown): value is Attributes {
@@ -43,22 +48,31 @@ export function digest(text: string): number {
 }
 
 /** Converts an attribute to a value, treating `undefined` as JSON does. Throws if a document cannot hold it. */
-export function asValue(value: unknown, depth = 0): Value {
+export function asValue(value: unknown): Value {
+  return convert(value, 0, { bytes: 0 });
+}
+
+function convert(value: unknown, depth: number, total: { bytes: number }): Value {
+  total.bytes += PART_BYTES + (typeof value === "string" || value instanceof Uint8Array ? value.length : 0);
+  if (total.bytes > CONVERTED_BYTES_MAX) throw tooLarge();
   if (depth > DEPTH_MAX) throw new DriftwoodError("LIMIT_DEPTH", `the value is nested deeper than ${DEPTH_MAX} levels`);
   if (value === undefined || value === null) return null;
   if (typeof value === "string" && LONE_SURROGATE.test(value)) throw new DriftwoodError("SPLIT_SURROGATE", "the value contains half a surrogate pair");
   if (["string", "number", "boolean", "bigint"].includes(typeof value) || value instanceof Uint8Array) return value as Value;
-  if (Array.isArray(value)) return Array.from(value, (item) => asValue(item, depth + 1));
+  if (Array.isArray(value)) return Array.from(value, (item) => convert(item, depth + 1, total));
   const prototype: unknown = Object.getPrototypeOf(value);
   if (prototype && Object.getPrototypeOf(prototype)) throw new DriftwoodError("INVALID_VALUE", "the value is not plain data");
+  for (const name of Object.keys(value)) total.bytes += name.length;
   const entries = Object.entries(value).filter(([, part]) => part !== undefined);
-  return Object.fromEntries(entries.map(([name, part]) => [name, asValue(part, depth + 1)]));
+  return Object.fromEntries(entries.map(([name, part]) => [name, convert(part, depth + 1, total)]));
 }
 
 /** Throws if a value may take more than `limit` bytes when encoded. */
 export function checkSize(value: Value, limit = VALUE_BYTES_MAX): void {
-  if (sizeOf(value) > limit) throw new DriftwoodError("LIMIT_VALUE", "the value exceeds the limit of 512 KiB; upload large files and store their URL");
+  if (sizeOf(value) > limit) throw tooLarge();
 }
+
+const tooLarge = (): DriftwoodError => new DriftwoodError("LIMIT_VALUE", "the value exceeds the limit of 512 KiB; upload large files and store their URL");
 
 /** An upper bound of the encoded size. */
 function sizeOf(value: Value): number {

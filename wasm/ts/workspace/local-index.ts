@@ -4,6 +4,7 @@
  * Every write to a document also replaces its revision marker. A row is valid only while it quotes that marker, so edits
  * that were made without a workspace, in another tab or just before a crash are all detected.
  */
+import { boundedJson } from "../check.js";
 import type { CopyInfo, RawWorkspace, StorageWrite, WorkspaceSink } from "../core.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Catalog } from "./catalog.js";
@@ -150,7 +151,7 @@ export class LocalIndex {
       const summary = this.options.summarize?.(content as object, name);
       if (summary instanceof Promise) throw new TypeError("it must be synchronous");
       // The copy is the same as after a reload, and does not keep the text alive that a title was sliced from.
-      if (summary !== undefined) row.push(JSON.parse(JSON.stringify(summary)));
+      if (summary !== undefined) row.push(JSON.parse(boundedJson(summary)));
     } catch (cause) {
       row[4] = 0;
       this.sink.error(new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }));
