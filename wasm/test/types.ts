@@ -83,6 +83,7 @@ export async function examples(): Promise<void> {
   const result = doc.transact(() => 5);
   same<typeof result, number>(true);
   const names = await list();
+  await Promise.resolve("signed in").then(list);
   same<typeof names, string[]>(true);
   await destroy("notes").catch((error: unknown) => error instanceof DriftwoodError && error.code);
 }

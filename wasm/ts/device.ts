@@ -15,6 +15,14 @@ function checked(caller: string, options: StorageOptions | undefined): StorageOp
   return options ?? {};
 }
 
+/** `list` is also used as a callback, as in `promise.then(list)`. It ignores an argument that cannot be meant as options. */
+function isOptions(value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  return isPlain || ["namespace", "token", "storage", "wasm"].some((name) => name in value);
+}
+
 function locationOf({ namespace, storage }: StorageOptions): Setup {
   return { namespace, ...storageSetup(storage) };
 }
@@ -31,7 +39,7 @@ function sorted(names: readonly string[]): string[] {
 }
 
 export async function listAt(locate: Locate, options?: StorageOptions): Promise<string[]> {
-  const setup = await prepare(locate, checked("list", options));
+  const setup = await prepare(locate, checked("list", isOptions(options) ? options : undefined));
   return sorted(await guardedAsync(() => listStored(setup)));
 }
 
@@ -43,7 +51,8 @@ export async function unsentAt(locate: Locate, options?: StorageOptions): Promis
 
 export async function destroyAt(locate: Locate, name: string, given?: StorageOptions): Promise<void> {
   checkedCharacters(name, "the document name");
-  const options = checked("destroy", given);
+  // `Set.forEach(destroy)` passes each name twice.
+  const options = checked("destroy", given === name ? undefined : given);
   await whileRemoving(locationOf(options), name, async () => {
     const setup = await prepare(locate, options);
     await attachmentHooks.remove?.(setup, name);

@@ -33,7 +33,11 @@ export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenO
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 
 /** The names of the documents stored on this device. Rejects with `STORAGE_UNAVAILABLE` without IndexedDB. */
-export const list = (options?: StorageOptions): Promise<string[]> => listAt(locate, options);
+export const list: {
+  (options?: StorageOptions): Promise<string[]>;
+  /** This signature allows `promise.then(list)`. */
+  (): Promise<string[]>;
+} = (options?: StorageOptions) => listAt(locate, options);
 
 /**
  * Deletes a document from this device; it is closed first if it is open in this page. What relays and other devices

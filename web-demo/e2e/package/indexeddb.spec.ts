@@ -115,3 +115,14 @@ test("a resumed page that cannot reread a document does not write under its old 
   await tab.open("note");
   expect(await tab.text()).toMatch(/^a(bc|cb)$/);
 });
+
+test("list and destroy work as callbacks, and still refuse misspelt options", async ({ tab }) => {
+  for (const name of ["a", "b"]) await tab.edit(name, undefined, "text");
+  expect(await tab.run(async () => {
+    const lists = await Promise.all(["text", 1, null, ["a"], doc, new Event("click")].map((value) => Promise.resolve(value).then(dw.list)));
+    const misspelt = await dw.list({ namspace: "a" }).catch(({ code }) => code);
+    const wiped = await dw.wipe("user-1").catch(({ code }) => code);
+    await dw.destroy("a", "a");
+    return [new Set(lists.map(String)).size, lists[0], misspelt, wiped, await dw.list()];
+  })).toEqual([1, ["a", "b"], "INVALID_ARGUMENT", "INVALID_ARGUMENT", ["b"]]);
+});
