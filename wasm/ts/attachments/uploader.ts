@@ -4,6 +4,7 @@ import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded } from "../load.js";
 import { parseToken } from "../login.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
+import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
 import { AttachmentStore, type Destination, readOutbox } from "./store.js";
 import { DatabaseTable, type Table } from "./table.js";
@@ -152,7 +153,9 @@ export class Uploader {
       [owner, user].every((who) => who === undefined || who === info?.user) && relays.some((relay) => info?.relays.includes(relay)));
     const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
     const grants = info && destinationOf(info).grants;
-    const outbox = own.map((entry) => ({ ...entry, hasOtherGrants: entry.grants !== undefined && entry.grants !== grants }));
+    // Version 0.1.1 recorded only the first line.
+    const sameGrants = [grants, grants?.split("\n")[0]];
+    const outbox = own.map((entry) => ({ ...entry, hasOtherGrants: entry.grants !== undefined && !sameGrants.includes(entry.grants) }));
     this.update((queue) => queue.outboxRead(outbox), ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)));
     for (const [name, observer] of this.observers) {
       if (observer.hasPending || entries.some(({ document }) => document === name)) await observer.refresh();
@@ -226,12 +229,4 @@ export class Uploader {
 /** The document is closed, so it cannot emit an event. */
 export function warnUnsent(document: string): void {
   console.warn(`driftwood-sync: "${document}" was closed with unsent attachments that exist only in memory; open it again and wait until it is saved`);
-}
-
-/** The lock only saves bandwidth: the relay accepts concurrent uploads of a file. */
-async function inOneTab(lock: string, task: () => Promise<void>): Promise<void> {
-  let result: Promise<void> | undefined;
-  // A sandboxed frame refuses locks.
-  await globalThis.navigator?.locks?.request(lock, () => (result = task())).catch(() => undefined);
-  await (result ?? task());
 }

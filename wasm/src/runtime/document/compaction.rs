@@ -28,6 +28,8 @@ const BYTES_MAX: usize = 128 << 10;
 const DELAY_MS: f64 = 2_000.0;
 /// Above this record count, compaction does not wait for a pause in the edits.
 const RECORDS_PATIENT_MAX: usize = 4_096;
+/// Above this record count, a tab compacts even though another one holds the lock. That tab is probably frozen.
+const RECORDS_LOCKED_MAX: usize = 2 * RECORDS_PATIENT_MAX;
 /// The retry delay when the compaction after an erasure fails.
 const AGAIN_MS: f64 = 300_000.0;
 
@@ -174,7 +176,9 @@ impl Document {
             let name = format!("dw-compact:{database}:{}", document.name);
             let lock = try_lock(&name).await;
             // After an erasure, compact even if another tab is compacting: that tab may not have the erasure yet.
-            let is_due = !matches!(lock, LockResult::Busy) || document.stored.borrow().has_erased;
+            let is_due = !matches!(lock, LockResult::Busy)
+                || document.stored.borrow().has_erased
+                || document.stored.borrow().records.len() > RECORDS_LOCKED_MAX;
             if is_due && document.client.documents.contains(&document) {
                 document.replace_records().await;
             }
