@@ -5,6 +5,7 @@ use std::rc::Rc;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::Settings;
 use serde::Deserialize;
+use wasm_bindgen::JsValue;
 
 use crate::platform::host;
 
@@ -35,6 +36,12 @@ pub(crate) struct Setup {
     /// Addresses of relays, sorted.
     pub(crate) relays: Vec<String>,
     pub(crate) login: Option<Login>,
+    /// The app's token function if there is a namespace, and otherwise `undefined`. It selects the client while there is no login.
+    #[serde(with = "serde_wasm_bindgen::preserve")]
+    pub(crate) provider: JsValue,
+    /// A promise of the login, while the token function has not answered. It resolves to `undefined` if the function fails.
+    #[serde(with = "serde_wasm_bindgen::preserve", rename = "lateLogin")]
+    pub(crate) late_login: JsValue,
     /// Whether documents are kept only in memory, and never stored.
     pub(crate) memory: bool,
     /// The registered name of the storage adapter that replaces IndexedDB.
@@ -72,6 +79,30 @@ impl Setup {
         self.login.as_ref().map_or("", |login| &login.identity)
     }
 
+    /// Whether the client has a namespace and a token function, but no token yet.
+    pub(crate) fn lacks_login(&self) -> bool {
+        self.login.is_none() && !self.provider.is_undefined()
+    }
+
+    /// Whether the first call of the token function is still running. The client does not connect meanwhile.
+    pub(crate) fn awaits_login(&self) -> bool {
+        !self.late_login.is_undefined()
+    }
+
+    /// Whether unsent changes are this client's to upload. A namespace belongs to one account, so its changes count before the
+    /// first token names that account.
+    pub(crate) fn uploads(&self, changes: &Destination) -> bool {
+        let connection = self.destination();
+        changes.is_for(&connection) || self.lacks_login() && changes.shares_relay_with(&connection)
+    }
+
+    /// Whether changes were made under other grants. Version 0.1.1 recorded only the first line of the identity.
+    pub(crate) fn has_other_grants(&self, changes: &Destination) -> bool {
+        let first_line = self.identity().lines().next().unwrap_or_default();
+        changes.has_other_grants(&self.destination())
+            && changes.grants != host::fingerprint(&[first_line])
+    }
+
     pub(crate) fn settings(&self) -> Settings {
         Settings {
             has_relay: !self.relays.is_empty(),
@@ -88,10 +119,10 @@ impl Setup {
         }
     }
 
-    pub(crate) fn shares_client_with(&self, other: &Self) -> bool {
+    /// Whether two setups have the same namespace, relays and storage.
+    pub(crate) fn shares_route_with(&self, other: &Self) -> bool {
         self.namespace == other.namespace
             && self.relays == other.relays
-            && self.identity() == other.identity()
             && self.memory == other.memory
             && self.adapter == other.adapter
     }

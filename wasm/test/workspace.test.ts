@@ -94,3 +94,17 @@ test.each([["open", false], ["workspace", true]])("a bundle that imports %s cont
     expect(output[0].code.includes(marker), marker).toBe(isIncluded);
   }
 });
+
+test("a workspace in Node keeps its documents in memory by default, without an error", async () => {
+  const notes = await workspace<Note>("default/");
+  onTestFinished(() => notes.close());
+  const errors: unknown[] = [];
+  notes.on("error", (error) => errors.push(error));
+  const note = await notes.open("default/a");
+  note.text("body").insert(0, "kept");
+  await note.close();
+  await notes.synced();
+  // Errors from the start are emitted by a timer, which runs before this one.
+  await new Promise((resolve) => { setTimeout(resolve); });
+  expect([await notes.read("default/a"), notes.status.persistent, errors]).toEqual([{ body: "kept" }, false, []]);
+});

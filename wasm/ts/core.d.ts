@@ -72,6 +72,10 @@ export interface Setup {
   readonly namespace?: string | undefined;
   readonly relays?: readonly string[];
   readonly login?: Login | undefined;
+  /** The app's token function, if there is a namespace. It selects the connection while there is no login. */
+  readonly provider?: object | undefined;
+  /** Set while the token function has not answered. It resolves to `undefined` if the function fails. */
+  readonly lateLogin?: Promise<Login | undefined> | undefined;
   readonly memory?: boolean;
   /** The name under which `storageSetup` registered an adapter. */
   readonly adapter?: string;

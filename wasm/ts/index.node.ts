@@ -20,10 +20,18 @@ export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenO
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 
 /** The names of the stored documents. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
-export const list = (options?: StorageOptions): Promise<string[]> => listAt(locate, options);
+export const list: {
+  (options?: StorageOptions): Promise<string[]>;
+  /** This signature allows `promise.then(list)`. */
+  (): Promise<string[]>;
+} = (options?: StorageOptions) => listAt(locate, options);
 
 /** Deletes a stored document. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
-export const destroy = (name: string, options?: StorageOptions): Promise<void> => destroyAt(locate, name, options);
+export const destroy: {
+  (name: string, options?: StorageOptions): Promise<void>;
+  /** This signature allows `names.map(destroy)`. */
+  (name: string): Promise<void>;
+} = (name: string, options?: StorageOptions) => destroyAt(locate, name, options);
 
 /** The names of the documents in this process with changes that no relay has acknowledged. */
 export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(locate, options);
@@ -33,4 +41,4 @@ export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, 
 
 /** Lists and syncs all documents whose names start with `prefix`; see the browser's entry. */
 export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> =>
-  workspaceAt(locate, prefix, options);
+  workspaceAt(locate, prefix, options, true);

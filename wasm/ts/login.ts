@@ -1,20 +1,47 @@
 /** Reads a token's claims, to select the user's stored copies and connection. Only the relay verifies the token. */
 import { checkedText } from "./check.js";
-import type { Login } from "./core.js";
-import { DriftwoodError } from "./error.js";
+import type { Login, Setup } from "./core.js";
+import { asDriftwoodError, DriftwoodError } from "./error.js";
 import type { TokenProvider } from "./types.js";
 
 const PROVIDER_TIMEOUT_MS = 10_000;
+/** With a namespace, `open` waits this long for a token function. A cached token arrives in time, and selects a shared connection. */
+const PROVIDER_PATIENCE_MS = 200;
+
+/** Claims that describe one token or one sign-in, and not the user's rights: those of JWT, OpenID Connect and common providers. */
+const VOLATILE_CLAIMS = new Set(
+  "iat nbf jti nonce auth_time at_hash c_hash s_hash rt_hash sid session_id session_state amr acr aal fva uti aio rh origin_jti event_id updated_at".split(" "),
+);
 
 /** Calls in progress, so that documents that open together share one call. */
 const pending = new WeakMap<TokenProvider, Promise<Login>>();
+/** For each call, a promise that resolves when `open` stops waiting for it. */
+const patiences = new WeakMap<Promise<Login>, Promise<void>>();
 
 export function parseToken(token: string): Login {
-  const { sub, iss, aud, docs, role, exp } = claimsOf(checkedText(token, "token"));
+  const { sub, iss, aud, docs, role, exp, ...others } = claimsOf(checkedText(token, "token"));
   if (typeof sub !== "string" || sub === "") return { token, identity: token };
-  // A user may hold one token per document. Tokens with different grants cannot replace each other.
-  const identity = JSON.stringify([sub, iss, aud, docs, role]);
+  // Tokens with different grants cannot replace each other, and a relay's rules may derive grants from any claim.
+  const values = Object.entries(others).flatMap(([name, value]) => (VOLATILE_CLAIMS.has(name) ? [] : ruleValues(name, value)));
+  // The identity is stored with unsent changes. Its first line is what version 0.1.1 stored, and the hash keeps other claims off the disk.
+  const identity = JSON.stringify([sub, iss, aud, docs, role]) + (values.length > 0 ? `\n${hash(JSON.stringify(values.sort()))}` : "");
   return { token, identity, user: sub, ...(typeof exp === "number" && { expiresMs: exp * 1000 }) };
+}
+
+/** The strings and numbers in a claim, each with its path. These are the values that a rule can read. */
+function ruleValues(path: string, value: unknown): string[] {
+  if (typeof value === "string" || typeof value === "number") return [`${path}=${value}`];
+  return Object.entries(value ?? {}).flatMap(([key, part]) => ruleValues(Array.isArray(value) ? path : `${path}.${key}`, part));
+}
+
+/** Two independent 32-bit hashes. They need not be cryptographic, because a collision only puts two tokens on one connection. */
+function hash(text: string): string {
+  let [first, second] = [0, 0];
+  for (let index = 0; index < text.length; index++) {
+    first = Math.imul(first ^ text.charCodeAt(index), 0x0100_0193);
+    second = Math.imul(second ^ (second >>> 15) ^ text.charCodeAt(index), 0x5bd1_e995);
+  }
+  return `${first},${second}`;
 }
 
 /** The claims of a JSON Web Token; none for any other string. */
@@ -26,6 +53,36 @@ function claimsOf(token: string): Record<string, unknown> {
   } catch {
     return {};
   }
+}
+
+/** The result of the `token` option when a document or a workspace opens. */
+export interface FirstLogin extends Pick<Setup, "login" | "provider" | "lateLogin"> {
+  /** Resolves when the token function has answered, with its error if it has failed. */
+  readonly failure?: Promise<DriftwoodError | undefined>;
+}
+
+export const fixedLogin = (token: string | undefined): FirstLogin => ({ login: token === undefined ? undefined : parseToken(token) });
+
+/**
+ * Calls the token function while the module loads. Without a namespace, the token's user selects the stored copies, so this
+ * waits for the token function. With a namespace it waits only briefly, and the client receives the token later.
+ */
+export async function firstLogin(token: TokenProvider, namespace: string | undefined, loading: Promise<unknown>): Promise<FirstLogin> {
+  const request = requestLogin(token);
+  let [login, hasAnswered]: [Login | undefined, boolean] = [undefined, false];
+  const answer = request.catch(() => undefined).then((result) => {
+    hasAnswered = true;
+    return (login = result);
+  });
+  await Promise.all([loading, namespace === undefined ? answer : Promise.race([answer, patienceFor(request)])]);
+  const failure = request.then(() => undefined, asDriftwoodError);
+  return { login, failure, provider: namespace === undefined ? undefined : token, lateLogin: hasAnswered ? undefined : answer };
+}
+
+function patienceFor(request: Promise<Login>): Promise<void> {
+  const patience = patiences.get(request) ?? new Promise<void>((resolve) => { setTimeout(resolve, PROVIDER_PATIENCE_MS); });
+  patiences.set(request, patience);
+  return patience;
 }
 
 /** Calls the app's token function. Rejects with `TOKEN_FAILED`. */

@@ -4,7 +4,7 @@ import { type Login, openWith, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
-import { parseToken, requestLogin } from "./login.js";
+import { firstLogin, fixedLogin, parseToken } from "./login.js";
 import { storageSetup } from "./storage/setup.js";
 import { warmUpStorage } from "./storage/warm-up.js";
 import type { Doc, OpenOptions } from "./types.js";
@@ -15,7 +15,11 @@ interface Holding {
   readonly database: string;
   /** The namespace, relays and storage, as JSON. Together with `identity` it selects the connection. */
   readonly route: string;
-  identity: string;
+  /** The identity of the connection's token. It is `undefined` until a namespace's token function has returned one. */
+  identity: string | undefined;
+  /** The token function, if the document was opened before that function had returned a token. */
+  readonly unanswered: object | undefined;
+  isOpen?: true;
   readonly document: Promise<DocumentFace>;
   holders: number;
   ending?: Promise<void>;
@@ -35,13 +39,21 @@ export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "j
 const holdings = new Map<string, readonly Holding[]>();
 const removals = new Set<Removal>();
 
+/** The number of holdings for each value of {@link Holding.unanswered}. */
+const unanswered = new Map<object, number>();
+/**
+ * Each unanswered token function gets its own connection, because its grants are unknown. This limit protects an app that creates
+ * a function for each of many documents: further calls of `open` wait for their token.
+ */
+const UNANSWERED_MAX = 8;
+
 /** Identifies the documents that one `wipe` covers. */
 const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([namespace, adapter]);
 
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
-/** Opens a document; see `open` in the package's entry. */
-export async function openAt(locate: Locate, name: string, given?: OpenOptions): Promise<Doc> {
+/** Opens a document; see `open` in the package's entry. A workspace passes its own token function as `inherited`. */
+export async function openAt(locate: Locate, name: string, given?: OpenOptions, inherited?: object): Promise<Doc> {
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
@@ -50,37 +62,47 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
   const storage = storageSetup(options.storage);
   warmUpStorage(storage);
   const { token } = options;
-  let login: Login | undefined;
-  let tokenError: DriftwoodError | undefined;
-  if (typeof token === "function") {
-    const requested = requestLogin(token).catch((error: unknown) => void (tokenError = asDriftwoodError(error)));
-    [login] = await Promise.all([requested, load(locate, options.wasm)]);
-  } else if (token !== undefined) {
-    login = parseToken(token);
+  const first = typeof token === "function" ? await firstLogin(token, namespace, load(locate, options.wasm)) : fixedLogin(token);
+  let { login, provider = inherited, lateLogin } = first;
+  if (login === undefined && provider !== inherited && unanswered.size >= UNANSWERED_MAX && !unanswered.has(provider!)) {
+    [login, provider, lateLogin] = [await lateLogin, undefined, undefined];
   }
 
-  const [route, identity] = [JSON.stringify([namespace, relays, storage]), login?.identity ?? ""];
+  const [route, identity] = [JSON.stringify([namespace, relays, storage]), login?.identity ?? (provider === undefined ? "" : undefined)];
   const database = databaseOf({ namespace, ...storage });
-  const held = () => holdings.get(name)?.find((other) => other.route === route && other.identity === identity);
+  const held = () => {
+    const routed = holdings.get(name)?.filter((other) => other.route === route);
+    return routed?.find((other) => other.identity === identity) ?? routed?.find((other) => mayMatch(other.identity, identity));
+  };
   const removal = () => [...removals].find((other) => other.database === database && (other.name ?? name) === name);
   // It is being closed or deleted: what is stored last must be there before it is read again.
   for (let busy; (busy = held()?.ending ?? removal()?.done) !== undefined;) await busy.catch(() => undefined);
   const shared = held();
   const holding: Holding = shared ?? {
-    name, database, route, identity, holders: 0,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, ...storage })),
+    name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
+    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, ...storage })),
   };
-  if (shared === undefined) holdings.set(name, [...(holdings.get(name) ?? []), holding]);
+  if (shared === undefined) {
+    holdings.set(name, [...(holdings.get(name) ?? []), holding]);
+    countUnanswered(holding, 1);
+  }
   // In the task that called: who closes it right after is not the last.
   holding.holders += 1;
   try {
     const document = await holding.document;
-    if (shared !== undefined && login?.identity === holding.identity) document.offerLogin(login);
-    if (typeof token === "function") document.useTokenProvider(token);
+    const signIn = (offered: Login | undefined): void => {
+      if (holding.ending !== undefined || (holding.identity !== undefined && holding.identity !== (offered?.identity ?? ""))) return;
+      if (offered !== undefined) document.offerLogin(offered);
+      if (typeof token === "function") document.useTokenProvider(token);
+    };
+    // A document that is already open keeps its token and token function, unless this call's token has the same grants.
+    if (shared === undefined && typeof token === "function") document.useTokenProvider(token);
+    else if (shared !== undefined && lateLogin === undefined) signIn(login);
+    else void lateLogin?.then(signIn).catch((error: unknown) => document.report(asDriftwoodError(error)));
     if (attachmentHooks.forDocument) await document.loadAttachments();
     if (options.journal === true) await document.keepJournal();
     if (options.presence !== undefined) document.presence.set(options.presence);
-    if (tokenError !== undefined) setTimeout((error) => document.report(error), 0, tokenError);
+    void first.failure?.then((error) => error && setTimeout(() => holding.ending ?? document.report(error)));
     return document;
   } catch (error) {
     // Others may have it open; but what could not be opened nobody has.
@@ -89,13 +111,23 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions):
   }
 }
 
+/** Whether two tokens may turn out to be equivalent, because one is not known yet. An empty identity stands for no token. */
+const mayMatch = (a: string | undefined, b: string | undefined): boolean => a !== "" && b !== "" && (a === undefined || b === undefined);
+
+function countUnanswered({ unanswered: provider }: Holding, change: number): void {
+  if (provider === undefined) return;
+  const count = (unanswered.get(provider) ?? 0) + change;
+  if (count > 0) unanswered.set(provider, count);
+  else unanswered.delete(provider);
+}
+
 async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   const early: Parameters<Sink["tell"]>[] = [];
   // It would be offline for ever, and nobody knew why.
   if (setup.relays?.length && typeof WebSocket === "undefined") {
     early.push([4, "NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"]);
   }
-  holding.identity = setup.login?.identity ?? "";
+  if (holding.identity !== undefined) holding.identity = setup.login?.identity ?? "";
   let document: DocumentFace | undefined;
   let open: Holding | undefined = holding;
   const sink: Sink = {
@@ -112,6 +144,10 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   };
   const { name } = holding;
   const raw = await guardedAsync(() => openWith(name, setup, sink));
+  holding.isOpen = true;
+  // The connection may already have had a token, or have received one meanwhile.
+  const token = holding.identity === undefined ? raw.client().info()?.token : undefined;
+  if (token !== undefined) holding.identity = parseToken(token).identity;
   // The module holds the sink for as long as somebody holds the document: one that led back to it would keep both for ever.
   const ended = () => { document = open = undefined; };
   return (document = new DocumentFace(name, raw, early, () => release(open), ended, setup.adapter !== undefined));
@@ -120,8 +156,10 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
 /** A connection has a token with another identity. Opening one of its documents with that token gives the same `Doc`. */
 function rename(holding: Holding | undefined, identity: string): void {
   if (holding === undefined || holding.identity === identity) return;
-  const connected = allHoldings().filter((other) => other.route === holding.route && other.identity === holding.identity);
-  for (const other of connected) other.identity = identity;
+  // An open document is told by its own connection. One that is still loading is not, and an unknown identity is read once it has loaded.
+  const isLoading = (other: Holding) => !other.isOpen && other.route === holding.route && other.identity === holding.identity;
+  if (holding.identity !== undefined) for (const other of allHoldings().filter(isLoading)) other.identity = identity;
+  holding.identity = identity;
 }
 
 async function release(holding: Holding | undefined): Promise<void> {
@@ -133,6 +171,7 @@ async function release(holding: Holding | undefined): Promise<void> {
 async function closeForAll(holding: Holding | undefined): Promise<void> {
   if (holding === undefined) return;
   holding.ending ??= holding.document.then((document) => document.end()).finally(() => {
+    countUnanswered(holding, -1);
     const others = holdings.get(holding.name)?.filter((other) => other !== holding) ?? [];
     if (others.length > 0) holdings.set(holding.name, others);
     else holdings.delete(holding.name);

@@ -428,7 +428,7 @@ export interface ExportOptions {
   readonly since?: Uint8Array;
 }
 
-/** Returns a current token. It is called by `open`, before each reconnect, and before the token expires. */
+/** Returns a current token. It is called by `open`, before each reconnect, and before the token expires. With a namespace, `open` does not wait for a slow call. */
 export type TokenProvider = () => string | Promise<string>;
 
 /** Selects the documents for `list`, `unsent`, `destroy` and `wipe`. Without a token, they are those of the last user. */

@@ -90,7 +90,11 @@ impl RawClient {
             relays: &setup.relays,
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
-            state: status::connectivity(&client.driver, &client.links).0,
+            // An HTTP request would be refused without the token.
+            state: match status::connectivity(&client.driver, &client.links).0 {
+                State::Connecting if setup.awaits_login() => State::Offline,
+                state => state,
+            },
             stored: !setup.memory && has_backend(&setup),
             adapter: setup.adapter.is_some(),
         })

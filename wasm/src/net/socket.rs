@@ -56,8 +56,8 @@ pub(crate) enum Event {
     Failed,
     /// The browser blocks the address, or the relay refuses this origin.
     Refused(Failure),
-    /// The next connection attempt is due. The socket's owner calls [`Socket::connect`] once it has a token for that attempt.
-    Redialling(Rc<Socket>),
+    /// A connection attempt is due. The socket's owner calls [`Socket::connect`] once it has a token for that attempt.
+    Dialling(Rc<Socket>),
 }
 
 struct Connection {
@@ -84,7 +84,6 @@ pub(crate) struct Socket {
     failed: Cell<bool>,
     /// Why the last attempt was refused, if it was.
     pub(crate) refusal: RefCell<Option<Failure>>,
-    has_dialled: Cell<bool>,
     is_probing: Cell<bool>,
     /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
     /// [`host::monotonic_ms`].
@@ -113,8 +112,6 @@ impl Socket {
                 wanted: Cell::new(false),
                 failed: Cell::new(false),
                 refusal: RefCell::default(),
-
-                has_dialled: Cell::new(false),
                 is_probing: Cell::new(false),
                 not_before_ms: Cell::new(0.0),
                 dial: Timer::new(move || {
@@ -254,10 +251,8 @@ impl Socket {
         let wait_ms = self.not_before_ms.get() - host::monotonic_ms();
         if wait_ms > 0.0 {
             self.dial.set(wait_ms);
-        } else if self.has_dialled.replace(true) {
-            (self.emit)(Event::Redialling(self.clone()));
         } else {
-            self.connect();
+            (self.emit)(Event::Dialling(self.clone()));
         }
     }
 

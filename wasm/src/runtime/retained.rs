@@ -37,8 +37,7 @@ impl Retained {
         let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
         self.setup.database() == setup.database()
             && self.setup.memory == setup.memory
-            && (self.entry().is_for(&setup.destination())
-                || is_local && self.owner == setup.owner())
+            && (setup.uploads(&self.entry()) || is_local && self.owner == setup.owner())
     }
 
     fn entry(&self) -> Destination {

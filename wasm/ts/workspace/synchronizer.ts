@@ -31,6 +31,8 @@ export class Synchronizer implements WorkspaceSink {
   };
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
+  /** Whether the host has no storage by default, which is then not reported. */
+  expectsMemory = false;
   #index: LocalIndex | undefined;
   readonly #lifetime = new AbortController();
   readonly #leadership = new Leadership(() => {
@@ -145,7 +147,7 @@ export class Synchronizer implements WorkspaceSink {
     const { state, persistent } = this.raw.status();
     if (state !== "online") return this.#leadership.resign();
     const token = this.raw.token();
-    const scope = { ...this.setup, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
+    const scope = { ...this.setup, lateLogin: undefined, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
     // Tabs share downloads only if they share storage and can notify each other, which Node processes cannot.
     this.#leadership.compete(persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined);
   }
@@ -187,7 +189,7 @@ export class Synchronizer implements WorkspaceSink {
 
   async #scan(index: LocalIndex): Promise<void> {
     this.#needsScan = false;
-    if (await this.raw.attach().catch((error: unknown) => this.error(error))) this.#isLoaded = true;
+    if (!this.expectsMemory && await this.raw.attach().catch((error: unknown) => this.error(error))) this.#isLoaded = true;
     const { unsent } = await this.#readOutbox();
     const { state, persistent } = this.raw.status();
     // Without a relay, these are documents that were closed before storage became available.

@@ -1,9 +1,9 @@
 /** `workspace()`: checks its arguments and builds the public object. */
 import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
-import type { Login, WorkspaceAction } from "../core.js";
+import type { WorkspaceAction } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
-import { parseToken, requestLogin } from "../login.js";
+import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
 import { afterRemovals, openAt, relayAddresses } from "../open.js";
 import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
@@ -14,7 +14,8 @@ import type { Workspace, WorkspaceOptions } from "./types.js";
 
 const PREFIX_BYTES_MAX = 256;
 
-export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> {
+/** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
+export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T>, isNode = false): Promise<Workspace<S, T>> {
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
   }
@@ -30,23 +31,20 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   if (relays.length > 0 && typeof WebSocket === "undefined") {
     errors.push(new DriftwoodError("NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"));
   }
-  const [login] = await Promise.all([firstLogin(token, errors), load(locate, connection.wasm)]);
+  const { failure, ...login } = typeof token === "function" ? await firstLogin(token, namespace, load(locate, connection.wasm)) : fixedLogin(token);
+  await load(locate, connection.wasm);
   await afterRemovals({ namespace, ...storage });
-  const synchronizer = new Synchronizer(prefix, { namespace, relays, login, ...storage }, keep === "all");
+  const synchronizer = new Synchronizer(prefix, { namespace, relays, ...login, ...storage }, keep === "all");
+  synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) synchronizer.error(error);
+  void failure?.then((error) => error && synchronizer.error(error));
   await guardedAsync(() => synchronizer.start({ summarize, summaryVersion } as IndexOptions));
   if (typeof token === "function") synchronizer.raw.setTokenProvider(requestLogin.bind(undefined, token));
   return facade(prefix, synchronizer, (name, extra) => {
-    // The current token selects the workspace's own connection.
+    // The current token, or else the token function, selects the workspace's own connection.
     const current = synchronizer.raw.token();
-    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) });
+    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider);
   });
-}
-
-/** If the token function fails, the workspace starts without a token, as a document does. */
-async function firstLogin(token: OpenOptions["token"], errors: unknown[]): Promise<Login | undefined> {
-  if (typeof token === "function") return requestLogin(token).catch((error: unknown) => void errors.push(error));
-  return token === undefined ? undefined : parseToken(token);
 }
 
 function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: string, options?: OpenOptions) => Promise<Doc>): Workspace<S, T> {

@@ -1,5 +1,7 @@
 /** Starts, kills and restarts real relays, each with a data folder and a port of its own. */
 import { execFileSync, spawn } from "node:child_process";
+import { createHmac } from "node:crypto";
+import { readFileSync } from "node:fs";
 import type { ChildProcess } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer } from "node:net";
@@ -54,6 +56,14 @@ export class Relay {
   /** A token of a guarded relay: `doc` says for what, as `name:right`. */
   token(sub: string, doc: string, expires = "1h"): string {
     return run("token", "--key", this.key, "--sub", sub, "--doc", doc, "--expires", expires).trim();
+  }
+
+  /** A token of a guarded relay with these claims, valid for an hour. */
+  sign(claims: object): string {
+    const parts = [{ alg: "HS256" }, { exp: Math.floor(Date.now() / 1000) + 3600, ...claims }];
+    const body = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+    const secret = Buffer.from(JSON.parse(readFileSync(this.key, "utf8")).k, "base64url");
+    return `${body}.${createHmac("sha256", secret).update(body).digest("base64url")}`;
   }
 
   /** Starts it on the port and the data it had before. */

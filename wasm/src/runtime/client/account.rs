@@ -3,20 +3,24 @@
 //! Without a namespace, a client with a token uses the copies of the token's `sub`, and adopts a guest copy when it opens
 //! one. A client without a token uses the last user's copy if there is one, and the guest copy otherwise. No change ever
 //! moves from one user's copy to another's.
+//!
+//! With a namespace, the copies do not depend on the token. A client therefore starts before the token function has answered,
+//! and connects afterwards.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use driftwood_client_core::account::Handover;
 use driftwood_client_core::Core;
 use driftwood_sync::{DocumentName, Input, Time, Token};
-use js_sys::{Function, Promise};
+use js_sys::{Function, Promise, WeakSet};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
 use crate::net::socket::Socket;
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
+use crate::platform::host::Timer;
 use crate::platform::{convert, host};
 use crate::runtime::client::{documents, durability, eviction, links, recovery, siblings, Client};
 use crate::runtime::document::events::Event;
@@ -26,23 +30,108 @@ use crate::setup::{Login, Owner, Setup};
 use crate::storage::layout::{self, StoredCopy};
 use crate::storage::store::Store;
 
+/// How long a reconnect waits for the token function while the present token is still valid.
+const RENEWAL_PATIENCE_MS: f64 = 1_000.0;
+
 pub(crate) fn account_changed() -> Failure {
     let message = "the document was closed because this copy belongs to another user; open it again to get the current user's copy";
     Failure::new("ACCOUNT_CHANGED", message)
 }
 
-/// The app's function that supplies a new token. It returns a promise of a `Login`.
+/// The app's token functions.
 #[derive(Default)]
-pub(crate) struct TokenProvider(RefCell<Option<Function>>);
+pub(crate) struct TokenProvider {
+    /// The function that supplies a new token. It returns a promise of a `Login`.
+    renew: RefCell<Option<Function>>,
+    /// Each [`Setup::provider`] that has selected this client.
+    known: WeakSet,
+}
 
 impl TokenProvider {
-    pub(super) fn is_set(&self) -> bool {
-        self.0.borrow().is_some()
+    fn is_set(&self) -> bool {
+        self.renew.borrow().is_some()
     }
 }
 
+/// Finds the running client for a setup. Tokens with the same identity share a client. Without a token, a token function gets the
+/// client that it was last used with, because another function may return other grants.
+pub(super) fn select_client(clients: &[Rc<Client>], setup: &Setup) -> Option<Rc<Client>> {
+    let mut selected = None;
+    for client in clients.iter().rev() {
+        let own = client.setup.borrow();
+        if !own.shares_route_with(setup) {
+            continue;
+        }
+        let lacks_login = own.lacks_login() || setup.lacks_login();
+        let has_identity = !lacks_login && own.identity() == setup.identity();
+        let knows_provider = client
+            .token_provider
+            .known
+            .has(setup.provider.unchecked_ref());
+        if knows_provider && (lacks_login || has_identity) {
+            return Some(client.clone());
+        }
+        if has_identity {
+            selected = Some(client);
+        }
+    }
+    selected.cloned()
+}
+
+/// Gives a client the login of the setup that selected it, at once or when the token function answers.
+pub(super) fn adopt_login(client: &Client, setup: Setup) {
+    if !setup.provider.is_undefined() {
+        client
+            .token_provider
+            .known
+            .add(setup.provider.unchecked_ref());
+    }
+    if setup.awaits_login() {
+        let client = client.lifetime.shared();
+        host::spawn(async move {
+            receive_login(&client, &setup.late_login).await;
+            if client.setup.borrow().awaits_login() {
+                // The function has failed. A relay without authentication needs no token.
+                client.setup.borrow_mut().late_login = JsValue::UNDEFINED;
+                client.links.sockets().iter().for_each(Socket::connect);
+            }
+        });
+    } else if let Some(login) = setup.login {
+        offer_login(client, login);
+    }
+}
+
+/// Makes a connection attempt once the token function has answered. A valid token is used if the answer is slow.
+pub(super) fn connect_with_token(client: &Client, socket: Rc<Socket>) {
+    if client.setup.borrow().awaits_login() {
+        return;
+    }
+    if !client.token_provider.is_set() {
+        return socket.connect();
+    }
+    let is_unexpired = |login: &Login| login.expires_ms.is_none_or(|ms| ms > host::now_ms() as f64);
+    let is_valid = client
+        .setup
+        .borrow()
+        .login
+        .as_ref()
+        .is_some_and(is_unexpired)
+        && client.links.refusal().is_none();
+    let socket = Rc::new(Cell::new(Some(socket)));
+    let connect_once = move || socket.take().iter().for_each(Socket::connect);
+    let client = client.lifetime.shared();
+    host::spawn(async move {
+        let patience = Timer::new(connect_once.clone());
+        if is_valid {
+            patience.set(RENEWAL_PATIENCE_MS);
+        }
+        renew_token(&client).await;
+        connect_once();
+    });
+}
+
 /// Considers the token with which another document was opened. It replaces the current token if it expires later, or if the
-/// connection is being refused.
+/// connection has no token or is being refused.
 pub(crate) fn offer_login(client: &Client, login: Login) {
     let expires = client
         .setup
@@ -50,7 +139,8 @@ pub(crate) fn offer_login(client: &Client, login: Login) {
         .login
         .as_ref()
         .and_then(|it| it.expires_ms);
-    if login.expires_ms > expires || client.links.refusal().is_some() {
+    let lacks_login = client.setup.borrow().lacks_login();
+    if lacks_login || login.expires_ms > expires || client.links.refusal().is_some() {
         set_login(client, login);
     }
 }
@@ -67,7 +157,7 @@ pub(crate) fn set_login(client: &Client, login: Login) {
         return;
     }
     let is_other_user = before.user() != login.user.as_deref();
-    if is_other_user {
+    if is_other_user && !before.awaits_login() {
         client.documents.all().iter().for_each(|it| it.commit());
         links::disconnect_relays(client);
     }
@@ -76,6 +166,11 @@ pub(crate) fn set_login(client: &Client, login: Login) {
         login.identity.clone(),
     );
     client.setup.borrow_mut().login = Some(login);
+    client.setup.borrow_mut().late_login = JsValue::UNDEFINED;
+    if before.lacks_login() {
+        // The outbox was read without knowing the user, and may list changes that this user must not upload.
+        client.driver.core_mut().outbox_observed(Vec::new());
+    }
     if identity != before.identity() {
         documents::emit_all(&client.documents, &client.workspaces, &|| {
             Event::Identity(identity.clone())
@@ -91,15 +186,19 @@ pub(crate) fn set_login(client: &Client, login: Login) {
         }
     }
     client.input(Input::Token { token });
-    links::dial(&client.links, &client.lifetime);
-    client.links.sockets().iter().for_each(Socket::retry);
+    if before.awaits_login() {
+        client.links.sockets().iter().for_each(Socket::connect);
+    } else {
+        links::dial(&client.links, &client.lifetime);
+        client.links.sockets().iter().for_each(Socket::retry);
+    }
     schedule_renewal(client);
     client.update(Core::retry_all);
 }
 
 /// Sets the function that supplies a token before each connection attempt, and before the current token expires.
 pub(crate) fn set_token_provider(client: &Client, provider: Function) {
-    client.token_provider.0.replace(Some(provider));
+    client.token_provider.renew.replace(Some(provider));
     schedule_renewal(client);
 }
 
@@ -120,12 +219,17 @@ fn schedule_renewal(client: &Client) {
 
 /// Asks the app for a token. If that fails, the error is reported and the present token stays.
 pub(crate) async fn renew_token(client: &Client) {
-    let Some(provider) = client.token_provider.0.borrow().clone() else {
+    let Some(provider) = client.token_provider.renew.borrow().clone() else {
         return;
     };
     let promise = provider.call0(&JsValue::UNDEFINED).unwrap_or_default();
-    let login = JsFuture::from(Promise::resolve(&promise)).await;
-    if client.lifetime.has_ended() {
+    receive_login(client, &promise).await;
+}
+
+/// Uses the login that a promise resolves to. The promise resolves to `undefined` if its failure is reported elsewhere.
+async fn receive_login(client: &Client, promise: &JsValue) {
+    let login = JsFuture::from(Promise::resolve(promise)).await;
+    if client.lifetime.has_ended() || login.as_ref().is_ok_and(JsValue::is_undefined) {
         return;
     }
     let login = login.map_err(|error| Failure::from_js(&error));

@@ -59,8 +59,8 @@ pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
     let connection = setup.destination();
     let mut own = Vec::new();
     for (document, entry) in entries {
-        if entry.is_for(&connection) || connection.is_local() && entry.is_local() {
-            let has_other_grants = entry.has_other_grants(&connection);
+        if setup.uploads(&entry) || connection.is_local() && entry.is_local() {
+            let has_other_grants = setup.has_other_grants(&entry);
             own.push(OutboxEntry {
                 document,
                 has_other_grants,

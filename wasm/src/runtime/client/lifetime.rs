@@ -90,12 +90,8 @@ impl Lifetime {
 
 /// Finds or starts the client for a setup. The caller must [release](Lifetime::release) it.
 pub(crate) async fn find_or_start(setup: Setup) -> Result<Rc<Client>, Failure> {
-    let shared = CLIENTS.with_borrow(|clients| {
-        let mut clients = clients.iter().filter(|_| !setup.isolated);
-        clients
-            .find(|it| it.setup.borrow().shares_client_with(&setup))
-            .cloned()
-    });
+    let shared = CLIENTS
+        .with_borrow(|clients| account::select_client(clients, &setup).filter(|_| !setup.isolated));
     let client = shared.unwrap_or_else(|| {
         let client = Client::new(setup.clone());
         if !setup.isolated {
@@ -103,9 +99,7 @@ pub(crate) async fn find_or_start(setup: Setup) -> Result<Rc<Client>, Failure> {
         }
         client
     });
-    if let Some(login) = setup.login {
-        account::offer_login(&client, login);
-    }
+    account::adopt_login(&client, setup);
     client.lifetime.retain();
     let ready = client
         .lifetime

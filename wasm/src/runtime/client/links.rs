@@ -7,7 +7,6 @@ use driftwood_sync::{ErrorCode, Input, LinkId, LinkKind};
 
 use crate::net::socket::{self, Socket};
 use crate::platform::error::Failure;
-use crate::platform::host;
 use crate::runtime::client::inbox::{self, Message};
 use crate::runtime::client::lifetime::Lifetime;
 use crate::runtime::client::siblings::Siblings;
@@ -245,14 +244,7 @@ fn socket_event(client: &Client, index: usize, event: socket::Event) {
             });
             client.input(Input::Tick);
         }
-        socket::Event::Redialling(socket) if client.token_provider.is_set() => {
-            let client = client.lifetime.shared();
-            host::spawn(async move {
-                account::renew_token(&client).await;
-                socket.connect();
-            });
-        }
-        socket::Event::Redialling(socket) => socket.connect(),
+        socket::Event::Dialling(socket) => account::connect_with_token(client, socket),
         socket::Event::Message(bytes) => inbox::arrived(client, endpoint, Message::Binary(bytes)),
         socket::Event::Text => inbox::arrived(client, endpoint, Message::Text),
         socket::Event::Congested => {
