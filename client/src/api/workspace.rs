@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use driftwood_client_core::{Action, Deletion};
 use driftwood_net::clock::now;
@@ -129,9 +130,10 @@ impl Workspace {
         let document = self.open(name).await?;
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
         let deletion = document.read(|doc| Deletion::new(name.clone(), action, doc.version()));
+        let started = Instant::now();
         self.0
             .worker
-            .wait_until(move |engine| engine.is_ready(&prefix, &name, &deletion))
+            .wait_until(move |engine| engine.is_ready(&prefix, &name, &deletion, started.elapsed()))
             .await?;
         Ok(document)
     }

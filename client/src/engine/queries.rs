@@ -1,6 +1,7 @@
 //! The conditions that handles wait for, and the snapshots that they return.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use driftwood_client_core::{Deletion, Outcome, Readiness};
 use driftwood_crdt::VersionVector;
@@ -122,18 +123,23 @@ impl Engine {
         })
     }
 
-    /// Returns whether an open document can be deleted or restored now.
+    /// Returns whether an open document can be deleted or restored now. `waited` is the time since the program asked for that.
     pub(crate) fn is_ready(
         &self,
         prefix: &str,
         name: &DocumentName,
         deletion: &Deletion,
+        waited: Duration,
     ) -> Result<bool> {
+        /// How long a token callback may delay an action on a document that is on this device.
+        const TOKEN_PATIENCE: Duration = Duration::from_secs(2);
+
         let core = self.client.core();
-        match core.readiness(
-            deletion,
-            self.is_online() || self.uplink.state == Connection::Connecting,
-        ) {
+        let stops_waiting = waited >= TOKEN_PATIENCE
+            && self.client.tokens.is_some()
+            && core.readiness(deletion, false) == Readiness::Ready;
+        let is_connecting = self.uplink.state == Connection::Connecting && !stops_waiting;
+        match core.readiness(deletion, self.is_online() || is_connecting) {
             Readiness::Waiting => return self.is_downloaded(name).map(|_| false),
             Readiness::Failed(error) => return Err(Error::Protocol(error)),
             Readiness::Ready | Readiness::Offline => {}

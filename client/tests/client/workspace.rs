@@ -1,7 +1,9 @@
 //! Listing, downloading and deleting the documents under a prefix.
 
 use anyhow::Result;
-use driftwood_client::{ChangeKind, Error, ErrorCode, Keep, Level, Options, Repo, Workspace};
+use driftwood_client::{
+    ChangeKind, Connection, Error, ErrorCode, Keep, Level, Options, Repo, Workspace,
+};
 
 use crate::support::{body, create_notes, prepend, receive, run, Relay};
 
@@ -156,6 +158,24 @@ fn token_grants_limit_which_documents_can_be_listed_and_deleted() -> Result<()> 
         let mut changes = notes.changes();
         writer.workspace("notes/").await?.delete("notes/1").await?;
         receive(&mut changes, |it| it.kind == ChangeKind::Deleted).await;
+        Ok(())
+    })
+}
+
+#[test]
+fn stored_documents_open_and_are_deleted_while_the_token_callback_hangs() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::with_auth(dir).await?;
+        let options = Options::default().token_callback(std::future::pending::<Result<String>>);
+        let repo = relay.repo_with("a", options).await?;
+        let notes = repo.workspace("notes/").await?;
+        let note = notes.open("notes/a").await?;
+        prepend(&note, "Boots")?;
+        note.saved(Level::Local).await?;
+        notes.delete("notes/a").await?;
+        assert!(names(&notes).await?.is_empty());
+        // The state would be `Offline` if the deletion had waited for the callback's timeout.
+        assert_eq!(repo.status().await?.connection, Connection::Connecting);
         Ok(())
     })
 }
