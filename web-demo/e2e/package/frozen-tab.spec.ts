@@ -5,7 +5,7 @@ import { append, expectTitles, openWorkspace, status, synced } from "./workspace
 test.skip(inFirefox, "it stops tabs through Chromium's DevTools protocol");
 
 async function openWithAttachments(tab: Tab, relay: string): Promise<void> {
-  await tab.run(async () => void (await import("/attachments.js")));
+  await tab.run(async () => { await import("/attachments.js"); });
   await tab.open("note", { relay });
   await tab.synced();
 }
@@ -47,7 +47,7 @@ test("a tab does not repeat the slow uploads of a tab that answers", async ({ ta
   sibling.page.on("request", (request) => { parts += Number(request.method() === "PUT"); });
   // The test sends each ping, so that a busy machine cannot make the first tab look frozen.
   await sibling.run(() => {
-    const [interval, post] = [window.setInterval, BroadcastChannel.prototype.postMessage];
+    const [interval, post] = [window.setInterval, Reflect.get(BroadcastChannel.prototype, "postMessage")];
     window.pings = [];
     window.answers = [];
     window.setInterval = (run, ms, ...args) => (ms === 1_000 ? pings.push(run) && 0 : interval(run, ms, ...args));
