@@ -4,7 +4,9 @@
 //! commands from [`Queue::poll`], and polls again at [`Queue::next_deadline`]. The relay keeps the progress of an upload,
 //! so any tab or process can resume it.
 
+mod prefetches;
 mod queue;
+mod references;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -17,6 +19,7 @@ use std::time::Duration;
 use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
+pub use self::references::{references, References, Written};
 pub use self::retry::Retry;
 
 /// The pause between two requests for the status of a file that is not yet stored or replicated.
@@ -34,12 +37,24 @@ pub struct FileId {
 /// The stored state of a file on this device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileState {
-    /// It awaits its upload.
+    /// It awaits its upload. After a relay has lost data, every file does: an upload first asks whether the relay has the file.
     Unsent,
     /// One relay has it.
     Unreplicated,
-    /// It is replicated, or it came from a relay.
+    /// It is replicated, or it came from a relay, or it was refused after its reference was removed.
     Settled,
+}
+
+/// Whether a document's content refers to one of its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reference {
+    /// No reference was seen. The app may keep it elsewhere, so the file is still needed.
+    Unseen,
+    /// The content refers to the file.
+    Present,
+    /// The content referred to the file, and no longer does. The file is still uploaded, because older versions refer to it. If it
+    /// is refused, the shell stores it as [`FileState::Settled`] and reports [`Attempt::Done`].
+    Removed,
 }
 
 /// A file of an open document.
@@ -51,6 +66,10 @@ pub struct StoredFile {
     pub size: u64,
     /// How far the file is saved.
     pub state: FileState,
+    /// Whether this device lacks the content, and the relay is to copy it from another document. The shell then forgets the file.
+    pub is_wanted: bool,
+    /// Whether the document refers to it.
+    pub reference: Reference,
 }
 
 /// An unsent file that the current connection may upload.
@@ -85,7 +104,7 @@ pub struct Failure<E> {
 /// The result of a [`Command::Upload`].
 #[derive(Clone, Debug)]
 pub enum Attempt<E> {
-    /// The stored file is no longer unsent, because a relay has it or it was discarded.
+    /// The stored file is no longer unsent, because a relay has it, or it was discarded or is no longer needed.
     Done,
     /// The connection was lost, or its user changed.
     Interrupted,
@@ -135,6 +154,10 @@ pub enum Command<E> {
     Check(FileId),
     /// Store this state for the file, and call [`Queue::set_files`]. If that fails, pass the failure to [`Queue::checked`].
     SetState(FileId, FileState),
+    /// Store this for the file, and call [`Queue::set_files`]. A file whose reference returns after its removal becomes unsent.
+    SetReference(FileId, Reference),
+    /// Download the files that the stored document refers to, without waiting for missing ones. Then call [`Queue::prefetched`].
+    Prefetch(DocumentName),
     /// End the wait with this number.
     Resolve(u32, Verdict<E>),
 }

@@ -9,6 +9,7 @@ mod commands;
 mod documents;
 mod journals;
 mod queries;
+mod references;
 mod uplink;
 pub(crate) mod worker;
 mod workspaces;
@@ -166,6 +167,7 @@ impl Engine {
             if let Err(error) = self.close_journal(name) {
                 self.report_journal_failure(name.clone(), error);
             }
+            self.review_attachments(name);
             self.attachments.close(name);
         }
     }
@@ -208,6 +210,7 @@ impl Engine {
             .append(&mut replica.changes);
         drop(replica);
         for delta in deltas {
+            self.attachments.note_local(name, &delta);
             self.client.handle(Input::Local {
                 document: name.clone(),
                 delta,
@@ -269,6 +272,9 @@ impl Engine {
     }
 
     fn advance_attachments(&mut self) {
+        for name in self.attachments.to_review() {
+            self.review_attachments(&name);
+        }
         let (core, attachments) = (self.client.core(), &mut self.attachments);
         attachments.follow(&self.uplink, self.client.token.as_ref());
         attachments.advance(core, &self.uplink, |name| {
@@ -277,6 +283,7 @@ impl Engine {
         for name in take(&mut attachments.touched) {
             self.documents.touch(&name);
         }
+        self.start_prefetches();
     }
 
     /// Does the periodic work: stores acknowledgements and workspace listings, and frees unused documents. The next call of
@@ -306,7 +313,7 @@ impl Engine {
                         self.open(&name)?;
                     }
                     self.with_copy(&name, |core, copy| core.copy_changed(&name, copy));
-                    self.events.send(&Event::Stored(name));
+                    self.on_stored(name);
                 }
                 Ok(External::Removed) => self.with_copy(&name, |core, copy| {
                     core.close(&name);
@@ -353,7 +360,7 @@ impl Engine {
                 core.copy_changed(&name, copy);
                 core.fetch_done(&name, true);
             });
-            self.events.send(&Event::Stored(name));
+            self.on_stored(name);
         }
     }
 

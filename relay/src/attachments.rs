@@ -9,6 +9,7 @@
 //! Assembly releases the lock while it copies the parts, and takes it again to publish the file.
 
 mod catalog;
+mod copy;
 mod error;
 mod folder;
 mod id;

@@ -3,7 +3,8 @@
 //! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
 
 use driftwood_client_core::Action;
-use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
+use driftwood_crdt::{Delta, Doc, Dot, Value, VersionVector};
+use driftwood_relay::simulation::sha256;
 use driftwood_sync::deletion;
 
 use crate::rng::Rng;
@@ -15,6 +16,10 @@ pub(crate) enum Edit {
     Insert(char, usize),
     /// Removes a letter, if there is one.
     Erase,
+    /// Adds a reference to the file with this letter.
+    Refer(char),
+    /// Removes the reference to the file with this letter.
+    Detach(char),
     /// Removes all content.
     Clear,
     /// Deletes or restores the document.
@@ -36,6 +41,16 @@ pub(crate) struct Change {
 /// Returns the letter of a story's step. It takes one UTF-16 code unit.
 pub(crate) fn letter(step: usize) -> char {
     char::from_u32(u32::from('A') + step as u32).expect("stories are short")
+}
+
+/// Returns the content of the file with this letter.
+pub(crate) fn file(letter: char) -> Vec<u8> {
+    letter.to_string().into_bytes()
+}
+
+/// Returns the letters of the files that a document refers to.
+pub(crate) fn referred(doc: &Doc) -> Vec<char> {
+    doc.map("files").keys().concat().chars().collect()
 }
 
 pub(crate) fn text(doc: &Doc) -> String {
@@ -69,6 +84,25 @@ pub(crate) fn apply(doc: &mut Doc, edit: Edit, now_ms: u64, rng: &Rng) -> Option
                 .text("body")
                 .delete_utf16(offset..offset + 1)
                 .expect(FITS);
+            edits.commit()
+        }
+        Edit::Refer(letter) => {
+            let (mut edits, content) = (doc.edit(now_ms), file(letter));
+            let fields = [
+                ("sha256", Value::String(sha256(&content))),
+                ("size", Value::Int(content.len().try_into().expect(FITS))),
+                ("type", Value::String(String::new())),
+            ];
+            let fields = fields.into_iter().map(|(key, it)| (key.to_owned(), it));
+            edits
+                .map("files")
+                .set(&letter.to_string(), Value::Map(fields.collect()))
+                .expect(FITS);
+            edits.commit()
+        }
+        Edit::Detach(letter) => {
+            let mut edits = doc.edit(now_ms);
+            edits.map("files").delete(&letter.to_string()).expect(FITS);
             edits.commit()
         }
         Edit::Clear => {

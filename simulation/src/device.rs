@@ -19,7 +19,7 @@ use self::disk::Write;
 pub(crate) use self::files::{Code, Files, LocalFile, Request};
 pub(crate) use self::host::{Effect, Host};
 use self::native::Native;
-use crate::content::Edit;
+use crate::content::{self, Edit};
 use crate::dialler::Dialler;
 use crate::rng::Rng;
 use crate::story::{DeviceSetup, Profile, Setup};
@@ -129,7 +129,7 @@ impl Device {
 
     /// Attaches a file with this letter to an open document. Returns whether it was stored.
     pub(crate) fn attach(&mut self, name: &DocumentName, letter: char) -> bool {
-        let content = letter.to_string().into_bytes();
+        let content = content::file(letter);
         let id = FileId {
             document: name.clone(),
             sha256: sha256(&content).into(),

@@ -49,13 +49,6 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
             )
         },
     },
-    // The npm package's workspace does not count attachments.
-    KnownFault {
-        name: "synced-without-file",
-        matches: |it| {
-            it.kind == Kind::FalseFileClaim(Claim::Synced, Lack::NeverReceived) && is_browser(it)
-        },
-    },
     // A relay that has lost one user's changes may refuse them from another user, and with them that user's later edits.
     // The client does not try again when the reason has ended.
     KnownFault {

@@ -108,8 +108,12 @@ pub(crate) enum Use {
     Close,
     /// Inserts a letter and this many bytes of other content. A closed document is opened, or created, and closed again.
     Write(usize),
-    /// Attaches a small file, and then writes.
+    /// Attaches a small file, and writes its reference.
     Attach,
+    /// Removes a reference.
+    Detach,
+    /// Copies a reference from another stored document.
+    CopyReference,
     /// Removes a letter.
     Erase,
     Delete,

@@ -52,7 +52,9 @@ pub(crate) enum Kind {
     FalseFileClaim(Claim, Lack),
     /// The relay lacks a file. The error is the one that the app got.
     FileNotUploaded(Lack, Option<Code>),
-    /// The client still waits for a file that the relay has.
+    /// The client has not noticed that the user copied or removed the reference to a file.
+    ReferenceIgnored,
+    /// The client still waits for a file that the relay has, or that the user has removed.
     FileNeverSaved,
     /// As `StaleRefusal`, for a file.
     StaleFileRefusal(ErrorCode),
@@ -136,6 +138,7 @@ impl Violation {
             Kind::NotUploaded(..)
             | Kind::FileNotUploaded(..)
             | Kind::FileNeverSaved
+            | Kind::ReferenceIgnored
             | Kind::StaleFileRefusal(_)
             | Kind::NotDownloaded
             | Kind::NeverSynced

@@ -1,11 +1,13 @@
 /** The calls from the core to attachments. They do nothing until an app imports `driftwood-sync/attachments`. */
 import type { DocumentAttachments, Host } from "./attachments/document.js";
-import type { RawClient, Setup } from "./core.js";
+import type { WorkspaceAttachments } from "./attachments/workspace.js";
+import type { ClientInfo, RawClient, RawWorkspace, RowKey, Setup } from "./core.js";
 
 export interface AttachmentHooks {
   forDocument?: (host: Host) => DocumentAttachments;
-  /** A client can reach a relay. */
-  upload?: (client: RawClient) => void;
+  forWorkspace?: (raw: RawWorkspace, prefix: string, keepsFiles: boolean, wake: () => void) => WorkspaceAttachments;
+  /** A client can reach a relay, or has found that the relay has lost data. */
+  upload?: (client: RawClient, hasLostData: boolean) => void;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */
   unsent?: (setup: Setup) => Promise<string[]>;
   /** Removes from memory the attachments of one document, or of a whole namespace. */
@@ -13,3 +15,20 @@ export interface AttachmentHooks {
 }
 
 export const attachmentHooks: AttachmentHooks = {};
+
+/** The key of the row that records a relay's loss of data, until the stored files are queued again. */
+export function lossKey({ user, relays }: ClientInfo): RowKey {
+  return ["att-lost", user ?? "", relays.join(" ")];
+}
+
+/** The loss is stored even on a page that has not imported attachments, so that a later page uploads the files. */
+export function startUploads(client: RawClient, hasLostData: boolean): void {
+  // If storage fails, the client core cannot store that it has seen the loss either, and reports it again.
+  if (hasLostData) Promise.resolve().then(() => recordLoss(client)).catch(() => undefined);
+  attachmentHooks.upload?.(client, hasLostData);
+}
+
+async function recordLoss(client: RawClient): Promise<void> {
+  const info = client.info();
+  if (info?.stored) await client.update([], () => [[lossKey(info), true]]);
+}

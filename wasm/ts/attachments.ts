@@ -20,7 +20,10 @@ export async function prefetchAttachments(doc: Pick<Doc, "attach">, refs?: Itera
   await attachmentsOf(doc).prefetch(refs, options);
 }
 
-/** Frees space on this device: deletes the local copies of the attachments that a relay has, and unfinished downloads. */
+/**
+ * Frees space on this device: deletes unfinished downloads, and the local copies of the attachments that a relay confirms it has.
+ * Offline, complete files are therefore kept. A file that the relay lacks is uploaded again.
+ */
 export async function evictAttachments(doc: Pick<Doc, "attach">): Promise<void> {
   await attachmentsOf(doc).evict();
 }

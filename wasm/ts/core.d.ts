@@ -80,7 +80,7 @@ export interface Setup {
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
 export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
-export function onUpload(listener: (client: RawClient) => void): void;
+export function onUpload(listener: (client: RawClient, hasLostData: boolean) => void): void;
 
 export interface ClientInfo {
   readonly namespace: string | undefined;
@@ -100,6 +100,8 @@ export type Row = readonly [RowKey, unknown];
 export class RawClient {
   private constructor();
   info(): ClientInfo | undefined;
+  /** The stored documents that were synced with this client's relays. */
+  syncedDocuments(): Promise<string[]>;
   retain(): void;
   release(): void;
   read(prefixes: readonly RowKey[]): Promise<Row[]>;
@@ -117,9 +119,9 @@ export interface QueueFailure {
   readonly rule: number;
 }
 
-/** `number` is an `Ending` for `"ended"`, a `FileState` for `"setState"`, and that of a wait for the last four kinds. */
+/** `number` is an `Ending` for `"ended"`, a `FileState` for `"setState"`, a `Reference` for `"setReference"`, and that of a wait for the last four kinds. */
 export type QueueCommand = readonly [
-  kind: "queued" | "upload" | "ended" | "report" | "readOutbox" | "check" | "setState" | "saved" | "discarded" | "closed" | "refused",
+  kind: "queued" | "upload" | "ended" | "report" | "readOutbox" | "check" | "setState" | "setReference" | "prefetch" | "saved" | "discarded" | "closed" | "refused",
   document: string, sha256: string, number: number, error: unknown,
 ];
 export type Summary = readonly [unsent: number, unreplicated: number, sentBytes: number, totalBytes: number];
@@ -130,8 +132,13 @@ export class RawQueue {
   nextDeadline(): number;
   setReachable(isReachable: boolean): void;
   retryAll(): void;
-  outboxRead(entries: readonly (QueuedFile & { hasOtherGrants: boolean })[]): void;
-  setFiles(document: string, files: readonly { sha256: string; size: number; state: string }[]): void;
+  outboxRead(entries: readonly (QueuedFile & { hasOtherGrants: boolean })[], retries: boolean): void;
+  setFiles(document: string, files: readonly { sha256: string; size: number; state: string; isWanted?: boolean; reference?: string | undefined }[]): void;
+  review(document: RawDocument): [sha256: string, size: number][];
+  prefetch(document: string): void;
+  prefetched(document: string, result: QueueFailure | undefined): void;
+  retryPrefetches(): void;
+  outcome(prefix: string): [unsent: string[], isSyncedOrError: boolean | Error];
   setChanges(document: string, isOnline: boolean, areReplicated: boolean): void;
   close(document: string): void;
   progressed(file: QueuedFile, sent: number): void;
@@ -197,6 +204,8 @@ export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink)
 export class RawWorkspace {
   private constructor();
   attach(): Promise<boolean>;
+  client(): RawClient;
+  references(name: string): Promise<[sha256: string, size: number][]>;
   storedNames(): Promise<string[]>;
   readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
   isOpen(name: string): boolean;
@@ -239,6 +248,7 @@ export class RawDocument {
   setTokenProvider(provider: () => Promise<Login>): void;
   client(): RawClient;
   owner(): string | undefined;
+  hasWrittenHashes(commits: boolean): boolean;
   discardUnsent(): Promise<void>;
   root(name: string, kind: RawKind): Handle;
   roots(): (string | Handle)[];

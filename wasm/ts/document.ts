@@ -270,7 +270,7 @@ export class DocumentFace implements Doc {
   attachments(): DocumentAttachments {
     const [{ forDocument }, session] = [attachmentHooks, this.#session];
     if (forDocument === undefined) throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use attachments, add: import "driftwood-sync/attachments"');
-    return (session.attachments ??= forDocument({ name: this.name, session, report: (error) => this.report(error), statusChanged: () => this.#statusMoved() }));
+    return (session.attachments ??= forDocument({ name: this.name, session, report: (error) => this.report(error), warn: ({ code, message }) => this.hear(6, code, message), statusChanged: () => this.#statusMoved() }));
   }
 
   async loadAttachments(): Promise<void> {

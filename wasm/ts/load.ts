@@ -1,4 +1,4 @@
-import { attachmentHooks } from "./attachment-hooks.js";
+import { startUploads } from "./attachment-hooks.js";
 import init, { initSync, onPanic, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
@@ -35,7 +35,7 @@ async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   onPanic(poisonWith);
   setAdapterOpener(openAdapter);
   setSharedSocketOpener(openSharedSocket);
-  onUpload((client) => attachmentHooks.upload?.(client));
+  onUpload(startUploads);
 }
 
 function poisonWith(message: string): DriftwoodError {

@@ -4,19 +4,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::Doc;
 use driftwood_sync::{DocumentName, Level, Time};
 
+use super::prefetches::Prefetches;
 use super::tracker::Tracker;
 use super::uploads::Uploads;
 use super::{
-    Attempt, Command, Failure, FileId, FileState, OutboxEntry, RemoteState, Retry, StoredFile,
-    Summary,
+    references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Reference, RemoteState,
+    Retry, StoredFile, Summary, Written,
 };
 
 /// The attachment queue of one client. `E` is the shell's error type.
 #[derive(Debug)]
 pub struct Queue<E> {
     uploads: Uploads<E>,
+    prefetches: Prefetches<E>,
     open: BTreeMap<DocumentName, Tracker>,
     commands: VecDeque<Command<E>>,
     last_wait: u32,
@@ -26,6 +29,7 @@ impl<E: Clone> Default for Queue<E> {
     fn default() -> Self {
         Self {
             uploads: Uploads::new(),
+            prefetches: Prefetches::new(),
             open: BTreeMap::new(),
             commands: VecDeque::new(),
             last_wait: 0,
@@ -38,6 +42,9 @@ impl<E: Clone> Queue<E> {
     pub fn poll(&mut self, now: Time) -> Option<Command<E>> {
         if self.commands.is_empty() {
             self.uploads.advance(now, &mut self.commands);
+            if self.uploads.is_reachable {
+                self.prefetches.advance(&mut self.commands);
+            }
             for (document, tracker) in &mut self.open {
                 if let Some(sha256) = tracker.start_check(now) {
                     let document = document.clone();
@@ -65,16 +72,28 @@ impl<E: Clone> Queue<E> {
     /// token, and for each [`ReadOutbox`](crate::Command::ReadOutbox) of the core, which comes every 30 seconds.
     pub fn retry_all(&mut self) {
         self.uploads.retry_all();
+        self.retry_prefetches();
         self.commands.push_back(Command::ReadOutbox);
     }
 
     /// Reports the unsent files of all documents, and queues them.
     pub fn outbox_read(&mut self, entries: Vec<OutboxEntry>) {
+        self.list(entries, true);
+    }
+
+    /// As [`Self::outbox_read`], but queues only the files that are new. A shell may call it often, to follow other tabs.
+    pub fn outbox_observed(&mut self, entries: Vec<OutboxEntry>) {
+        self.list(entries, false);
+    }
+
+    fn list(&mut self, entries: Vec<OutboxEntry>, retries: bool) {
         self.uploads
             .unlist(&|file| !self.open.contains_key(&file.document));
         for entry in entries {
-            self.uploads
-                .request(entry.file, entry.has_other_grants, &mut self.commands);
+            if retries || !self.uploads.relist(&entry.file) {
+                self.uploads
+                    .request(entry.file, entry.has_other_grants, &mut self.commands);
+            }
         }
         self.uploads.prune();
     }
@@ -86,6 +105,61 @@ impl<E: Clone> Queue<E> {
         self.uploads.unlist(&|file| file.document == *document);
         self.request_unsent(document);
         self.uploads.prune();
+    }
+
+    /// Compares the files of an open document with the references in its content. O(size of the document).
+    ///
+    /// Call it when a local change has written a hash, and when a document with unsent or removed files is opened, changed or
+    /// closed. Returns the files, with their sizes, whose references local changes have added. Those that the document lacks were
+    /// copied from another one, and the shell must queue them.
+    pub fn review(
+        &mut self,
+        document: &DocumentName,
+        doc: &Doc,
+        written: &Written,
+    ) -> Vec<(FileId, u64)> {
+        let mut current = references(doc);
+        for file in self
+            .open
+            .get_mut(document)
+            .map_or(&mut [][..], |it| &mut it.files)
+        {
+            let was_present =
+                file.reference == Reference::Present || written.0.contains_key(&file.sha256);
+            let reference = match current.get(&file.sha256) {
+                Some(_) => Reference::Present,
+                None if was_present => Reference::Removed,
+                None => continue,
+            };
+            let matters = file.state == FileState::Unsent || file.reference == Reference::Removed;
+            if matters && std::mem::replace(&mut file.reference, reference) != reference {
+                self.commands
+                    .push_back(Command::SetReference(id_of(document, file), reference));
+            }
+        }
+        let mut added = Vec::new();
+        for sha256 in written.0.keys() {
+            if let Some(size) = current.remove(sha256) {
+                let (document, sha256) = (document.clone(), Arc::clone(sha256));
+                added.push((FileId { document, sha256 }, size));
+            }
+        }
+        added
+    }
+
+    /// Downloads the files of a stored document for offline use. Call it again when the document changes.
+    pub fn prefetch(&mut self, document: DocumentName) {
+        self.prefetches.request(document);
+    }
+
+    /// Answers [`Command::Prefetch`]. Pass `ATTACHMENT_MISSING` only if no file has failed in another way. A failure is retried later.
+    pub fn prefetched(&mut self, document: &DocumentName, failure: Option<Failure<E>>) {
+        self.prefetches.ended(document, failure);
+    }
+
+    /// Tries the failed prefetches again, because the app waits for them.
+    pub fn retry_prefetches(&mut self) {
+        self.prefetches.retry_all();
     }
 
     /// Reports whether an open document is connected, and whether all of its changes are replicated.
@@ -193,12 +267,15 @@ impl<E: Clone> Queue<E> {
         unsent.map(|(file, _)| &file.document)
     }
 
-    /// Returns whether relays have all files of the documents under a prefix. O(unsent files).
+    /// Returns whether relays have all files of the documents under a prefix, and their prefetches have ended. O(pending files).
     ///
     /// # Errors
-    /// The first refusal, once all other files are uploaded. The files of a purged document are skipped.
-    pub fn is_sent(&self, prefix: &str) -> Result<bool, &E> {
-        let mut result = Ok(true);
+    /// The first refusal, once all other files are transferred. The files of a purged document are skipped.
+    pub fn is_synced(&self, prefix: &str) -> Result<bool, &E> {
+        let mut result = self.prefetches.is_done(prefix);
+        if let Ok(false) = result {
+            return result;
+        }
         for (file, upload) in &self.uploads.all {
             if upload.is_listed && file.document.as_str().starts_with(prefix) {
                 match &upload.refusal {

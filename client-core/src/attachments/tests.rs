@@ -1,5 +1,6 @@
 use super::FileState::{Settled, Unreplicated, Unsent};
 use super::*;
+use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{Level, Time};
 
 type Commands = Vec<Command<&'static str>>;
@@ -52,6 +53,8 @@ impl Shell {
             sha256: sha256.into(),
             size: 100,
             state,
+            is_wanted: false,
+            reference: Reference::Unseen,
         };
         self.queue
             .set_files(&note(), files.iter().map(stored).collect());
@@ -164,7 +167,7 @@ fn transient_failures_back_off_five_times_and_then_leave_the_wait_pending() {
         ]
     );
     assert_eq!(
-        (shell.queue.next_deadline(), shell.queue.is_sent("")),
+        (shell.queue.next_deadline(), shell.queue.is_synced("")),
         (None, Ok(false))
     );
 }
@@ -404,14 +407,100 @@ fn a_prefix_is_sent_once_each_file_is_uploaded_discarded_or_purged() {
     shell.outbox(&["a", "b"], false);
     shell.fail("a", "QUOTA_BYTES", Retry::Never);
     assert_eq!(
-        (shell.queue.is_sent("no"), shell.queue.is_sent("other")),
+        (shell.queue.is_synced("no"), shell.queue.is_synced("other")),
         (Ok(false), Ok(true))
     );
     shell.attempted("b", Attempt::Done);
-    assert_eq!(shell.queue.is_sent("no"), Err(&"QUOTA_BYTES"));
+    assert_eq!(shell.queue.is_synced("no"), Err(&"QUOTA_BYTES"));
     shell.queue.retry_all();
-    assert_eq!(shell.queue.is_sent("no"), Ok(false));
+    assert_eq!(shell.queue.is_synced("no"), Ok(false));
     shell.outbox(&["c"], false);
     shell.fail("c", "PURGED", Retry::Never);
-    assert_eq!(shell.queue.is_sent("no"), Ok(true));
+    assert_eq!(shell.queue.is_synced("no"), Ok(true));
+}
+
+/// Changes the only reference of a document, and reviews the document. Returns the sizes of the added files, and the commands.
+fn refer(shell: &mut Shell, doc: &mut Doc, sha256: Option<&str>) -> (Vec<u64>, Commands) {
+    let (mut edit, mut written) = (doc.edit(0), Written::default());
+    let url = sha256.map_or(String::new(), |it| format!("attachment:{it}?size=100"));
+    edit.map("page").set("picture", url.as_str()).unwrap();
+    written.note(&edit.commit().encode());
+    let added = shell.queue.review(&note(), doc, &written);
+    (added.iter().map(|it| it.1).collect(), shell.commands())
+}
+
+#[test]
+fn a_file_counts_as_removed_only_after_the_document_has_referred_to_it() {
+    let (mut shell, mut doc, hash) = (Shell::new(), Doc::new(ReplicaId::new(1)), "a".repeat(64));
+    let set = |reference| vec![Command::SetReference(file(&hash), reference)];
+    shell.files(&[(&hash, Unsent)]);
+    assert_eq!(refer(&mut shell, &mut doc, None), (vec![], vec![]));
+    for _ in 0..2 {
+        assert_eq!(
+            refer(&mut shell, &mut doc, Some(&hash)),
+            (vec![100], set(Reference::Present))
+        );
+        assert_eq!(
+            refer(&mut shell, &mut doc, None),
+            (vec![], set(Reference::Removed))
+        );
+    }
+}
+
+#[test]
+fn only_references_that_a_local_change_has_written_are_carried() {
+    let (mut shell, mut doc) = (Shell::new(), Doc::new(ReplicaId::new(1)));
+    assert_eq!(
+        refer(&mut shell, &mut doc, Some(&"b".repeat(64))),
+        (vec![100], vec![])
+    );
+    assert_eq!(shell.queue.review(&note(), &doc, &Written::default()), []);
+}
+
+#[test]
+fn observing_the_outbox_queues_new_files_and_keeps_refusals() {
+    let mut shell = Shell::new();
+    shell.outbox(&["a"], false);
+    shell.fail("a", "QUOTA_BYTES", Retry::Never);
+    let entries = ["a", "b"].map(|sha256| OutboxEntry {
+        file: file(sha256),
+        has_other_grants: false,
+    });
+    shell.queue.outbox_observed(entries.to_vec());
+    assert_eq!(shell.commands(), started("b"));
+    shell.attempted("b", Attempt::Done);
+    assert_eq!(shell.queue.is_synced(""), Err(&"QUOTA_BYTES"));
+    shell.queue.outbox_observed(Vec::new());
+    assert_eq!(shell.queue.is_synced(""), Ok(true));
+}
+
+#[test]
+fn a_failed_prefetch_is_retried_and_only_a_missing_file_counts_as_synced() {
+    let mut shell = Shell::new();
+    shell.queue.prefetch(note());
+    for (code, retry, result) in [
+        ("TRANSFER_FAILED", Retry::WithBackoff, Ok(false)),
+        ("STORAGE_FULL", Retry::Never, Err(&"STORAGE_FULL")),
+        ("ATTACHMENT_MISSING", Retry::Never, Ok(true)),
+    ] {
+        assert_eq!(shell.commands(), [Command::Prefetch(note())]);
+        assert_eq!(shell.queue.is_synced(""), Ok(false));
+        shell.queue.prefetched(&note(), Some(failure(code, retry)));
+        assert_eq!(
+            (shell.commands(), shell.queue.is_synced("")),
+            (vec![], result)
+        );
+        shell.queue.retry_prefetches();
+    }
+}
+
+#[test]
+fn a_document_that_changes_during_its_prefetch_is_prefetched_again_afterwards() {
+    let mut shell = Shell::new();
+    shell.queue.prefetch(note());
+    shell.commands();
+    shell.queue.prefetch(note());
+    assert_eq!(shell.commands(), []);
+    shell.queue.prefetched(&note(), None);
+    assert_eq!(shell.commands(), [Command::Prefetch(note())]);
 }

@@ -71,7 +71,8 @@ impl Tracker {
             let mut is_discarded = false;
             wait.pending.retain(|sha256| {
                 let file = files.iter().find(|it| it.sha256 == *sha256);
-                is_discarded |= file.is_none();
+                let was_wanted = |it: &StoredFile| it.is_wanted && it.sha256 == *sha256;
+                is_discarded |= file.is_none() && !self.files.iter().any(was_wanted);
                 file.is_some_and(|it| is_pending(it, wait.needs_replication))
             });
             if is_discarded {

@@ -79,6 +79,14 @@ impl<E: Clone> Uploads<E> {
         }
     }
 
+    /// Records an unsent file that is known already, without queuing it. Returns `false` if it is new.
+    pub(super) fn relist(&mut self, file: &FileId) -> bool {
+        self.all
+            .get_mut(file)
+            .map(|it| it.is_listed = true)
+            .is_some()
+    }
+
     /// Marks the selected files as unlisted, before storage's list of them is passed to [`Self::request`].
     pub(super) fn unlist(&mut self, is_selected: &dyn Fn(&FileId) -> bool) {
         for (file, upload) in &mut self.all {

@@ -103,17 +103,15 @@ impl Document {
         .await
     }
 
-    /// Frees space on this device: deletes the attachments that a relay has acknowledged, and unfinished downloads.
+    /// Frees space on this device: deletes unfinished downloads, and the attachments that the relay confirms it has.
+    ///
+    /// Offline, complete files are therefore kept. A file that the relay lacks is uploaded again.
     ///
     /// # Errors
-    /// If the folder cannot be written.
+    /// If the relay refuses or fails to answer, or the folder cannot be written.
     pub async fn evict_attachments(&self) -> Result<()> {
-        self.modify(|transfers, name| async move {
-            transfers
-                .with_store(move |store| store.delete(&name, None, true))
-                .await
-        })
-        .await
+        self.modify(|transfers, name| async move { transfers.evict(name).await })
+            .await
     }
 
     /// Deletes the local copy of an attachment and cancels its upload. If no relay has the file, it is lost.
@@ -124,7 +122,7 @@ impl Document {
         let sha256 = reference.sha256().to_owned();
         self.modify(|transfers, name| async move {
             transfers
-                .with_store(move |store| store.delete(&name, Some(&sha256), false))
+                .with_store(move |store| store.delete(&name, |it| it == sha256, false))
                 .await
         })
         .await
@@ -136,9 +134,11 @@ impl Document {
             return Ok(());
         }
         let name = self.name().clone();
-        let wait = self
-            .worker()
-            .call(move |engine| engine.attachments.wait(&name, level));
+        let wait = self.worker().call(move |engine| {
+            engine.collect_commits(&name);
+            engine.review_attachments(&name);
+            engine.attachments.wait(&name, level)
+        });
         match wait.await? {
             Some(result) => result.await.map_err(|_| Error::Closed)?,
             None => Ok(()),

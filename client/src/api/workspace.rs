@@ -160,6 +160,16 @@ impl Workspace {
             .await
     }
 
+    /// Keeps the attachments of this workspace's stored documents on this device, for offline use, until the workspace is closed.
+    ///
+    /// Files are downloaded as their references arrive, and [`synced`](Self::synced) waits for those that the relay has.
+    pub fn keep_attachments(&self) {
+        let prefix = Arc::clone(&self.0.prefix);
+        self.0
+            .worker
+            .send(move |engine| engine.keep_attachments(&prefix));
+    }
+
     /// Waits until the listing is current, all downloads are stored and all local changes and attachments are on the
     /// relay. It stays pending while offline.
     ///
@@ -167,6 +177,9 @@ impl Workspace {
     /// As for [`Repo::synced`](crate::Repo::synced), and if the relay refuses the prefix or is too old for workspaces.
     pub async fn synced(&self) -> Result<()> {
         let prefix = Arc::clone(&self.0.prefix);
+        self.0
+            .worker
+            .send(|engine| engine.attachments.retry_prefetches());
         self.0
             .worker
             .wait_until(move |engine| engine.is_synced(&prefix))

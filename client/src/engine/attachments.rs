@@ -5,9 +5,11 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
-    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, RemoteState, Verdict,
+    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
+    References, RemoteState, Verdict, Written,
 };
 use driftwood_client_core::Core;
+use driftwood_crdt::VersionVector;
 use driftwood_net::clock::now;
 use driftwood_net::tls::Trust;
 use driftwood_sync::{DocumentName, Level};
@@ -17,6 +19,7 @@ use super::uplink::Uplink;
 use crate::attachment::TransferProgress;
 use crate::error::{AttachmentError, Error, Result};
 use crate::event::{Event, Subscribers};
+use crate::replica::SharedReplica;
 use crate::status::DocumentStatus;
 use crate::storage::attachments::AttachmentStore;
 use crate::storage::Storage;
@@ -24,9 +27,11 @@ use crate::transfer::{Relay, Route, Transfers};
 
 /// A message from a transfer task.
 enum Report {
-    Progressed(u64),
-    Attempted(Result<()>),
-    Checked(Result<RemoteState>),
+    Progressed(FileId, u64),
+    /// `false` means that a copied reference has no file.
+    Attempted(FileId, Result<bool>),
+    Checked(FileId, Result<RemoteState>),
+    Prefetched(DocumentName, Result<()>),
 }
 
 type Reply = oneshot::Sender<Result<()>>;
@@ -37,12 +42,20 @@ pub(crate) struct Attachments {
     store: Arc<AttachmentStore>,
     route: watch::Sender<Route>,
     trust: Option<Trust>,
-    reports: mpsc::UnboundedReceiver<(FileId, Report)>,
-    report: mpsc::UnboundedSender<(FileId, Report)>,
+    reports: mpsc::UnboundedReceiver<Report>,
+    report: mpsc::UnboundedSender<Report>,
     /// The documents that have a handle.
     open: BTreeSet<DocumentName>,
-    /// The open documents with unsent or unreplicated files. The others are closed in the queue, so they cost nothing per turn.
+    /// The open documents with unsent, unreplicated or removed files. The others are closed in the queue, so they cost nothing per turn.
     pending: BTreeSet<DocumentName>,
+    /// The version at which the references of each open document were last reviewed.
+    reviewed: BTreeMap<DocumentName, VersionVector>,
+    /// The hashes that local changes have written since the last review.
+    written: BTreeMap<DocumentName, Written>,
+    /// The documents whose references the engine must pass to [`Self::start_prefetch`].
+    pub(super) prefetches: Vec<DocumentName>,
+    /// Whether the stored files must still be made unsent, because the relay has lost data.
+    has_lost_data: bool,
     /// Whether the outbox and the files of the open documents must be listed again.
     is_stale: bool,
     /// Why the files of a document, or the outbox for `None`, could not be listed.
@@ -72,6 +85,10 @@ impl Attachments {
             report,
             open: BTreeSet::new(),
             pending: BTreeSet::new(),
+            reviewed: BTreeMap::new(),
+            written: BTreeMap::new(),
+            prefetches: Vec::new(),
+            has_lost_data: false,
             is_stale: true,
             failures: BTreeMap::new(),
             waits: BTreeMap::new(),
@@ -91,6 +108,7 @@ impl Attachments {
 
     pub(super) fn close(&mut self, name: &DocumentName) {
         self.open.remove(name);
+        self.reviewed.remove(name);
         self.pending.remove(name);
         self.failures.remove(&Some(name.clone()));
         self.queue.close(name);
@@ -104,7 +122,10 @@ impl Attachments {
         let files = self.store.files(name);
         self.set_failure(Some(name.clone()), files.as_ref().err());
         let Ok(files) = files else { return };
-        let is_pending = files.iter().any(|it| it.state != FileState::Settled);
+        let is_pending = files
+            .iter()
+            .any(|it| it.state != FileState::Settled || it.reference == Reference::Removed);
+        self.reviewed.remove(name);
         if is_pending || self.pending.contains(name) || self.queue.unsent(name).next().is_some() {
             self.queue.set_files(name, files);
             self.touched.insert(name.clone());
@@ -115,6 +136,66 @@ impl Attachments {
             self.pending.remove(name);
             self.queue.close(name);
         }
+    }
+
+    pub(super) fn note_local(&mut self, name: &DocumentName, delta: &[u8]) {
+        let mut written = self.written.remove(name).unwrap_or_default();
+        written.note(delta);
+        if !written.is_empty() {
+            self.written.insert(name.clone(), written);
+        }
+    }
+
+    /// Returns the documents for which [`Self::review`] may be due.
+    pub(super) fn to_review(&self) -> Vec<DocumentName> {
+        self.written.keys().chain(&self.pending).cloned().collect()
+    }
+
+    /// Records which files a document refers to, and queues the files of copied references.
+    pub(super) fn review(&mut self, name: &DocumentName, replica: &SharedReplica) {
+        let (written, replica) = (self.written.remove(name), replica.lock());
+        let version = replica.doc.version().clone();
+        let is_current = !self.pending.contains(name) || self.reviewed.get(name) == Some(&version);
+        if is_current && written.is_none() {
+            return;
+        }
+        let added = self
+            .queue
+            .review(name, &replica.doc, &written.unwrap_or_default());
+        drop(replica);
+        for (file, size) in &added {
+            if let Err(error) = self.store.carry(file, *size) {
+                self.report(file, failure(file, "was not copied", error).error);
+            }
+        }
+        self.execute_commands();
+        if !added.is_empty() {
+            self.reload(name);
+        }
+        self.reviewed.insert(name.clone(), version);
+    }
+
+    pub(super) fn prefetch(&mut self, name: DocumentName) {
+        self.queue.prefetch(name);
+    }
+
+    pub(crate) fn retry_prefetches(&mut self) {
+        self.queue.retry_prefetches();
+    }
+
+    pub(super) fn start_prefetch(&mut self, name: DocumentName, references: Result<References>) {
+        let (transfers, report) = (self.transfers.clone(), self.reporter());
+        tokio::spawn(async move {
+            let result = async { transfers.keep(&name, references?).await }.await;
+            report(Report::Prefetched(name, result));
+        });
+    }
+
+    /// Makes every stored file unsent, so that those which the relay lacks are uploaded again.
+    pub(super) fn relay_lost_data(&mut self) {
+        // After a failure, each reading of the outbox tries again and reports the cause.
+        self.has_lost_data = self.store.mark_all_unsent().is_err();
+        self.is_stale = true;
     }
 
     /// Reads the outbox in this turn, because more documents may sync now.
@@ -141,7 +222,7 @@ impl Attachments {
             }
         };
         tokio::select! {
-            Some((file, report)) = self.reports.recv() => self.on_report(&file, report),
+            Some(report) = self.reports.recv() => self.on_report(report),
             () = due => {}
         }
     }
@@ -156,7 +237,8 @@ impl Attachments {
         if self.failures.contains_key(&key) {
             self.reload(name);
         }
-        if let Some(error) = self.failures.get(&key) {
+        let unmarked = self.failures.get(&None).filter(|_| self.has_lost_data);
+        if let Some(error) = self.failures.get(&key).or(unmarked) {
             return Err(error.clone());
         }
         Ok(self.queue.wait(name, level).map(|number| {
@@ -166,9 +248,10 @@ impl Attachments {
         }))
     }
 
-    /// Returns whether the relay has all files of the documents under a prefix, and then the first refusal.
-    pub(super) fn is_sent(&self, prefix: &str) -> Result<bool> {
-        match (self.queue.is_sent(prefix), self.failures.get(&None)) {
+    /// Returns whether the relay has all files of the documents under a prefix and the kept ones are downloaded, and then the
+    /// first refusal.
+    pub(super) fn is_synced(&self, prefix: &str) -> Result<bool> {
+        match (self.queue.is_synced(prefix), self.failures.get(&None)) {
             (Err(error), _) | (Ok(true), Some(error)) => Err(error.clone()),
             (Ok(is_sent), _) => Ok(is_sent),
         }
@@ -190,6 +273,8 @@ impl Attachments {
             });
             let refusal = || self.queue.unsent(name).find_map(|(_, it)| it.cloned());
             status.error = status.error.take().or_else(refusal);
+        } else if self.has_lost_data {
+            status.saved = status.saved.min(Some(Level::Local));
         } else if summary.is_some_and(|it| it.unreplicated > 0) {
             status.saved = status.saved.min(Some(Level::Relay));
         }
@@ -246,9 +331,7 @@ impl Attachments {
                 .set_changes(name, is_online, level == Some(Level::Replicated));
         }
         loop {
-            while let Some(command) = self.queue.poll(now()) {
-                self.execute(command);
-            }
+            self.execute_commands();
             if !take(&mut self.is_stale) {
                 break;
             }
@@ -273,7 +356,13 @@ impl Attachments {
 
     fn read_outbox(&mut self, syncs: impl Fn(&DocumentName) -> bool) {
         let mut found = Vec::new();
-        let result = self.store.unsent(&mut found);
+        let marked = if self.has_lost_data {
+            self.store.mark_all_unsent()
+        } else {
+            Ok(())
+        };
+        self.has_lost_data = marked.is_err();
+        let result = marked.and(self.store.unsent(&mut found));
         self.set_failure(None, result.as_ref().err());
         found.retain(|(name, _)| {
             self.open.contains(name) || syncs(name) || self.queue.unsent(name).next().is_some()
@@ -307,23 +396,51 @@ impl Attachments {
         }
     }
 
-    fn on_report(&mut self, file: &FileId, report: Report) {
-        match report {
-            Report::Progressed(sent) => self.queue.progressed(file, sent),
-            Report::Attempted(result) => {
+    fn on_report(&mut self, report: Report) {
+        let document = match report {
+            Report::Progressed(file, sent) => {
+                self.queue.progressed(&file, sent);
+                file.document
+            }
+            Report::Attempted(file, result) => {
                 let attempt = match result {
-                    Ok(()) => Attempt::Done,
+                    Ok(true) => Attempt::Done,
+                    Ok(false) => {
+                        let cause = "neither this device nor the relay has the file of its reference; attach the file to this document";
+                        let cause = Error::attachment("ATTACHMENT_MISSING", cause);
+                        self.report(&file, failure(&file, "was not copied", cause).error);
+                        Attempt::Done
+                    }
                     Err(error) if error.has_attachment_code("OFFLINE") => Attempt::Interrupted,
-                    Err(error) => Attempt::Failed(failure(file, "remains unsent", error)),
+                    Err(error) => Attempt::Failed(failure(&file, "remains unsent", error)),
                 };
-                self.queue.attempted(now(), file, attempt);
+                self.queue.attempted(now(), &file, attempt);
+                file.document
             }
-            Report::Checked(result) => {
-                let result = result.map_err(|error| failure(file, "is not replicated", error));
-                self.queue.checked(now(), file, result);
+            Report::Checked(file, result) => {
+                let result = result.map_err(|error| failure(&file, "is not replicated", error));
+                self.queue.checked(now(), &file, result);
+                file.document
             }
+            Report::Prefetched(name, result) => {
+                let subject = format_args!("an attachment of `{name}` was not downloaded");
+                self.queue
+                    .prefetched(&name, result.err().map(|error| describe(subject, error)));
+                name
+            }
+        };
+        self.touch(&document);
+    }
+
+    fn report(&mut self, file: &FileId, error: Error) {
+        let document = Some(file.document.clone());
+        self.events.push(Event::Error { document, error });
+    }
+
+    fn execute_commands(&mut self) {
+        while let Some(command) = self.queue.poll(now()) {
+            self.execute(command);
         }
-        self.touch(&file.document);
     }
 
     fn touch(&mut self, name: &DocumentName) {
@@ -336,30 +453,38 @@ impl Attachments {
         match command {
             Command::Queued(file) => self.touch(&file.document),
             Command::Upload(file) => {
-                let (transfers, report) = (self.transfers.clone(), self.reporter(&file));
+                let (transfers, report) = (self.transfers.clone(), self.reporter());
                 tokio::spawn(async move {
-                    let result = transfers.upload(&file, |sent| report(Report::Progressed(sent)));
-                    report(Report::Attempted(result.await));
+                    let progressed = |sent| report(Report::Progressed(file.clone(), sent));
+                    let result = transfers.upload(&file, progressed).await;
+                    report(Report::Attempted(file, result));
                 });
             }
             Command::Check(file) => {
-                let (transfers, report) = (self.transfers.clone(), self.reporter(&file));
-                tokio::spawn(async move { report(Report::Checked(transfers.check(&file).await)) });
+                let (transfers, report) = (self.transfers.clone(), self.reporter());
+                tokio::spawn(async move {
+                    let result = transfers.check(&file).await;
+                    report(Report::Checked(file, result));
+                });
             }
             Command::Ended(file, Ending::Done) if self.open.contains(&file.document) => {
                 self.reload(&file.document);
             }
             Command::Ended(file, Ending::Done) => self.events.push(Event::Status(file.document)),
             Command::Ended(..) => {}
-            Command::Report(file, error) => self.events.push(Event::Error {
-                document: Some(file.document),
-                error,
-            }),
+            Command::Report(file, error) => self.report(&file, error),
             Command::ReadOutbox => self.is_stale = true,
             Command::SetState(file, state) => match self.store.set_state(&file, state) {
                 Ok(()) => self.reload(&file.document),
-                Err(error) => self.on_report(&file, Report::Checked(Err(error))),
+                Err(error) => self.on_report(Report::Checked(file, Err(error))),
             },
+            Command::SetReference(file, reference) => {
+                match self.store.set_reference(&file, reference) {
+                    Ok(()) => self.reload(&file.document),
+                    Err(error) => self.report(&file, error),
+                }
+            }
+            Command::Prefetch(name) => self.prefetches.push(name),
             Command::Resolve(number, verdict) => {
                 let result = match verdict {
                     Verdict::Saved => Ok(()),
@@ -376,10 +501,10 @@ impl Attachments {
         }
     }
 
-    fn reporter(&self, file: &FileId) -> impl Fn(Report) + Send + Sync + 'static {
-        let (file, sender) = (file.clone(), self.report.clone());
+    fn reporter(&self) -> impl Fn(Report) + Send + Sync + 'static {
+        let sender = self.report.clone();
         // The receiver is gone once the repo is closed.
-        move |report| drop(sender.send((file.clone(), report)))
+        move |report| drop(sender.send(report))
     }
 }
 
@@ -389,12 +514,19 @@ fn failure(
     consequence: &str,
     cause: Error,
 ) -> Failure<Error> {
+    describe(
+        format_args!("attachment {sha256} of `{document}` {consequence}"),
+        cause,
+    )
+}
+
+fn describe(subject: std::fmt::Arguments<'_>, cause: Error) -> Failure<Error> {
     let retry = cause.retry();
     let (code, cause) = match cause {
         Error::Attachment(AttachmentError { code, message, .. }) => (code, message),
         cause => ("STORAGE_FAILED".into(), cause.to_string()),
     };
-    let message = format_args!("attachment {sha256} of `{document}` {consequence}: {cause}");
+    let message = format_args!("{subject}: {cause}");
     Failure {
         error: Error::retriable(&code, message, retry),
         code,

@@ -45,7 +45,7 @@ impl Engine {
                 document,
                 level: Level::Local,
                 ..
-            } => self.events.send(&Event::Stored(document)),
+            } => self.on_stored(document),
             Notice::Saved { .. } | Notice::Synced { .. } => self.uplink.on_accepted(),
             Notice::Workspace => {
                 let is_listed = |prefix: &Arc<str>| {
@@ -99,7 +99,7 @@ impl Engine {
                     });
                 }
             }
-            Notice::RelayLostData => {}
+            Notice::RelayLostData => self.attachments.relay_lost_data(),
             // A failed transfer needs no event, because its cause was reported as a `Notice::Problem`.
             Notice::UploadFailed(..) | Notice::DownloadFailed(..) | Notice::Event(_) => {}
         }

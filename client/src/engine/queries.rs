@@ -75,7 +75,7 @@ impl Engine {
     pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
         self.check_storage()?;
         self.uplink.check()?;
-        let files = self.attachments.is_sent(prefix);
+        let files = self.attachments.is_synced(prefix);
         if matches!(files, Ok(false)) {
             return Ok(false);
         }

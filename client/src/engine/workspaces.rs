@@ -16,6 +16,7 @@ use crate::event::{Event, Subscribers, WorkspaceChange};
 pub(crate) struct OpenWorkspace {
     handles: usize,
     keeps_all: bool,
+    pub(super) keeps_attachments: bool,
     /// Whether the listing has changed since it was stored.
     dirty: bool,
     pub(crate) subscribers: Subscribers<WorkspaceChange>,
@@ -92,6 +93,11 @@ impl Workspaces {
         self.open
             .keys()
             .any(|prefix| name.as_str().starts_with(&**prefix))
+    }
+
+    pub(super) fn keeps_attachments_of(&self, name: &DocumentName) -> bool {
+        let mut open = self.open.iter();
+        open.any(|(prefix, it)| it.keeps_attachments && name.as_str().starts_with(&**prefix))
     }
 
     /// Reports the changes of each listing.

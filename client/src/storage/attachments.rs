@@ -6,16 +6,17 @@
 //! revision                    a number that changes with each move or deletion
 //! incoming/                   files that are being attached, each locked by its writer
 //! partial/DOCUMENT/HASH-SIZE  unfinished downloads
-//! unsent/DOCUMENT/name        the document's name, because `DOCUMENT` is a hash of it
-//! unsent/DOCUMENT/HASH
-//! unreplicated/DOCUMENT/HASH
-//! settled/DOCUMENT/HASH
+//! STATE/DOCUMENT/HASH         a complete file; `STATE` is `unsent`, `unreplicated` or `settled`
+//! STATE/DOCUMENT/name         the document's name, because `DOCUMENT` is a hash of it
+//! unsent/DOCUMENT/HASH-SIZE   an empty marker: the relay is to copy this file from another document
+//! references/DOCUMENT/HASH.*  an empty marker: the document's reference to the file is `present` or `removed`
 //! ```
 //!
 //! A file's folder is its state, so every change of state is one atomic rename. Content is fsynced before it is
 //! renamed to its hash, and never changes afterwards. No large file is read or written under the lock.
 
 mod content;
+mod references;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,12 +26,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use driftwood_client_core::attachments::{FileId, FileState, StoredFile};
+use driftwood_client_core::attachments::{FileId, FileState, Reference, StoredFile};
 use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 use tempfile::NamedTempFile;
 
 pub(crate) use self::content::has_hash;
+use self::references::{wanted_file, REFERENCES};
 use super::lock::FolderLock;
 use super::Storage;
 use crate::attachment::{is_sha256, AttachmentRef};
@@ -107,7 +109,7 @@ impl AttachmentStore {
         self.revision.swap(revision, Ordering::Relaxed) != revision
     }
 
-    /// Lists the complete files of a document.
+    /// Lists the complete and the wanted files of a document.
     pub(crate) fn files(&self, document: &DocumentName) -> Result<Vec<StoredFile>> {
         let Some(_guard) = self.lock()? else {
             return Ok(Vec::new());
@@ -116,12 +118,15 @@ impl AttachmentStore {
         for state in STATES {
             files.extend(files_in(&self.folder(section(state), document), state)?);
         }
-        if files
-            .first()
-            .is_some_and(|it| it.state == FileState::Unsent)
-        {
-            // This repairs a damaged name.
-            self.prepare(document, FileState::Unsent)?;
+        for state in STATES {
+            if files.iter().any(|it| it.state == state) {
+                // This repairs a damaged name.
+                self.prepare(document, state)?;
+            }
+        }
+        for file in &mut files {
+            let (document, sha256) = (document.clone(), Arc::clone(&file.sha256));
+            file.reference = self.reference(&FileId { document, sha256 });
         }
         files.sort_by(|a, b| a.sha256.cmp(&b.sha256));
         files.dedup_by(|a, b| a.sha256 == b.sha256);
@@ -138,7 +143,7 @@ impl AttachmentStore {
             let mut read = || {
                 let files = files_in(&folder, FileState::Unsent)?;
                 if !files.is_empty() {
-                    let document = self.name_in(&folder)?;
+                    let document = name_in(&folder)?;
                     found.extend(files.into_iter().map(|file| (document.clone(), file)));
                 }
                 Ok(())
@@ -165,6 +170,8 @@ impl AttachmentStore {
                 sha256,
                 size,
                 state,
+                is_wanted: false,
+                reference: self.reference(file),
             },
         )))
     }
@@ -180,11 +187,41 @@ impl AttachmentStore {
         }
     }
 
-    /// Durably deletes one file of a document or all of them, including unfinished downloads.
+    /// Makes the files of all documents unsent. One unreadable document does not stop the others.
+    pub(crate) fn mark_all_unsent(&self) -> Result<()> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(());
+        };
+        self.advance_revision();
+        let mut result = Ok(());
+        for state in [FileState::Unreplicated, FileState::Settled] {
+            for folder in list(&self.root.join(section(state)))? {
+                result = result.and(self.mark_folder_unsent(&folder, state));
+            }
+        }
+        result
+    }
+
+    fn mark_folder_unsent(&self, folder: &Path, state: FileState) -> Result<()> {
+        let files = files_in(folder, state)?;
+        if files.is_empty() {
+            return Ok(());
+        }
+        let target = self.prepare(&name_in(folder)?, FileState::Unsent)?;
+        for StoredFile { sha256, .. } in files {
+            let path = target.join(&*sha256);
+            fs::rename(folder.join(&*sha256), &path).map_err(Error::io("write", &path))?;
+        }
+        sync_folder(&target).map_err(Error::io("sync", &target))?;
+        remove_if_empty(folder);
+        Ok(())
+    }
+
+    /// Durably deletes the files of a document whose hash is selected, including unfinished downloads.
     pub(crate) fn delete(
         &self,
         document: &DocumentName,
-        sha256: Option<&str>,
+        is_selected: impl Fn(&str) -> bool,
         keeps_unsent: bool,
     ) -> Result<()> {
         let Some(_guard) = self.lock()? else {
@@ -194,11 +231,19 @@ impl AttachmentStore {
         let states = STATES
             .into_iter()
             .filter(|it| !keeps_unsent || *it != FileState::Unsent);
-        for section in states.map(section).chain([PARTIAL]) {
+        let unsent = self.folder(section(FileState::Unsent), document);
+        let unsent = files_in(&unsent, FileState::Unsent)?;
+        for section in states.map(section).chain([PARTIAL, REFERENCES]) {
             let folder = self.folder(section, document);
             let mut paths = list(&folder)?;
             paths.retain(|path| {
-                file_name(path) != NAME && file_name(path).starts_with(sha256.unwrap_or(""))
+                let Some(sha256) = file_name(path).get(..64) else {
+                    return false;
+                };
+                let is_kept = keeps_unsent
+                    && section == REFERENCES
+                    && unsent.iter().any(|it| &*it.sha256 == sha256);
+                is_selected(sha256) && !is_kept
             });
             paths.iter().try_for_each(|path| remove(path))?;
             if !paths.is_empty() {
@@ -274,7 +319,7 @@ impl AttachmentStore {
             remove(&self.path(file, other))?;
         }
         remove_if_empty(parent(source));
-        Ok(())
+        self.remove_wanted(file)
     }
 
     /// Durably creates the folder for a document's files in one state.
@@ -283,7 +328,7 @@ impl AttachmentStore {
         let create = || {
             let is_new = !folder.exists();
             make_folder(&folder)?;
-            let lacks_name = state == FileState::Unsent && self.name_in(&folder).is_err();
+            let lacks_name = name_in(&folder).is_err();
             if lacks_name {
                 write_durably(&folder.join(NAME), document.as_str())?;
             }
@@ -299,16 +344,6 @@ impl AttachmentStore {
         };
         create().map_err(Error::io("create the folder", &folder))?;
         Ok(folder)
-    }
-
-    fn name_in(&self, folder: &Path) -> Result<DocumentName> {
-        let path = folder.join(NAME);
-        let name = fs::read_to_string(&path).ok();
-        let name = name.and_then(|it| DocumentName::new(&it).ok());
-        name.filter(|it| self.folder(section(FileState::Unsent), it) == folder).ok_or_else(|| {
-            let message = format_args!("{} is damaged; open the document that its folder's attachments belong to, or delete that folder", path.display());
-            Error::attachment("STORE_CORRUPT", message)
-        })
     }
 
     fn read_revision(&self) -> u64 {
@@ -334,6 +369,16 @@ impl AttachmentStore {
                 .compare_exchange(old, new, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
+}
+
+fn name_in(folder: &Path) -> Result<DocumentName> {
+    let path = folder.join(NAME);
+    let name = fs::read_to_string(&path).ok();
+    let name = name.and_then(|it| DocumentName::new(&it).ok());
+    name.filter(|it| PurgeId::of(it).to_string() == file_name(folder)).ok_or_else(|| {
+            let message = format_args!("{} is damaged; open the document that its folder's attachments belong to, or delete that folder", path.display());
+            Error::attachment("STORE_CORRUPT", message)
+        })
 }
 
 fn parent(path: &Path) -> &Path {
@@ -365,9 +410,12 @@ fn files_in(folder: &Path, state: FileState) -> Result<Vec<StoredFile>> {
                 sha256: file_name(path).into(),
                 size,
                 state,
+                is_wanted: false,
+                reference: Reference::Unseen,
             })
         });
-    files.collect()
+    let wanted = paths.iter().filter_map(|it| wanted_file(it));
+    files.chain(wanted.map(Ok)).collect()
 }
 
 fn remove(path: &Path) -> Result<()> {

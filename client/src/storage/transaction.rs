@@ -201,7 +201,7 @@ impl Transaction {
         self.retire(|replica| document.version.get(replica) > 0)?;
         // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.
         self.remove_journal(&document.name)?;
-        AttachmentStore::new(&self.storage).delete(&document.name, None, false)?;
+        AttachmentStore::new(&self.storage).delete(&document.name, |_| true, false)?;
         let record = PurgeRecord {
             id: PurgeId::of(&document.name),
             // An odd count would mark the name as purged. An even one lets a new document use it.

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use driftwood_client_core::attachments::{FileId, FileState, POLL_PAUSE};
+use driftwood_client_core::attachments::{FileId, FileState, References, POLL_PAUSE};
 use driftwood_sync::DocumentName;
 use futures_util::{stream, StreamExt as _, TryStreamExt as _};
 use tokio::time::{sleep, timeout};
@@ -85,6 +85,27 @@ impl Transfers {
             .await
     }
 
+    /// Downloads files without waiting for missing ones. Returns a failure, and prefers any other to a missing file.
+    pub(crate) async fn keep(&self, document: &DocumentName, references: References) -> Result<()> {
+        let (options, mut missing) = (DownloadOptions::default().wait(false), Ok(()));
+        let mut failed = Ok(());
+        for (sha256, size) in references {
+            let Ok(reference) = AttachmentRef::new(&*sha256, size) else {
+                continue;
+            };
+            match Download::new(self, document, &reference, &options)
+                .fetch(|_| ())
+                .await
+            {
+                Err(error) if error.has_attachment_code("ATTACHMENT_MISSING") => {
+                    missing = Err(error);
+                }
+                result => failed = failed.and(result),
+            }
+        }
+        failed.and(missing)
+    }
+
     /// Runs `attempt` once the relay is connected, and again after transient failures.
     async fn retry<T, F>(&self, options: &DownloadOptions, attempt: impl Fn() -> F) -> Result<T>
     where
@@ -154,7 +175,7 @@ impl<'a> Download<'a> {
                     Err(Error::damaged_attachment(&file.sha256))
                 }
                 false => store
-                    .delete(&file.document, Some(&file.sha256), true)
+                    .delete(&file.document, |it| it == &*file.sha256, true)
                     .map(|()| None),
             }
         });

@@ -133,13 +133,31 @@ impl Transfers {
     }
 
     /// Starts or resumes an upload. The relay checks rights, size and quota before any content is sent.
-    pub(super) async fn begin(&self, file: &FileId, size: u64) -> Result<RemoteStatus> {
-        let call = self.file_call(Method::POST, file, "")?;
-        self.json(call.with(|it| {
+    /// With `copies`, the relay takes the content from another document, if the user may read one that has it.
+    pub(super) async fn begin(
+        &self,
+        file: &FileId,
+        size: u64,
+        copies: bool,
+    ) -> Result<RemoteStatus> {
+        let call = self.file_call(Method::POST, file, "")?.with(|it| {
             it.query(&[("size", size)])
+                .query(&[("copy", copies.then_some(true))])
                 .header(header::CONTENT_LENGTH, 0)
-        }))
-        .await
+        });
+        match self.json(call).await {
+            // A user who may only read can still learn that no upload is needed.
+            Err(error) if error.has_attachment_code("FORBIDDEN") => {
+                let status = self
+                    .json(self.file_call(Method::GET, file, "/status")?)
+                    .await;
+                status
+                    .ok()
+                    .filter(|it: &RemoteStatus| it.stored)
+                    .ok_or(error)
+            }
+            result => result,
+        }
     }
 
     pub(super) async fn send(

@@ -1,9 +1,10 @@
 //! Stores new attachments, and makes the requests that the attachment queue asks for.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::time::Duration;
 
-use driftwood_client_core::attachments::{FileId, FileState, RemoteState, Retry};
+use driftwood_client_core::attachments::{FileId, FileState, Reference, RemoteState, Retry};
 use driftwood_sync::DocumentName;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -48,8 +49,71 @@ impl Transfers {
             .await
     }
 
-    /// Uploads a file if it is still unsent, and stores its new state.
-    pub(crate) async fn upload(&self, file: &FileId, progressed: impl Fn(u64)) -> Result<()> {
+    /// Uploads a file if it is still unsent, and stores its new state. Returns `false` if a copied reference has no file.
+    pub(crate) async fn upload(&self, file: &FileId, progressed: impl Fn(u64)) -> Result<bool> {
+        let id = file.clone();
+        let result = match self.with_store(move |store| store.wanted(&id)).await? {
+            Some(size) => self.copy_on_relay(file, size).await,
+            None => self.send_content(file, progressed).await.map(|()| true),
+        };
+        let (id, is_refused) = (
+            file.clone(),
+            result.as_ref().is_err_and(|it| it.retry() == Retry::Never),
+        );
+        if is_refused
+            && self
+                .with_store(move |store| store.abandon_if_removed(&id))
+                .await?
+        {
+            return Ok(true);
+        }
+        result
+    }
+
+    async fn copy_on_relay(&self, file: &FileId, size: u64) -> Result<bool> {
+        let (status, id) = (self.begin(file, size, true).await?, file.clone());
+        self.with_store(move |store| store.end_want(&id)).await?;
+        Ok(status.stored)
+    }
+
+    /// Deletes unfinished downloads, and the files that the relay confirms. A file that it lacks becomes unsent.
+    pub(crate) async fn evict(&self, document: DocumentName) -> Result<()> {
+        let name = document.clone();
+        let mut files = self.with_store(move |store| store.files(&name)).await?;
+        files.retain(|it| it.state != FileState::Unsent && it.reference != Reference::Removed);
+        let listed = if files.is_empty() {
+            Ok(Vec::new())
+        } else {
+            self.list(&document).await
+        };
+        let listed = match listed {
+            Ok(listed) => Some(listed),
+            Err(error) if error.has_attachment_code("OFFLINE") => None,
+            // A purged document accepts no upload, so its files are of no use to a relay.
+            Err(error) if error.has_attachment_code("PURGED") => {
+                files.clear();
+                None
+            }
+            Err(error) => return Err(error),
+        };
+        let confirmed: BTreeSet<_> = listed.iter().flatten().map(AttachmentRef::sha256).collect();
+        files.retain(|it| !confirmed.contains(&*it.sha256));
+        let is_answered = listed.is_some();
+        self.with_store(move |store| {
+            for file in files.iter().filter(|_| is_answered) {
+                let (document, sha256) = (document.clone(), file.sha256.clone());
+                store.set_state(&FileId { document, sha256 }, FileState::Unsent)?;
+            }
+            store.delete(
+                &document,
+                |sha256| files.iter().all(|it| &*it.sha256 != sha256),
+                true,
+            )
+        })
+        .await
+    }
+
+    async fn send_content(&self, file: &FileId, progressed: impl Fn(u64)) -> Result<()> {
         let id = file.clone();
         let opened = self.with_store(move |store| store.open(&id)).await?;
         let Some((mut content, stored)) = opened.filter(|(_, it)| it.state == FileState::Unsent)
@@ -70,7 +134,7 @@ impl Transfers {
     }
 
     async fn send_parts(&self, file: &FileId, size: u64, progressed: impl Fn(u64)) -> Result<()> {
-        let mut status = self.begin(file, size).await?;
+        let mut status = self.begin(file, size, false).await?;
         let limits = match self.known_limits() {
             Some(limits) => limits,
             None => self.fetch_limits().await?,

@@ -303,7 +303,7 @@ fn a_download_resumes_from_its_stored_parts_unless_they_are_damaged() -> Result<
 }
 
 #[test]
-fn prefetched_files_are_available_offline_until_they_are_evicted() -> Result<()> {
+fn prefetched_files_are_available_offline_until_they_are_discarded() -> Result<()> {
     run(async |dir| {
         let mut relay = Relay::start(dir).await?;
         let author = relay.repo("a").await?.doc("trip").await?;
@@ -324,7 +324,7 @@ fn prefetched_files_are_available_offline_until_they_are_evicted() -> Result<()>
         doc.prefetch_attachments(Some(&references), without_waiting())
             .await?;
         assert_eq!(read(&doc, &references[1]).await?, b"defg");
-        doc.evict_attachments().await?;
+        doc.discard_attachment(&references[0]).await?;
         assert_eq!(
             code(doc.attachment_with(&references[0], without_waiting()).await),
             "OFFLINE"

@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 
 const KNOWN_FAULTS = {
-  "synced-without-file": "In the npm package, a workspace's status and `synced()` ignore attachments.",
   "workspace-status-trails": "In the npm package, a workspace's status learns of an edit up to a quarter of a second after it is saved.",
   "saved-after-restore": "An acknowledgement still counts after the relay has lost the edit.",
   "file-lost-after-restore": "Clients do not upload a file again that the relay has lost.",

@@ -83,10 +83,10 @@ export class Ledger {
    * Records an account's statement that its relay holds some writes. The statement covers only the account's own files.
    * @param {Account} account @param {string} source @param {Action[]} writes
    */
-  claim(account, source, writes, { withFiles = true } = {}) {
+  claim(account, source, writes) {
     const { relay, label } = account;
     for (const write of writes) {
-      const hasFile = withFiles && write.file && isSame(write.author, account);
+      const hasFile = write.file && isSame(write.author, account);
       for (const item of hasFile ? [write.text, write.file.sha256] : [write.text]) {
         const key = `${relay} ${item}`;
         if (!this.#claims.has(key)) this.#claims.set(key, { relay, item, write, source: `${source} on ${label} in step ${this.now}` });
@@ -96,7 +96,7 @@ export class Ledger {
 
   /** Records a statement about the whole workspace. @param {Account} account @param {string} source @param {Action[]} writes */
   claimWorkspace(account, source, writes) {
-    this.claim(account, source, writes, { withFiles: account.profile === "rust" || !tolerates("synced-without-file") });
+    this.claim(account, source, writes);
   }
 
   /** Records the statements in a report. @param {Account} account @param {Report} report @param {Action[]} writes Those saved before it. */

@@ -73,6 +73,18 @@ impl Catalog {
             .collect()
     }
 
+    /// The documents that have a file with this hash and size.
+    pub(super) fn holders(&self, sha256: Sha256, size: u64) -> Vec<DocumentName> {
+        let files = self
+            .documents
+            .values()
+            .filter_map(|document| self.feed.get(&document.files.get(&sha256)?.sequence));
+        files
+            .filter(|file| file.size == size)
+            .map(|file| file.document.clone())
+            .collect()
+    }
+
     /// The number of files and unfinished uploads.
     pub(super) fn len(&self) -> u64 {
         self.feed.len() as u64 + self.metrics.attachments.uploads.get()

@@ -52,6 +52,8 @@ fn files_in(store: &AttachmentStore) -> Vec<Attachment> {
 pub enum FileRequest {
     /// Asks whether an upload of this many bytes is needed and allowed.
     Begin(u64),
+    /// Asks the relay to copy the file, which has this many bytes, from another document.
+    Copy(u64),
     /// Uploads the content.
     Send(Vec<u8>),
     /// Asks for the status, without waiting.
@@ -98,6 +100,19 @@ impl Relay {
         let result = self.serve(async {
             Ok::<_, Refusal>(match request {
                 FileRequest::Begin(size) => attachments.resume(&upload(size)?).await?,
+                FileRequest::Copy(size) => {
+                    let upload = upload(size)?;
+                    let status = attachments.resume(&upload).await?;
+                    let mut sources = attachments.holders(&upload.file).into_iter();
+                    match sources.find(|it| authorize(&access, token, it, Right::Read).is_ok()) {
+                        Some(source) => {
+                            attachments
+                                .copy(&upload, source, status, |_| async {})
+                                .await?
+                        }
+                        None => status,
+                    }
+                }
                 FileRequest::Send(content) => {
                     let upload = upload(content.len() as u64)?;
                     attachments.write_part(&upload, 0, content.into()).await?

@@ -1,8 +1,10 @@
 //! Checks the promises for attachments.
 
-use driftwood_client_core::attachments::{FileId, FileState};
+use driftwood_client_core::attachments::{FileId, FileState, Reference};
+use driftwood_relay::simulation::sha256;
 use driftwood_sync::{DocumentName, Level};
 
+use crate::content::{self, Edit};
 use crate::device::LocalFile;
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
@@ -37,7 +39,10 @@ impl World {
         } else {
             &relay.has_held
         };
-        for (id, file) in host.files(name) {
+        for (id, file) in host
+            .files(name)
+            .filter(|(_, it)| it.reference != Reference::Removed)
+        {
             let holders = self.servers.iter();
             if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
                 && is_saved(Level::Replicated)
@@ -52,7 +57,9 @@ impl World {
             let is_listed = host
                 .files(name)
                 .any(|(_, it)| it.state == FileState::Unsent)
-                || shell.unsent(host).contains(name);
+                || shell.unsent(host).contains(name)
+ // A disk that fails cannot record the loss, and the app is told of that failure.
+ || files.has_lost_data;
             let is_synced = shell.is_synced(host) == Some(true) && files.is_synced(host);
             let claims = [
                 (Claim::NotUnsent, !is_listed),
@@ -66,6 +73,24 @@ impl World {
             found.extend(made.map(|(claim, _)| Kind::FalseFileClaim(*claim, lack)));
         }
         found
+    }
+
+    /// Checks that the file of a new reference is queued or stored, and that an unsent file without one is known to be removed.
+    pub(crate) fn check_reference(&mut self, index: usize, name: &DocumentName, edit: Edit) {
+        let (host, Edit::Refer(letter) | Edit::Detach(letter)) = (&self.devices[index].host, edit)
+        else {
+            return;
+        };
+        let hash = sha256(&content::file(letter));
+        let file = host.files(name).find(|(id, _)| *id.sha256 == hash);
+        let is_removed = file.map(|(_, it)| (it.reference == Reference::Removed, it.state));
+        let is_wrong = match edit {
+            Edit::Refer(_) => matches!(is_removed, None | Some((true, _))),
+            _ => is_removed == Some((false, FileState::Unsent)),
+        };
+        if is_wrong && host.disk.fault.is_none() {
+            self.report_on(Kind::ReferenceIgnored, index, name);
+        }
     }
 
     /// Checks a file for which the app's `saved()` has just succeeded.
@@ -83,7 +108,9 @@ impl World {
         let (files, mut found) = (&process.files, Vec::new());
         for (id, file) in host.files(name) {
             let refusal = files.refusal(host, id, file);
-            if !holds.contains(id) {
+            if file.reference == Reference::Removed {
+                found.extend((file.state == FileState::Unsent).then_some(Kind::FileNeverSaved));
+            } else if !holds.contains(id) {
                 let lack = self.lack_of_file(index, id, file);
                 found.push(Kind::FileNotUploaded(lack, refusal));
             } else if file.state == FileState::Unsent && refusal != Some("FORBIDDEN") {

@@ -324,6 +324,7 @@ impl Browser {
             Notice::UploadFailed(name, error) | Notice::DownloadFailed(name, error) => {
                 self.errors.insert(name, (error.code, true));
             }
+            Notice::RelayLostData => host.has_lost_data = true,
             Notice::Workspace => self.storage.wakes_workspace = true,
             _ => {}
         }

@@ -3,11 +3,11 @@
 //! Every file fits into one part. An upload is therefore two requests, as in the real shells: one begins it, and one has the content.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::take;
+use std::mem::{replace, take};
 
 use driftwood_client_core::attachments::{
-    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, RemoteState, Retry,
-    StoredFile, Verdict,
+    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
+    RemoteState, Retry, StoredFile, Verdict,
 };
 use driftwood_relay::simulation::{FileRequest, FileResponse};
 use driftwood_sync::{DocumentName, Level, Right};
@@ -24,8 +24,11 @@ pub(crate) type Code = &'static str;
 /// An attachment on a device's disk.
 #[derive(Clone)]
 pub(crate) struct LocalFile {
-    content: Vec<u8>,
+    /// `None` for the file of a copied reference, which the relay is to copy from another document.
+    pub(crate) content: Option<Vec<u8>>,
+    size: u64,
     pub(crate) state: FileState,
+    pub(crate) reference: Reference,
     /// What the token granted when the file was queued. Only the browser stores this.
     right: Option<Right>,
 }
@@ -54,6 +57,8 @@ pub(crate) struct Files {
     unread: BTreeSet<DocumentName>,
     has_read_outbox: bool,
     was_reachable: bool,
+    /// Whether the stored files must still be made unsent, because the relay has lost data.
+    pub(crate) has_lost_data: bool,
     /// The messages in flight, with their arrival times.
     messages: Vec<(u64, Message)>,
     /// The file that each of the app's `saved()` calls waits for.
@@ -132,8 +137,10 @@ impl Files {
             return false;
         }
         let file = LocalFile {
-            content,
+            size: content.len() as u64,
+            content: Some(content),
             state: FileState::Unsent,
+            reference: Reference::Unseen,
             right: host.right_of_token(),
         };
         host.disk.files.insert((host.user, id.clone()), file);
@@ -148,14 +155,16 @@ impl Files {
         let summary = self.queue.summary(name).unwrap_or_default();
         self.open.contains(name)
             && !self.unread.contains(name)
+            && !self.has_lost_data
             && summary.unsent == 0
             && (level == Level::Relay || summary.unreplicated == 0)
     }
 
-    /// Returns whether the files let the app's `synced()` succeed. The browser's workspace does not ask.
+    /// Returns whether the files let the app's `synced()` succeed.
     pub(crate) fn is_synced(&self, host: &Host) -> bool {
-        host.setup.profile == Profile::Browser
-            || self.has_read_outbox && self.queue.is_sent(host.notebook().prefix) == Ok(true)
+        self.has_read_outbox
+            && !self.has_lost_data
+            && self.queue.is_synced(host.notebook().prefix) == Ok(true)
     }
 
     /// Returns whether a `saved()` of the app is still pending.
@@ -186,21 +195,32 @@ impl Files {
     pub(super) fn drive(&mut self, host: &mut Host, shell: &dyn Shell) {
         let is_reachable = shell.can_transfer();
         self.queue.set_reachable(is_reachable);
-        let is_new_connection = !std::mem::replace(&mut self.was_reachable, is_reachable);
+        let is_new_connection = !replace(&mut self.was_reachable, is_reachable);
         let is_native = host.setup.profile == Profile::Native;
         if take(&mut host.retries_files) || is_native && is_reachable && is_new_connection {
             self.queue.retry_all();
         }
+        if take(&mut host.has_lost_data) {
+            self.has_lost_data = true;
+            self.read_outbox(host);
+        }
+        let mut written = take(&mut host.written);
         for name in host.notebook().notes.clone() {
-            if shell.document(&name).is_none() {
+            let Some(doc) = shell.document(&name) else {
                 if self.open.remove(&name) {
                     self.unread.remove(&name);
                     self.queue.close(&name);
                 }
                 continue;
-            }
+            };
             if self.open.insert(name.clone()) {
                 self.reload(host, &name);
+            }
+            let written = written.remove(&name).unwrap_or_default();
+            if !written.is_empty() || host.files(&name).next().is_some() {
+                for (id, size) in self.queue.review(&name, doc, &written) {
+                    self.carry(host, &id, size);
+                }
             }
             let level = shell.core().status(&name).and_then(|it| it.saved);
             self.queue
@@ -222,6 +242,27 @@ impl Files {
         }
     }
 
+    /// Queues the file of a copied reference, with the content that another document has on this device.
+    fn carry(&mut self, host: &mut Host, id: &FileId, size: u64) {
+        let key = (host.user, id.clone());
+        if host.disk.files.contains_key(&key) || host.disk.fault(host.now).is_some() {
+            return;
+        }
+        let all = host.notebook().notes.iter().flat_map(|it| host.files(it));
+        let content = all
+            .filter(|(other, _)| other.sha256 == id.sha256)
+            .find_map(|(_, it)| it.content.clone());
+        let file = LocalFile {
+            content,
+            size,
+            state: FileState::Unsent,
+            reference: Reference::Present,
+            right: host.right_of_token(),
+        };
+        host.disk.files.insert(key, file);
+        self.reload(host, &id.document);
+    }
+
     fn execute(&mut self, host: &mut Host, command: Command<Code>) {
         match command {
             Command::Upload(id) => match host.disk.files.get(&(host.user, id.clone())) {
@@ -230,7 +271,10 @@ impl Files {
                     self.queue.attempted(host.time(), &id, attempt);
                 }
                 Some(file) if file.state == FileState::Unsent => {
-                    let body = FileRequest::Begin(file.content.len() as u64);
+                    let body = match file.content {
+                        Some(_) => FileRequest::Begin(file.size),
+                        None => FileRequest::Copy(file.size),
+                    };
                     self.request(host, id, body, false);
                 }
                 _ => self.queue.attempted(host.time(), &id, Attempt::Done),
@@ -247,9 +291,25 @@ impl Files {
                 Ok(()) => self.reload(host, &id.document),
                 Err(failure) => self.queue.checked(host.time(), &id, Err(failure)),
             },
+            Command::SetReference(id, reference) => {
+                let stored = host.update_file(&id, |file| {
+                    if replace(&mut file.reference, reference) == Reference::Removed
+                        && reference == Reference::Present
+                    {
+                        file.state = FileState::Unsent;
+                    }
+                });
+                if stored.is_ok() {
+                    self.reload(host, &id.document);
+                }
+            }
+            Command::Prefetch(_) => unreachable!("no device keeps attachments"),
             Command::Resolve(number, verdict) => {
                 let id = self.waits.remove(&number).expect("the app waits");
-                if verdict == Verdict::Saved {
+                let file = host.disk.files.get(&(host.user, id.clone()));
+                if verdict == Verdict::Saved
+                    && file.is_none_or(|it| it.reference != Reference::Removed)
+                {
                     host.effects.push(Effect::FileSaved(id));
                 }
             }
@@ -268,14 +328,25 @@ impl Files {
         self.unread.remove(name);
         let stored = |(id, file): (&FileId, &LocalFile)| StoredFile {
             sha256: id.sha256.clone(),
-            size: file.content.len() as u64,
+            size: file.size,
             state: file.state,
+            is_wanted: file.content.is_none(),
+            reference: file.reference,
         };
         self.queue
             .set_files(name, host.files(name).map(stored).collect());
     }
 
-    fn read_outbox(&mut self, host: &Host) {
+    fn read_outbox(&mut self, host: &mut Host) {
+        if self.has_lost_data && host.disk.fault(host.now).is_none() {
+            self.has_lost_data = false;
+            let own = host
+                .disk
+                .files
+                .iter_mut()
+                .filter(|((user, _), _)| *user == host.user);
+            own.for_each(|(_, file)| file.state = FileState::Unsent);
+        }
         self.has_read_outbox = host.can_read();
         if !self.has_read_outbox {
             return;
@@ -313,12 +384,27 @@ impl Files {
     }
 
     fn on_response(&mut self, host: &mut Host, request: &Request, response: Option<FileResponse>) {
-        let result = remote_state(response);
-        let needs_content = !request.is_check && result.as_ref().is_ok_and(|it| !it.is_stored);
-        match host.disk.files.get(&(host.user, request.file.clone())) {
-            Some(file) if needs_content => {
-                let body = FileRequest::Send(file.content.clone());
-                self.request(host, request.file.clone(), body, false);
+        let (id, result) = (request.file.clone(), remote_state(response));
+        let is_stored = result
+            .as_ref()
+            .map(|it| it.is_stored)
+            .map_err(|it| it.error);
+        let file = host.disk.files.get(&(host.user, id.clone()));
+        match (
+            &request.body,
+            is_stored,
+            file.and_then(|it| it.content.clone()),
+        ) {
+            _ if request.is_check => self.finish(host, request, result),
+            (FileRequest::Begin(_), Ok(false), Some(content)) => {
+                self.request(host, id, FileRequest::Send(content), false);
+            }
+            // A user who may only read can still learn that no upload is needed.
+            (FileRequest::Begin(_) | FileRequest::Copy(_), Err("FORBIDDEN"), _) => {
+                self.request(host, id, FileRequest::Status, false);
+            }
+            (FileRequest::Status, Ok(false) | Err(_), _) => {
+                self.finish(host, request, Err(failure("FORBIDDEN", Retry::Never)));
             }
             _ => self.finish(host, request, result),
         }
@@ -343,6 +429,28 @@ impl Files {
             };
             host.update_file(id, |it| it.state = state)
         });
+        let key = (host.user, id.clone());
+        let is_removed = host
+            .disk
+            .files
+            .get(&key)
+            .is_some_and(|it| it.reference == Reference::Removed);
+        let stored = match stored {
+            Err(failure) if is_removed && failure.retry == Retry::Never => {
+                host.update_file(id, |it| it.state = FileState::Settled)
+            }
+            stored => stored,
+        };
+        if stored.is_ok()
+            && host
+                .disk
+                .files
+                .get(&key)
+                .is_some_and(|it| it.content.is_none())
+        {
+            // The relay has copied the file, or the app is warned that nobody has it.
+            host.disk.files.remove(&key);
+        }
         let attempt = match stored {
             Ok(()) => Attempt::Done,
             Err(failure) if failure.error == "OFFLINE" => Attempt::Interrupted,

@@ -1,6 +1,8 @@
 //! What a device offers to the client that runs on it: a clock, a disk, randomness and the app's token function.
 
-use driftwood_client_core::attachments::FileId;
+use std::collections::BTreeMap;
+
+use driftwood_client_core::attachments::{FileId, Written};
 use driftwood_client_core::gc::{self, Peers};
 use driftwood_client_core::Settings;
 use driftwood_crdt::{Delta, Doc, VersionVector};
@@ -60,6 +62,10 @@ pub(crate) struct Host {
     pub(crate) effects: Vec<Effect>,
     /// Whether the shell has asked the attachment queue to try all uploads again.
     pub(super) retries_files: bool,
+    /// Whether the core has reported that the relay has lost data, and the attachment queue has not heard it yet.
+    pub(super) has_lost_data: bool,
+    /// The hashes that edits have written since the attachment queue last ran.
+    pub(super) written: BTreeMap<DocumentName, Written>,
 }
 
 impl Host {
@@ -79,6 +85,8 @@ impl Host {
             stale_tokens_until: 0,
             effects: Vec::new(),
             retries_files: false,
+            has_lost_data: false,
+            written: BTreeMap::new(),
         }
     }
 
@@ -169,6 +177,10 @@ impl Host {
     /// Edits a document of the current user, and returns the delta unless nothing changed.
     pub(super) fn edit(&mut self, name: &DocumentName, doc: &mut Doc, edit: Edit) -> Option<Delta> {
         let (delta, change) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
+        self.written
+            .entry(name.clone())
+            .or_default()
+            .note(&delta.encode());
         self.effects
             .push(Effect::Changed(self.user, name.clone(), change));
         Some(delta)

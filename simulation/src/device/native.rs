@@ -347,6 +347,7 @@ impl Native {
         match *notice {
             Notice::Saved { level, .. } if level > Level::Local => self.uplink.accepted(),
             Notice::Synced { .. } => self.uplink.accepted(),
+            Notice::RelayLostData => host.has_lost_data = true,
             Notice::Workspace => {
                 let status = self.core.node().workspace_status(host.notebook().prefix);
                 if status.is_some_and(|status| status.listed) {

@@ -68,6 +68,8 @@ impl Display for Use {
             Self::Write(0) => "writes in",
             Self::Write(bytes) => return write!(f, "writes {bytes} bytes in"),
             Self::Attach => "attaches a file to",
+            Self::Detach => "removes a file from",
+            Self::CopyReference => "copies a reference to",
             Self::Erase => "erases a letter in",
             Self::Delete => "deletes",
             Self::Discard => "discards",

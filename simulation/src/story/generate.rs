@@ -157,15 +157,20 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
     }
 }
 
-/// Turns some of a story's small writes into attachments. A byte quota gets room for up to two files.
+/// Turns some of a story's small writes and erasures into uses of attachments. A byte quota gets room for up to two files.
 fn add_files(rng: &Rng, setup: &mut Setup, steps: &mut [Step]) {
     if let Some(Quota::Bytes(bytes)) = &mut setup.quota {
         *bytes += FILE_BYTES * rng.within(0..=2);
     }
     for step in steps {
-        if let Op::Note(_, _, usage @ Use::Write(0)) = &mut step.op {
-            *usage = rng.pick(&[Use::Write(0), Use::Attach]);
-        }
+        let Op::Note(_, _, usage) = &mut step.op else {
+            continue;
+        };
+        *usage = match *usage {
+            Use::Write(0) => rng.pick(&[*usage, Use::Attach, Use::Attach, Use::CopyReference]),
+            Use::Erase => rng.pick(&[*usage, Use::Detach]),
+            other => other,
+        };
     }
 }
 

@@ -1,11 +1,11 @@
 //! Plays the steps of a story.
 
 use driftwood_client_core::Action;
-use driftwood_crdt::Doc;
+use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::{DocumentName, Right};
 
 use super::World;
-use crate::content::{letter, Edit};
+use crate::content::{letter, referred, Edit};
 use crate::network::End;
 use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
 
@@ -64,7 +64,9 @@ impl World {
             Use::Open => return self.open(index, name),
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
-            Use::Attach => return self.attach(index, name, letter),
+            Use::Attach | Use::Detach | Use::CopyReference => {
+                return self.use_file(index, name, usage, letter)
+            }
             Use::Erase => return self.edit(index, name, Edit::Erase),
             Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
             Use::WriteWithFirstRelease => {
@@ -111,11 +113,29 @@ impl World {
         }
     }
 
-    fn attach(&mut self, index: usize, name: &DocumentName, letter: char) {
+    fn use_file(&mut self, index: usize, name: &DocumentName, usage: Use, letter: char) {
         let was_open = self.document(index, name).is_some();
         self.open(index, name);
-        if self.document(index, name).is_some() && self.devices[index].attach(name, letter) {
-            self.edit(index, name, Edit::Insert(letter, 0));
+        let own = self.document(index, name).map(referred);
+        let edit = own.and_then(|own| match usage {
+            Use::Attach => self.devices[index]
+                .attach(name, letter)
+                .then_some(Edit::Refer(letter)),
+            Use::Detach => own.last().copied().map(Edit::Detach),
+            _ => {
+                let host = &self.devices[index].host;
+                let copies = host
+                    .notebook()
+                    .notes
+                    .iter()
+                    .filter_map(|it| host.disk.copy(host.user, it));
+                let mut letters = copies.flat_map(|it| referred(&it.load(ReplicaId::new(0))));
+                letters.find(|it| !own.contains(it)).map(Edit::Refer)
+            }
+        });
+        if let Some(edit) = edit {
+            self.edit(index, name, edit);
+            self.check_reference(index, name, edit);
         }
         if !was_open {
             self.devices[index].with(|shell, host| shell.close(host, name));

@@ -8,14 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{
-    Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, RemoteState, Retry,
-    StoredFile, Verdict, POLL_PAUSE,
+    Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, Reference, RemoteState,
+    Retry, StoredFile, Verdict, Written, POLL_PAUSE,
 };
 use driftwood_sync::{DocumentName, Level, Time};
-use js_sys::Array;
+use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
-use crate::platform::host::member;
+use crate::bindings::document::{document_name, RawDocument};
+use crate::bindings::workspace::RawWorkspace;
+use crate::platform::host::{self, member};
 
 /// Returns the retry rule for an HTTP error status.
 #[wasm_bindgen(js_name = retryRuleOf)]
@@ -57,6 +59,10 @@ impl RawQueue {
         let commands = Array::new();
         while let Some(command) = self.0.poll(time(now_ms)) {
             let none = JsValue::UNDEFINED;
+            let of_document = |document| FileId {
+                document,
+                sha256: "".into(),
+            };
             let (kind, file, number, error) = match command {
                 Command::Queued(file) => ("queued", Some(file), 0, none),
                 Command::Upload(file) => ("upload", Some(file), 0, none),
@@ -65,6 +71,8 @@ impl RawQueue {
                 Command::ReadOutbox => ("readOutbox", None, 0, none),
                 Command::Check(file) => ("check", Some(file), 0, none),
                 Command::SetState(file, state) => ("setState", Some(file), state as u32, none),
+                Command::SetReference(file, it) => ("setReference", Some(file), it as u32, none),
+                Command::Prefetch(document) => ("prefetch", Some(of_document(document)), 0, none),
                 Command::Resolve(wait, Verdict::Saved) => ("saved", None, wait, none),
                 Command::Resolve(wait, Verdict::Discarded) => ("discarded", None, wait, none),
                 Command::Resolve(wait, Verdict::Closed) => ("closed", None, wait, none),
@@ -108,9 +116,9 @@ impl RawQueue {
         self.0.retry_all();
     }
 
-    /// See [`Queue::outbox_read`].
+    /// See [`Queue::outbox_read`], or without `retries` [`Queue::outbox_observed`].
     #[wasm_bindgen(js_name = outboxRead)]
-    pub fn outbox_read(&mut self, entries: &Array) {
+    pub fn outbox_read(&mut self, entries: &Array, retries: bool) {
         let mut outbox = Vec::new();
         for entry in entries.iter() {
             if let Some(file) = file_id(&entry) {
@@ -121,7 +129,11 @@ impl RawQueue {
                 });
             }
         }
-        self.0.outbox_read(outbox);
+        if retries {
+            self.0.outbox_read(outbox);
+        } else {
+            self.0.outbox_observed(outbox);
+        }
     }
 
     /// See [`Queue::set_files`].
@@ -137,11 +149,72 @@ impl RawQueue {
                     "relay" => FileState::Unreplicated,
                     _ => FileState::Settled,
                 },
+                is_wanted: member(&file, "isWanted").is_truthy(),
+                reference: match &*text(&file, "reference") {
+                    "present" => Reference::Present,
+                    "removed" => Reference::Removed,
+                    _ => Reference::Unseen,
+                },
             });
         }
         if let Ok(document) = DocumentName::new(document) {
             self.0.set_files(&document, stored);
         }
+    }
+
+    /// See [`Queue::review`]. Returns pairs of a hash and a size.
+    pub fn review(&mut self, document: &RawDocument) -> Array {
+        let document = &document.0;
+        let written = document
+            .written
+            .replace(Some(Written::default()))
+            .unwrap_or_default();
+        let added = Array::new();
+        for (file, size) in self
+            .0
+            .review(&document.name, &document.doc.borrow(), &written)
+        {
+            added.push(&pair(&file.sha256, size));
+        }
+        added
+    }
+
+    /// See [`Queue::prefetch`].
+    pub fn prefetch(&mut self, document: &str) {
+        if let Ok(document) = DocumentName::new(document) {
+            self.0.prefetch(document);
+        }
+    }
+
+    /// See [`Queue::prefetched`]. `result` is a failure or `undefined`.
+    pub fn prefetched(&mut self, document: &str, result: &JsValue) {
+        if let Ok(document) = DocumentName::new(document) {
+            self.0
+                .prefetched(&document, (!result.is_undefined()).then(|| failure(result)));
+        }
+    }
+
+    /// See [`Queue::retry_prefetches`].
+    #[wasm_bindgen(js_name = retryPrefetches)]
+    pub fn retry_prefetches(&mut self) {
+        self.0.retry_prefetches();
+    }
+
+    /// Returns the documents under a prefix that have unsent files, and the result of [`Queue::is_synced`].
+    pub fn outcome(&self, prefix: &str) -> Array {
+        let unsent = Array::new();
+        for document in self.0.documents() {
+            if document.as_str().starts_with(prefix) {
+                unsent.push(&document.as_str().into());
+            }
+        }
+        Array::of2(
+            &unsent,
+            &self
+                .0
+                .is_synced(prefix)
+                .map_or_else(JsValue::clone, JsValue::from),
+        )
     }
 
     /// See [`Queue::set_changes`].
@@ -220,6 +293,43 @@ impl RawQueue {
         }
         fields
     }
+}
+
+#[wasm_bindgen]
+impl RawDocument {
+    /// Returns whether local changes have written hashes since the last [`RawQueue::review`]. The first call starts that watch.
+    /// `commits` includes the edits of the current task.
+    #[wasm_bindgen(js_name = hasWrittenHashes)]
+    pub fn has_written_hashes(&self, commits: bool) -> bool {
+        self.0.written.borrow_mut().get_or_insert_default();
+        if commits {
+            self.0.commit();
+        }
+        self.0
+            .written
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| !it.is_empty())
+    }
+}
+
+#[wasm_bindgen]
+impl RawWorkspace {
+    /// Resolves to the attachment references in a local copy, as pairs of a hash and a size.
+    pub fn references(&self, name: String) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move {
+            let all = Array::new();
+            for (sha256, size) in &workspace.references(&document_name(&name)?).await? {
+                all.push(&pair(sha256, *size));
+            }
+            Ok(all.into())
+        })
+    }
+}
+
+fn pair(sha256: &str, size: u64) -> Array {
+    Array::of2(&sha256.into(), &(size as f64).into())
 }
 
 fn time(ms: f64) -> Time {

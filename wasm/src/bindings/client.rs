@@ -8,6 +8,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
 use crate::bindings::document::RawDocument;
+use crate::bindings::workspace::RawWorkspace;
 use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
@@ -30,11 +31,16 @@ pub fn set_shared_socket_opener(open: Function) {
     socket::SHARED_OPENER.set(Some(open));
 }
 
-/// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox.
+/// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox. The second argument is whether the
+/// relay has lost data.
 #[wasm_bindgen(js_name = onUpload)]
 pub fn on_upload(listener: Function) {
-    background::LISTENER.set(Some(Box::new(move |client| {
-        let _ = listener.call1(&JsValue::UNDEFINED, &RawClient::of(client));
+    background::LISTENER.set(Some(Box::new(move |client, has_lost_data| {
+        let _ = listener.call2(
+            &JsValue::UNDEFINED,
+            &RawClient::of(client),
+            &has_lost_data.into(),
+        );
     })));
 }
 
@@ -153,6 +159,14 @@ impl RawDocument {
     /// option.
     pub fn owner(&self) -> Option<String> {
         self.0.owner.borrow().as_deref().map(str::to_owned)
+    }
+}
+
+#[wasm_bindgen]
+impl RawWorkspace {
+    /// The [`RawClient`] of this workspace.
+    pub fn client(&self) -> JsValue {
+        RawClient::of(&self.0.client)
     }
 }
 

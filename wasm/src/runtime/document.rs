@@ -14,6 +14,7 @@ use std::cell::{Cell, Ref, RefCell};
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
+use driftwood_client_core::attachments::Written;
 use driftwood_client_core::identity::Identity;
 use driftwood_client_core::undo::UndoManagers;
 use driftwood_client_core::{LocalCopy, Progress};
@@ -102,6 +103,8 @@ pub(crate) struct Document {
     imported: RefCell<Option<Arc<[u8]>>>,
     /// Whether the wrapper listens for local deltas.
     emits_deltas: Cell<bool>,
+    /// The attachment hashes that local changes have written. `None` unless the app uses attachments.
+    pub(crate) written: RefCell<Option<Written>>,
     pub(crate) undo: RefCell<UndoManagers>,
     /// The document's history, if the app has enabled the journal.
     pub(crate) journal: RefCell<Option<Journal>>,
@@ -163,6 +166,7 @@ impl Document {
             behind: Cell::new(false),
             imported: RefCell::default(),
             emits_deltas: Cell::new(false),
+            written: RefCell::default(),
             undo: RefCell::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
@@ -336,13 +340,13 @@ impl Document {
         } else if is_behind {
             let since = self.progress().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
-            driver::submit(&self.client, &self.name, all.into());
+            self.submit_encoded(all.into());
         } else {
             if let Some(bytes) = imported {
-                driver::submit(&self.client, &self.name, bytes);
+                self.submit_encoded(bytes);
             }
             if is_edited {
-                driver::submit(&self.client, &self.name, delta.into());
+                self.submit_encoded(delta.into());
             }
         }
         self.collect_garbage_if_due();
@@ -379,7 +383,18 @@ impl Document {
         self.record_in_journal(delta);
         self.emit_delta(delta);
         if !delta.is_empty() {
-            driver::submit(&self.client, &self.name, delta.encode().into());
+            self.submit_encoded(delta.encode().into());
+        }
+    }
+
+    fn submit_encoded(&self, delta: Arc<[u8]>) {
+        let has_hashes = self.written.borrow_mut().as_mut().is_some_and(|written| {
+            written.note(&delta);
+            !written.is_empty()
+        });
+        driver::submit(&self.client, &self.name, delta);
+        if has_hashes {
+            self.emit(Event::Status);
         }
     }
 

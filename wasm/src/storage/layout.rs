@@ -8,6 +8,7 @@
 //! ["id", replica]          the replica ID pool ("worker-id" in workers)
 //! ["out", name, key]       an outbox entry                                      (layout 2)
 //! ["att…", name, hash, …]  attachments; see `ts/attachments/store.ts`           (layout 2)
+//! ["att-lost", user, relays]  these relays have lost data; see `ts/attachment-hooks.ts` (layout 2)
 //! ["rev", name]            the revision marker, replaced by every write         (layout 2)
 //! ["idx", name, prefix]    a workspace's index row                              (layout 2)
 //! ["ws", prefix, relays]   a workspace's listing                                (layout 2)

@@ -9,7 +9,7 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
-import { AttachmentStore, type FileId, PART_BYTES } from "./store.js";
+import { AttachmentStore, type FileId, isComplete, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
 import { SaveTracker } from "./tracker.js";
 import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
@@ -19,6 +19,7 @@ export interface Host {
   readonly name: string;
   readonly session: Session;
   readonly report: (error: DriftwoodError) => void;
+  readonly warn: (warning: DriftwoodError) => void;
   readonly statusChanged: () => void;
 }
 
@@ -32,6 +33,7 @@ export class DocumentAttachments {
   readonly #downloader: Downloader;
   readonly #attaching = new Set<Promise<unknown>>();
   #knownOwner: Owner;
+  #isDestroyed = false;
 
   constructor(private readonly host: Host) {
     const { name, session } = host;
@@ -40,7 +42,7 @@ export class DocumentAttachments {
     this.#store = new AttachmentStore(this.#uploader.table, name, () => this.#owner(), () => session.closed);
     this.#link = new Link(client, session, name);
     this.#downloader = new Downloader(this.#store, this.#link);
-    this.#tracker = new SaveTracker(host, this.#store, this.#uploader, this.#link);
+    this.#tracker = new SaveTracker(host, new AttachmentStore(this.#uploader.table, name, () => this.#owner(), () => this.#isDestroyed), this.#uploader, this.#link);
     this.#uploader.observe(name, this.#tracker);
     this.loaded = this.#tracker.load();
   }
@@ -85,8 +87,24 @@ export class DocumentAttachments {
 
   async evict(): Promise<void> {
     this.#link.checkOpen();
-    await this.#store.delete(({ state }) => state !== "local");
+    const isAtStake = (file: StoredFile): boolean => isComplete(file) && file.reference !== "removed";
+    const held = [...(await this.#store.files())].filter(([, file]) => isAtStake(file) && !isUnsent(file));
+    const confirmed = held.length > 0 ? await this.#confirmed(held.map(([sha256]) => sha256)) : undefined;
+    for (const [sha256] of held) if (confirmed?.has(sha256) === false) await this.#tracker.enqueue(sha256);
+    await this.#store.delete((file, sha256) => !isUnsent(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
     await this.#tracker.refresh();
+  }
+
+  /** The hashes of the files that may be evicted, or `undefined` while offline. */
+  async #confirmed(held: string[]): Promise<Set<string> | undefined> {
+    try {
+      return new Set((await this.#link.request((relay) => relay.list())).map(({ sha256 }) => sha256));
+    } catch (error) {
+      // A purged document accepts no upload, so its files are of no use to a relay.
+      if ((error as DriftwoodError).code === "PURGED") return new Set(held);
+      if (this.#link.checkOpen().state === "online") throw error;
+      return undefined;
+    }
   }
 
   async discard(ref: AttachmentRef): Promise<void> {
@@ -109,6 +127,7 @@ export class DocumentAttachments {
 
   /** The document's local copy was destroyed or discarded. Stored attachments were deleted with it. */
   async removed(): Promise<void> {
+    this.#isDestroyed = this.host.session.closed;
     if (this.#uploader.table instanceof MemoryTable) await this.#store.delete(() => true);
     await this.#tracker.refresh();
   }
@@ -116,6 +135,7 @@ export class DocumentAttachments {
   /** Ends downloads and `attach` calls. Uploads continue. */
   async close(): Promise<void> {
     const { observers, table, client } = this.#uploader;
+    if (!this.#isDestroyed) this.#tracker.review(true);
     this.update();
     if (observers.get(this.host.name) === this.#tracker) observers.delete(this.host.name);
     const info = guarded((raw) => raw.info(), client);
@@ -125,8 +145,9 @@ export class DocumentAttachments {
       await Promise.allSettled(this.#attaching);
       client.release();
     }
+    await this.#tracker.stored();
     if (!(table instanceof MemoryTable)) return;
-    await this.#store.delete(({ state }) => state !== "local" || info?.state === "local");
+    await this.#store.delete((file) => !isUnsent(file) || info?.state === "local");
     if (!isReachable(info) && (await this.#store.files()).size > 0) warnUnsent(this.host.name);
   }
 
@@ -145,7 +166,7 @@ export class DocumentAttachments {
     try {
       // The copy is repeated if another tab evicted the file meanwhile, or had downloaded a wrong part of it.
       do await this.#copy(id, read);
-      while (!((await this.#store.verify(id)) && (await this.#tracker.enqueue(id.sha256))));
+      while (!((await this.#store.verify(id)) && (await this.#tracker.enqueue(id.sha256, true))));
     } catch (error) {
       await this.#store.deletePartial(id.sha256).catch(() => undefined);
       throw error;

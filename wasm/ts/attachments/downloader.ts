@@ -8,12 +8,14 @@ import { type AttachmentStore, type FileId, isComplete, PART_BYTES } from "./sto
 
 const REQUESTS_MAX = 4;
 
+export type Requester = Pick<Link, "request" | "retry" | "pause">;
+
 export class Downloader {
   readonly #slots = new Semaphore(REQUESTS_MAX);
   /** The running request of each file, which concurrent callers share. */
   readonly #requests = new Map<string, Promise<number>>();
 
-  constructor(private readonly store: AttachmentStore, private readonly link: Link) {}
+  constructor(private readonly store: AttachmentStore, private readonly link: Requester) {}
 
   /** The content of a file. A damaged local copy is downloaded again, unless it is the only copy. */
   async blob(id: FileId, type: string, options: AttachmentOptions): Promise<Blob> {

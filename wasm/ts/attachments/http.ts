@@ -89,9 +89,20 @@ export class RelayApi {
     return (await this.#call<{ attachments: FileId[] }>({ query: {} })).attachments;
   }
 
-  /** Starts or resumes an upload. The relay checks rights, size and quota before any content is sent. */
-  begin({ sha256, size }: FileId): Promise<RemoteStatus> {
-    return this.#call({ method: "POST", path: `/${sha256}`, query: { size: String(size) } });
+  /**
+   * Starts or resumes an upload. The relay checks rights, size and quota before any content is sent.
+   * With `copies`, it takes the content from another document, if the user may read one that has it.
+   */
+  async begin({ sha256, size }: FileId, copies: boolean): Promise<RemoteStatus> {
+    try {
+      return await this.#call({ method: "POST", path: `/${sha256}`, query: { size: String(size), ...(copies && { copy: "true" }) } });
+    } catch (error) {
+      if ((error as DriftwoodError).code !== "FORBIDDEN") throw error;
+      // A user who may only read can still learn that no upload is needed.
+      const status = await this.#call<RemoteStatus>({ path: `/${sha256}/status`, query: {} }).catch(() => undefined);
+      if (!status?.stored) throw error;
+      return status;
+    }
   }
 
   send({ sha256, size }: FileId, offset: number, body: Uint8Array<ArrayBuffer>): Promise<RemoteStatus> {

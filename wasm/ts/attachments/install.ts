@@ -3,11 +3,13 @@ import { DocumentAttachments } from "./document.js";
 import { memoryTables } from "./memory-table.js";
 import { AttachmentStore, readOutbox } from "./store.js";
 import { uploaderOf } from "./uploader.js";
+import { WorkspaceAttachments } from "./workspace.js";
 
 /** Connects attachments to the core. Calling it again changes nothing. */
 export function installAttachments(): void {
   attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
-  attachmentHooks.upload = (client) => uploaderOf(client).scan();
+  attachmentHooks.upload = (client, hasLostData) => uploaderOf(client).scan(hasLostData);
+  attachmentHooks.forWorkspace = (...parameters) => new WorkspaceAttachments(...parameters);
   attachmentHooks.unsent = async (setup) => {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));
     return (await Promise.all(outboxes)).flat().map(({ document }) => document);

@@ -26,10 +26,14 @@ export type FileId = Pick<AttachmentRef, "sha256" | "size">;
 export interface StoredFile {
   readonly size: number;
   readonly received: number;
-  /** `"local"` awaits its upload, and `"relay"` its replication. `"settled"` is replicated, or was downloaded. */
+  /** `"local"` awaits its upload, and `"relay"` its replication. `"settled"` is replicated, was downloaded, or was refused after its removal. */
   readonly state: "partial" | "local" | "relay" | "settled";
   /** Whether a partial file has downloaded parts, which are unverified. */
   readonly hasDownloads?: boolean;
+  /** Whether a partial file belongs to a copied reference. It counts as unsent until it is copied from another document. */
+  readonly isWanted?: boolean;
+  /** Whether the document refers to the file, or did so earlier. */
+  readonly reference?: "present" | "removed" | undefined;
 }
 
 /** Where a file must be uploaded, and as whom. */
@@ -57,6 +61,16 @@ export async function readOutbox(table: Table, owners: readonly Owner[]): Promis
 
 export function isComplete(file: StoredFile | undefined): boolean {
   return file !== undefined && file.state !== "partial";
+}
+
+export function isUnsent(file: StoredFile | undefined): boolean {
+  return file?.state === "local" || file?.isWanted === true;
+}
+
+/** Lists an owner's complete files. */
+export async function readFiles(table: Table, owner: Owner): Promise<(FileId & { document: string })[]> {
+  const rows = (await table.read([[section(FILES, owner)]])).filter(([, file]) => isComplete(file as StoredFile));
+  return rows.map(([key, file]) => ({ document: String(key[1]), sha256: String(key[2]), size: (file as StoredFile).size }));
 }
 
 export class AttachmentStore {
@@ -89,7 +103,7 @@ export class AttachmentStore {
         if (received !== offset || this.isClosed()) return [];
         received += bytes.length;
         return [
-          [this.#key(FILES, sha256), { size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
+          [this.#key(FILES, sha256), { ...file, size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
           [this.#key(PARTS, sha256, offset / PART_BYTES), asBlob ? new Blob([bytes]) : bytes],
         ];
       });
@@ -111,19 +125,73 @@ export class AttachmentStore {
       await this.deletePartial(sha256);
       return false;
     }
-    await this.#update(sha256, (now) => (now?.state === "partial" && now.received === size ? [this.#withState(sha256, now, "settled")] : []));
+    await this.#update(sha256, (now) => (now?.state === "partial" && now.received === size ? [this.#withState(sha256, now, now.isWanted ? "local" : "settled")] : []));
     return true;
   }
 
-  /** Queues a complete file for uploading. Returns false if it is not stored. */
-  async enqueue(sha256: string, destination: Destination): Promise<boolean> {
+  /** Queues a complete or wanted file for uploading. Returns false unless it is complete. `isAttached` forgets an earlier removal. */
+  async enqueue(sha256: string, destination: Destination, isAttached: boolean = false): Promise<boolean> {
     let exists = false;
     await this.#update(sha256, (file) => {
       exists = isComplete(file);
-      const entry: Row[] = destination.relays.length > 0 ? [[this.#key(OUTBOX, sha256), destination]] : [];
-      return exists ? [this.#withState(sha256, file!, "local"), ...entry] : [];
+      if (!exists) return file?.isWanted ? this.#entry(sha256, destination) : [];
+      return this.#queued(sha256, isAttached && file!.reference === "removed" ? { ...file!, reference: undefined } : file!, destination);
     });
     return exists;
+  }
+
+  /** Queues all complete files that a relay has acknowledged. */
+  enqueueAll(destination: Destination): Promise<void> {
+    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]) =>
+      (isComplete(file) && !isUnsent(file) ? this.#queued(sha256, file, destination) : [])));
+  }
+
+  /** Records whether the document refers to a file. A file whose reference returns is queued again. */
+  setReference(sha256: string, reference: "present" | "removed", destination: Destination): Promise<void> {
+    return this.#update(sha256, (file) => {
+      if (file === undefined) return [];
+      const hasReturned = isComplete(file) && file.reference === "removed" && reference === "present";
+      return hasReturned ? this.#queued(sha256, { ...file, reference }, destination) : [[this.#key(FILES, sha256), { ...file, reference }]];
+    });
+  }
+
+  /** Queues the file of a copied reference as wanted, unless the document has it. */
+  want({ sha256, size }: FileId, destination: Destination): Promise<void> {
+    return this.#update(sha256, (file) => {
+      if (isComplete(file) || this.isClosed()) return [];
+      const wanted: StoredFile = { size, received: 0, state: "partial", ...(file?.size === size && file), isWanted: true, reference: "present" };
+      return [[this.#key(FILES, sha256), wanted], ...this.#entry(sha256, destination)];
+    });
+  }
+
+  /** Completes wanted files with the content that other documents of the same owner have. */
+  async copyFromOthers(ids: readonly FileId[]): Promise<void> {
+    const all = await readFiles(this.table, this.owner());
+    for (const id of ids) {
+      const other = all.find(({ sha256, size }) => sha256 === id.sha256 && size === id.size);
+      if (other === undefined || !(await this.file(id.sha256))?.isWanted) continue;
+      const source = new AttachmentStore(this.table, other.document, this.owner);
+      let offset = 0;
+      do {
+        const end = Math.min(offset + PART_BYTES, id.size);
+        const bytes = await source.read(id.sha256, offset, end);
+        if (bytes.length !== end - offset || this.isClosed()) break;
+        offset = await this.append(id, offset, bytes, false);
+      } while (offset < id.size);
+      await this.verify(id);
+    }
+  }
+
+  /** Gives up the upload of a file if it `matches`, and returns whether it did. Complete content is kept. */
+  async abandon(sha256: string, matches: (file: StoredFile | undefined) => boolean): Promise<boolean> {
+    let isAbandoned = false;
+    await this.#update(sha256, (file) => {
+      isAbandoned = matches(file);
+      if (!isAbandoned) return [];
+      const rest = file?.received ? { ...file, isWanted: false } : undefined;
+      return [[this.#key(OUTBOX, sha256), undefined], isComplete(file) ? this.#withState(sha256, file!, "settled") : [this.#key(FILES, sha256), rest]];
+    });
+    return isAbandoned;
   }
 
   /** Records that a relay has the file. */
@@ -184,8 +252,16 @@ export class AttachmentStore {
     if (wasAdopted) await this.#update(sha256, change);
   }
 
-  #withState(sha256: string, { size }: StoredFile, state: StoredFile["state"]): Row {
-    return [this.#key(FILES, sha256), { size, received: size, state } satisfies StoredFile];
+  #withState(sha256: string, { size, reference }: StoredFile, state: StoredFile["state"]): Row {
+    return [this.#key(FILES, sha256), { size, received: size, state, ...(reference && { reference }) } satisfies StoredFile];
+  }
+
+  #queued(sha256: string, file: StoredFile, destination: Destination): Row[] {
+    return [this.#withState(sha256, file, "local"), ...this.#entry(sha256, destination)];
+  }
+
+  #entry(sha256: string, destination: Destination): Row[] {
+    return destination.relays.length > 0 ? [[this.#key(OUTBOX, sha256), destination]] : [];
   }
 
   #key(kind: string, ...rest: RowKey): RowKey {

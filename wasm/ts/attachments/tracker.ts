@@ -1,13 +1,16 @@
 /** Tells the attachment queue about an open document's files, and adds them to its `status` and `saved(level)`. */
 import type { QueueFailure, RawStatus, Summary } from "../core.js";
-import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
+import { guarded } from "../load.js";
 import type { Host } from "./document.js";
 import { type RemoteStatus, retryRule } from "./http.js";
 import type { Link } from "./link.js";
-import type { AttachmentStore, FileId, StoredFile } from "./store.js";
+import { type AttachmentStore, type Destination, type FileId, isComplete, isUnsent, type StoredFile } from "./store.js";
 import { destinationOf, type Uploader, type UploadObserver } from "./uploader.js";
 
 const NOTHING_PENDING: Summary = [0, 0, 0, 0];
+/** The pause between two searches for references in a document that has unsent files and keeps changing. */
+const REVIEW_DELAY_MS = 500;
 
 export class SaveTracker implements UploadObserver {
   #files = new Map<string, StoredFile>();
@@ -16,8 +19,17 @@ export class SaveTracker implements UploadObserver {
   #changes: [isOnline: boolean, areReplicated: boolean] | undefined;
   /** Why the stored states could not be read. */
   #readFailure: DriftwoodError | undefined;
+  /** The running writes that record references. */
+  readonly #writes = new Set<Promise<void>>();
+  /** The number of copied references whose files are not in the summary yet. */
+  #carried = 0;
+  #reviewedVersion: string | undefined;
+  #reviewTimer: ReturnType<typeof setTimeout> | undefined;
 
-  constructor(private readonly host: Host, private readonly store: AttachmentStore, private readonly uploader: Uploader, private readonly link: Link) {}
+  /** `store` must accept content after the document is closed, so that the files of its last edits are still copied. */
+  constructor(private readonly host: Host, private readonly store: AttachmentStore, private readonly uploader: Uploader, private readonly link: Link) {
+    this.review(false);
+  }
 
   get hasPending(): boolean {
     return this.#summary[0] > 0 || this.#readFailure !== undefined;
@@ -26,13 +38,57 @@ export class SaveTracker implements UploadObserver {
   /** Reads the stored states, and queues files that were attached without a relay or with another one. */
   async load(): Promise<void> {
     await this.refresh();
+    if (!this.host.session.closed) this.review(true);
     if (!this.link.info()?.relays.length) return;
-    const unsent = [...this.#files].filter(([, { state }]) => state === "local");
+    const unsent = [...this.#files].filter(([, file]) => isUnsent(file));
     await Promise.all(unsent.map(([sha256]) => this.enqueue(sha256))).catch((error: unknown) => this.report(asDriftwoodError(error)));
   }
 
-  async enqueue(sha256: string): Promise<boolean> {
-    return this.store.enqueue(sha256, destinationOf(this.link.checkOpen()));
+  async enqueue(sha256: string, isAttached: boolean = false): Promise<boolean> {
+    return this.store.enqueue(sha256, destinationOf(this.link.checkOpen()), isAttached);
+  }
+
+  /**
+   * Compares the files with the document's references, if local changes have written hashes. With `isThorough`, it includes the
+   * current task's edits, and also compares if there is an unsent or removed file.
+   */
+  review(isThorough: boolean): void {
+    const { raw } = this.host.session;
+    const hasHashes = guarded(() => raw.hasWrittenHashes(isThorough), raw);
+    if (!hasHashes && !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))) return;
+    let added: [sha256: string, size: number][] = [];
+    this.uploader.update((queue) => { added = queue.review(raw); });
+    const lacking = added.filter(([sha256]) => !isComplete(this.#files.get(sha256))).map(([sha256, size]) => ({ sha256, size }));
+    if (lacking.length === 0) return;
+    this.#carried += lacking.length;
+    this.#publish(this.#summary);
+    void this.#write(async (destination) => {
+      for (const id of lacking) await this.store.want(id, destination);
+      await this.store.copyFromOthers(lacking);
+    }).then(() => {
+      this.#carried -= lacking.length;
+      this.#publish(this.#summary);
+    });
+  }
+
+  setReference(sha256: string, isPresent: boolean): void {
+    void this.#write((destination) => this.store.setReference(sha256, isPresent ? "present" : "removed", destination));
+  }
+
+  /** Resolves when the references that were reviewed so far are stored. */
+  async stored(): Promise<void> {
+    await Promise.all(this.#writes);
+  }
+
+  /** Runs a write, and then queues its files. Reports its failure. */
+  #write(task: (destination: Destination) => Promise<void>): Promise<void> {
+    const info = this.uploader.client.info();
+    const write = this.uploader.whileBusy(async () => {
+      if (info !== undefined) await task(destinationOf(info)).catch((error: unknown) => this.report(asDriftwoodError(error)));
+      await (this.host.session.closed ? this.uploader.readOutbox(false) : this.refresh());
+    }).catch(reportUncaught).finally(() => this.#writes.delete(write));
+    this.#writes.add(write);
+    return write;
   }
 
   async refresh(): Promise<void> {
@@ -49,13 +105,15 @@ export class SaveTracker implements UploadObserver {
 
   /** Records a file that was just queued. */
   added({ sha256, size }: FileId): void {
-    this.#files.set(sha256, { size, received: size, state: "local" });
+    const reference = this.#files.get(sha256)?.reference === "present" ? "present" : undefined;
+    this.#files.set(sha256, { size, received: size, state: "local", reference });
     this.#filesChanged();
   }
 
   #filesChanged(): void {
-    const files = [...this.#files].map(([sha256, file]) => ({ ...file, sha256 }));
-    const isPending = files.some(({ state }) => state === "local" || state === "relay");
+    this.#reviewedVersion = undefined;
+    const files = [...this.#files].map(([sha256, file]) => ({ ...file, sha256, state: isUnsent(file) ? "local" : file.state }));
+    const isPending = files.some(({ state, reference }) => state === "local" || state === "relay" || reference === "removed");
     if (!isPending && this.#summary[0] + this.#summary[1] === 0) return;
     if (this.host.session.closed) {
       if (!isPending) this.#publish(NOTHING_PENDING);
@@ -74,8 +132,14 @@ export class SaveTracker implements UploadObserver {
     if (!this.host.session.closed) this.host.report(error);
   }
 
+  warn(warning: DriftwoodError): void {
+    this.host.warn(warning);
+  }
+
   /** Waits for the files that are pending now. Refused uploads are tried once more. */
   async saved(level: "relay" | "replicated"): Promise<void> {
+    if (!this.host.session.closed) this.review(true);
+    if (this.#writes.size > 0 || this.uploader.requeuing) await Promise.all([this.stored(), this.uploader.requeuing]);
     const [unsent, unreplicated] = this.#summary;
     if (unsent === 0 && (level === "relay" || unreplicated === 0)) return;
     if (this.link.checkOpen().state === "local") throw new DriftwoodError("NO_RELAY", "this document was opened without a relay");
@@ -86,14 +150,28 @@ export class SaveTracker implements UploadObserver {
   update(): void {
     const { name, session } = this.host;
     if (session.closed) {
+      clearTimeout(this.#reviewTimer);
       if (this.uploader.observers.get(name) === this) this.uploader.update((queue) => queue.close(name));
-    } else if (this.#summary[1] > 0) {
+      return;
+    }
+    this.review(false);
+    if (this.#summary[0] > 0) this.#reviewTimer ??= setTimeout(() => this.#reviewIfChanged(), REVIEW_DELAY_MS);
+    if (this.#summary[1] > 0) {
       const { state, saved } = session.status.ofChanges;
       const [isOnline, areReplicated] = [state === "online", saved.replicated];
       if (isOnline === this.#changes?.[0] && areReplicated === this.#changes[1]) return;
       this.#changes = [isOnline, areReplicated];
       this.uploader.update((queue) => queue.setChanges(name, isOnline, areReplicated));
     }
+  }
+
+  #reviewIfChanged(): void {
+    const { session } = this.host;
+    this.#reviewTimer = undefined;
+    if (session.closed) return;
+    const version = String(session.ask((raw) => raw.version()));
+    if (version !== this.#reviewedVersion) this.review(true);
+    this.#reviewedVersion = version;
   }
 
   async check(sha256: string): Promise<void> {
@@ -114,7 +192,8 @@ export class SaveTracker implements UploadObserver {
   }
 
   #publish(summary: Summary): void {
-    const [unsent, unreplicated, sent, total] = (this.#summary = summary);
+    const [queued, unreplicated, sent, total] = (this.#summary = summary);
+    const unsent = queued + this.#carried;
     const upload = Object.freeze({ sent, total });
     this.host.session.status.amend((status): RawStatus => {
       if (status.state === "local" || unsent + unreplicated === 0) return status;

@@ -1,18 +1,19 @@
 /** Executes the commands of a client's attachment queue, for open and closed documents. */
+import { lossKey } from "../attachment-hooks.js";
 import { type ClientInfo, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type Summary } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
-import { guarded } from "../load.js";
+import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
-import { AttachmentStore, type Destination, readOutbox } from "./store.js";
-import { DatabaseTable, type Table } from "./table.js";
+import { AttachmentStore, type Destination, isUnsent, readFiles, readOutbox } from "./store.js";
+import { DatabaseTable, type Owner, type Table } from "./table.js";
 
 const DEFAULT_MAX_BYTES = 2 ** 30;
 /** `attach` waits this long for the relay's size limit. */
 const LIMITS_TIMEOUT_MS = 2_000;
-/** The numbers of `Ending` and `FileState` in the client core. */
-const [DONE, INTERRUPTED, SETTLED] = [0, 1, 2];
+/** The numbers of `Ending`, `FileState` and `Reference` in the client core. */
+const [DONE, INTERRUPTED, SETTLED, PRESENT] = [0, 1, 2, 1];
 
 /** An open document. */
 export interface UploadObserver {
@@ -24,7 +25,18 @@ export interface UploadObserver {
   check(sha256: string): Promise<void>;
   /** Stores that a file is replicated, or else that it is unsent. */
   setState(sha256: string, isReplicated: boolean): Promise<void>;
+  setReference(sha256: string, isPresent: boolean): void;
   report(error: DriftwoodError): void;
+  warn(warning: DriftwoodError): void;
+}
+
+/** An open workspace. */
+export interface WorkspaceObserver {
+  /** The result of {@link Uploader.outcome} may have changed. */
+  queueChanged(): void;
+  /** Whether it keeps a document's files for offline use. */
+  keeps(document: string): boolean;
+  prefetch(document: string): Promise<QueueFailure | undefined>;
 }
 
 interface Upload extends QueuedFile {
@@ -40,6 +52,11 @@ export function destinationOf({ relays, user, token }: ClientInfo): Destination 
   return { relays, user, grants: user === undefined ? undefined : parseToken(token!).identity };
 }
 
+/** The owner of the copies that a client stores. */
+export function ownerOfClient(info: ClientInfo | undefined): Owner {
+  return info?.namespace === undefined ? info?.user : undefined;
+}
+
 const uploaders = new WeakMap<RawClient, Uploader>();
 
 /** The client must be running. */
@@ -52,11 +69,18 @@ export function uploaderOf(client: RawClient): Uploader {
 export class Uploader {
   readonly table: Table;
   readonly observers = new Map<string, UploadObserver>();
+  readonly workspaces = new Set<WorkspaceObserver>();
+  /** Settles when the stored files are queued again after a relay's loss of data. */
+  requeuing: Promise<void> | undefined;
   readonly #uploads = new Map<string, Upload>();
   readonly #queue = new RawQueue();
   readonly #waits = new Map<number, (error: unknown) => void>();
   #timer: ReturnType<typeof setTimeout> | undefined;
   #limits: Limits | undefined;
+  /** The number of running tasks that may queue files. */
+  #busy = 0;
+  /** Whether the stored files must still be queued again, because the relay has lost data. */
+  #hasLostData = false;
 
   constructor(readonly client: RawClient, info: ClientInfo) {
     this.table = info.stored ? new DatabaseTable(client, !info.adapter) : memoryTableOf(info);
@@ -72,8 +96,44 @@ export class Uploader {
   }
 
   /** Starts all uploads that are due. The client calls it on connecting, with each new token, and every 30 seconds. */
-  scan(): void {
+  scan(hasLostData: boolean = false): void {
+    this.#hasLostData ||= hasLostData;
     this.#inBackground(() => this.update((queue) => queue.retryAll()));
+  }
+
+  /** Runs a task that may queue files. No workspace counts as synced meanwhile. */
+  async whileBusy(task: () => Promise<void>): Promise<void> {
+    this.#busy += 1;
+    this.client.retain();
+    try {
+      this.#notify();
+      await task();
+    } finally {
+      this.#busy -= 1;
+      this.#notify();
+      this.client.release();
+    }
+  }
+
+  /** The documents under a prefix with unsent files, and whether all transfers have ended or else why one has failed. */
+  outcome(prefix: string): [unsent: string[], isSyncedOrError: boolean | Error] {
+    if (!this.client.info()?.relays.length) return [[], true];
+    const [unsent, result] = guarded((queue) => queue.outcome(prefix), this.#queue);
+    return [unsent, this.#busy === 0 && !this.#hasLostData && result];
+  }
+
+  /** A connection that ends when the user changes, because one user's file must not travel with the next user's token. */
+  connection(): Connection {
+    const user = this.client.info()?.user;
+    return () => {
+      const now = this.client.info();
+      return now?.user === user ? now : undefined;
+    };
+  }
+
+  /** Reads the unsent files, and queues the new ones. With `retries`, it queues the refused ones too. Reports its failure. */
+  readOutbox(retries: boolean): Promise<void> {
+    return this.#readOutbox(retries).catch((cause: unknown) => this.#readFailed(asDriftwoodError(cause)));
   }
 
   /** Registers an open document, in place of a closed one with the same name. */
@@ -105,6 +165,11 @@ export class Uploader {
     clearTimeout(this.#timer);
     if (deadline >= 0) this.#timer = setTimeout(() => this.update(() => undefined), Math.max(deadline - performance.now(), 1));
     for (const command of commands) this.#execute(command, storeOf);
+    this.#notify();
+  }
+
+  #notify(): void {
+    for (const workspace of this.workspaces) workspace.queueChanged();
   }
 
   #execute([kind, document, sha256, number, error]: QueueCommand, storeOf: StoreOf | undefined): void {
@@ -114,9 +179,11 @@ export class Uploader {
       case "upload": return this.#inBackground(() => this.#attempt(upload));
       case "ended": return this.#ended(upload, number);
       case "report": return this.#report(error as DriftwoodError, observer);
-      case "readOutbox": return this.#inBackground(() => this.#readOutbox().catch((cause: unknown) => this.#readFailed(asDriftwoodError(cause))));
+      case "readOutbox": return this.#inBackground(() => this.readOutbox(true));
       case "check": return void observer?.check(sha256).catch(reportUncaught);
       case "setState": return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
+      case "setReference": return observer?.setReference(sha256, number === PRESENT);
+      case "prefetch": return this.#inBackground(() => this.#prefetch(document));
       case "discarded": return this.#endWait(number, new DriftwoodError("DISCARDED", "an attachment was discarded before it was saved"));
       case "closed": return this.#endWait(number, new DriftwoodError("CLOSED", "the document was closed"));
       case "saved": case "refused": return this.#endWait(number, error);
@@ -129,13 +196,7 @@ export class Uploader {
   }
 
   #queued(file: QueuedFile, storeOf: StoreOf): void {
-    const user = this.client.info()?.user;
-    // One user's file must not be sent with the next user's token.
-    const connection: Connection = () => {
-      const now = this.client.info();
-      return now?.user === user ? now : undefined;
-    };
-    this.#uploads.set(file.sha256 + file.document, { ...file, store: storeOf(file), connection });
+    this.#uploads.set(file.sha256 + file.document, { ...file, store: storeOf(file), connection: this.connection() });
     this.client.retain();
   }
 
@@ -145,7 +206,43 @@ export class Uploader {
     Promise.resolve().then(task).finally(() => this.client.release()).catch(reportUncaught);
   }
 
-  async #readOutbox(): Promise<void> {
+  async #prefetch(document: string): Promise<void> {
+    const result = await [...this.workspaces].find((workspace) => workspace.keeps(document))?.prefetch(document);
+    this.update((queue) => queue.prefetched(document, result));
+  }
+
+  /** Queues all files that came from this client's relays or went to them. An upload begins by asking whether it is needed. */
+  async #requeue(info: ClientInfo): Promise<void> {
+    const [{ table }, owner] = [this, ownerOfClient(info)];
+    this.#hasLostData = false;
+    try {
+      // A database can also hold the documents of other relays.
+      const synced = table instanceof MemoryTable ? undefined : new Set(await guardedAsync(() => this.client.syncedDocuments()));
+      // The grants under which a file was stored are unknown, so this token may not cover it.
+      const destination = { ...destinationOf(info), grants: info.user && "" };
+      for (const document of new Set((await readFiles(table, owner)).map((file) => file.document))) {
+        if (synced?.has(document) ?? true) await new AttachmentStore(table, document, () => owner).enqueueAll(destination);
+      }
+      await table.update([], () => [[lossKey(info), undefined]]);
+    } catch (error) {
+      this.#hasLostData = true;
+      throw error;
+    }
+    await this.#listUnsent(true);
+  }
+
+  async #readOutbox(retries: boolean): Promise<void> {
+    const info = this.client.info();
+    if (info === undefined) return;
+    if (this.#hasLostData || (!this.requeuing && (await this.table.read([lossKey(info)])).length > 0)) {
+      const requeuing = (this.requeuing = this.whileBusy(() => this.#requeue(info)));
+      await requeuing.finally(() => {
+        if (this.requeuing === requeuing) this.requeuing = undefined;
+      });
+    } else await this.#listUnsent(retries);
+  }
+
+  async #listUnsent(retries: boolean): Promise<void> {
     const entries = await readOutbox(this.table, [undefined, this.client.info()?.user]);
     const info = this.client.info();
     const own = entries.filter(({ owner, user, relays }) =>
@@ -153,8 +250,8 @@ export class Uploader {
     const owners = new Map(own.map(({ document, sha256, owner }) => [sha256 + document, owner] as const).reverse());
     const grants = info && destinationOf(info).grants;
     const outbox = own.map((entry) => ({ ...entry, hasOtherGrants: entry.grants !== undefined && entry.grants !== grants }));
-    this.update((queue) => queue.outboxRead(outbox), ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)));
-    for (const [name, observer] of this.observers) {
+    this.update((queue) => queue.outboxRead(outbox, retries), ({ document, sha256 }) => new AttachmentStore(this.table, document, () => owners.get(sha256 + document)));
+    for (const [name, observer] of retries ? this.observers : []) {
       if (observer.hasPending || entries.some(({ document }) => document === name)) await observer.refresh();
     }
   }
@@ -165,14 +262,16 @@ export class Uploader {
   }
 
   async #attempt(upload: Upload): Promise<void> {
-    const { document, sha256, connection } = upload;
+    const { document, sha256, connection, store } = upload;
     let result: boolean | QueueFailure = isReachable(connection());
     try {
       if (result) await inOneTab(`dw-upload:${sha256}:${document}`, () => onAnyRelay(connection, document, (relay) => this.#send(upload, relay)));
     } catch (thrown) {
       const cause = asDriftwoodError(thrown);
       const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
-      result = isReachable(connection()) && { error, rule: retryRule(thrown) };
+      const rule = retryRule(thrown);
+      const isAbandoned = rule < 0 && (await store.abandon(sha256, (file) => file?.reference === "removed").catch(() => false));
+      result = isAbandoned || (isReachable(connection()) && { error, rule });
     }
     this.update((queue) => queue.attempted(performance.now(), upload, result));
   }
@@ -180,9 +279,14 @@ export class Uploader {
   async #send(upload: Upload, relay: RelayApi): Promise<void> {
     const { store, sha256 } = upload;
     const file = await store.file(sha256);
-    if (file?.state !== "local") return;
+    // An earlier release leaves the outbox entry behind if it downloads a wanted file.
+    if (file === undefined || !isUnsent(file)) return void (await store.abandon(sha256, (now) => now?.state !== "relay" && !isUnsent(now)));
     const id = { sha256, size: file.size };
-    let status = await relay.begin(id);
+    let status = await relay.begin(id, file.isWanted === true);
+    if (file.isWanted) {
+      if (!status.stored) await store.copyFromOthers([id]);
+      if (await store.abandon(sha256, (now) => now?.state !== "local")) return status.stored ? undefined : this.#warnMissing(upload);
+    }
     const limits = (this.#limits ??= await relay.limits());
     while (!status.stored) {
       const [start, end] = [status.offset, Math.min(status.offset + limits.part_bytes, id.size)];
@@ -206,10 +310,17 @@ export class Uploader {
       const observer = this.observers.get(document);
       if (ending === DONE) await observer?.refresh();
       if (observer !== undefined || !(this.table instanceof MemoryTable)) return;
-      if (ending === DONE) await store.delete(({ state }) => state !== "local");
+      if (ending === DONE) await store.delete((file) => !isUnsent(file));
       else if (ending === INTERRUPTED) warnUnsent(document);
     });
     this.client.release();
+  }
+
+  #warnMissing({ document, sha256 }: QueuedFile): void {
+    const message = `"${document}" refers to attachment ${sha256}, which neither this device nor the relay has; attach the file to that document`;
+    const observer = this.observers.get(document);
+    if (observer === undefined) console.warn(`driftwood-sync: ${message}`);
+    else observer.warn(new DriftwoodError("ATTACHMENT_MISSING", message));
   }
 
   #report(error: DriftwoodError, observer: UploadObserver | undefined): void {

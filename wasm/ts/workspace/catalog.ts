@@ -15,6 +15,8 @@ export class Catalog {
   /** The number of live documents with a local copy. */
   stored = 0;
   bytes = 0;
+  /** Called when a local copy appears or changes. */
+  onCopy: ((name: string) => void) | undefined;
   /** For each name that changed, the set that held it at the last event. */
   readonly #previous = new Map<string, Set<string> | undefined>();
   #names: readonly string[] | undefined;
@@ -52,6 +54,7 @@ export class Catalog {
     const hasSameSummary = JSON.stringify(old?.summary) === JSON.stringify(copy?.summary);
     if (!hasSameSummary) this.#summaries = undefined;
     if (!hasSameSummary || old?.revision !== copy?.revision) this.#touch(name);
+    if (copy !== undefined && old?.revision !== copy.revision) this.onCopy?.(name);
     this.bytes += (copy?.bytes ?? 0) - (old?.bytes ?? 0);
     if (this.live.has(name)) this.stored += Number(copy !== undefined) - Number(old !== undefined);
     if (copy === undefined) this.copies.delete(name);

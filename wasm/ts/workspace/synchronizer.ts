@@ -1,4 +1,6 @@
 /** Runs a workspace's background work, and publishes its changes and status. */
+import { attachmentHooks } from "../attachment-hooks.js";
+import type { WorkspaceAttachments } from "../attachments/workspace.js";
 import { openWorkspace, type RawOutcome, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -32,6 +34,7 @@ export class Synchronizer implements WorkspaceSink {
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
   #index: LocalIndex | undefined;
+  #attachments: WorkspaceAttachments | undefined;
   readonly #lifetime = new AbortController();
   readonly #leadership = new Leadership(() => {
     if (this.#isRunning) this.raw.setLeading(this.#leadership.isLeader, this.keepsAll);
@@ -62,11 +65,13 @@ export class Synchronizer implements WorkspaceSink {
   constructor(private readonly prefix: string, private readonly setup: Setup, private readonly keepsAll: boolean) {}
 
   /** Reads the local state and subscribes to the relay. If storage fails, the workspace starts without it. */
-  async start(options: IndexOptions): Promise<void> {
+  async start(options: IndexOptions, keepsAttachments: boolean): Promise<void> {
     this.raw = await openWorkspace(this.prefix, this.setup, this).catch((error: unknown) => {
       this.#unwatchPanic();
       throw error;
     });
+    this.#attachments = attachmentHooks.forWorkspace?.(this.raw, this.prefix, keepsAttachments, () => this.wake());
+    this.catalog.onCopy = (name) => this.#attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
     await this.#scan(this.#index).catch((error: unknown) => this.#retryLater(error));
     await nextTask();
@@ -205,10 +210,15 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #readOutbox(): Promise<RawOutcome> {
-    await this.raw.observeOutbox();
-    const outcome = this.raw.outcome();
+    await Promise.all([this.raw.observeOutbox(), this.#attachments?.refresh()]);
+    const outcome = this.#outcome();
     this.#unsent = outcome.unsent.length;
     return outcome;
+  }
+
+  #outcome(): RawOutcome {
+    const outcome = this.raw.outcome();
+    return this.#attachments?.amend(outcome) ?? outcome;
   }
 
   async #storeListing(): Promise<void> {
@@ -224,13 +234,13 @@ export class Synchronizer implements WorkspaceSink {
   publish(): void {
     if (!this.#isRunning) return;
     this.raw.emitEntries(false);
-    const [raw, outcome] = [this.raw.status(), this.raw.outcome()];
+    const [raw, outcome] = [this.raw.status(), this.#outcome()];
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
     const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || raw.storing || this.#index?.dirty.size !== 0;
     const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0));
-    const failure = this.#failure(raw, outcome, isIdle);
+    const failure = this.#failure(raw, outcome, isIdle) ?? (isIdle ? this.#attachments?.error : undefined);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - pending);
     if (pending === 0 || done > previous.done) this.#takeoverAlarm.cancel();
@@ -267,6 +277,7 @@ export class Synchronizer implements WorkspaceSink {
       this.checkOpen();
       this.#waiters.add({ resolve, reject });
       this.#updateDueMs = 0;
+      this.#attachments?.retry();
       if (this.#unsent > 0) this.raw.upload();
       this.wake();
     });
@@ -285,6 +296,7 @@ export class Synchronizer implements WorkspaceSink {
     this.#lifetime.abort(reason);
     this.#unwatchPanic();
     this.#leadership.resign();
+    this.#attachments?.close();
     for (const alarm of [this.#workAlarm, this.#publishAlarm, this.#takeoverAlarm]) alarm.cancel();
     this.#settle(reason);
   }

@@ -5,6 +5,11 @@ import type { Doc, DocSnapshot, OpenOptions, Status, Unsubscribe } from "../type
 export interface WorkspaceOptions<S = DocSnapshot, T = never> extends Pick<OpenOptions, "relay" | "token" | "namespace" | "storage" | "wasm"> {
   /** `"all"`, the default, downloads every document. `"opened"` lists all names, but updates only the documents that are on this device. */
   readonly keep?: "all" | "opened";
+  /**
+   * Also downloads the attachments that the kept documents refer to, for offline use. `synced()` waits for those that the relay has.
+   * In a browser it needs `import "driftwood-sync/attachments"`.
+   */
+  readonly keepAttachments?: boolean;
   /** Derives a small JSON value, such as a title, from a document's content. It must be synchronous. Results are stored. */
   readonly summarize?: (content: Partial<S>, name: string) => T;
   /** Stored summaries are recomputed when this value or the source text of `summarize` changes. */
@@ -24,7 +29,7 @@ export interface WorkspaceChange {
 }
 
 export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
-  /** Whether the list, the kept documents and the summaries are current, and all changes are uploaded. */
+  /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. */
   readonly synced: boolean;
   /** Whether the list has been complete, now or on an earlier visit. If false, an empty list may still be loading. */
   readonly loaded: boolean;
@@ -32,7 +37,7 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
   readonly documents: number;
   /** The number of listed documents that are on this device. */
   readonly stored: number;
-  /** The number of documents, open or closed, with an edit or deletion that no relay has acknowledged. Attachments do not count. */
+  /** The number of documents, open or closed, with an edit, deletion or attachment that no relay has acknowledged. */
   readonly unsent: number;
   /** The approximate size of the local copies, including deleted documents and excluding attachments. */
   readonly bytes: number;

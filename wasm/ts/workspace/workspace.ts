@@ -1,4 +1,5 @@
 /** `workspace()`: checks its arguments and builds the public object. */
+import { attachmentHooks } from "../attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
 import type { Login, WorkspaceAction } from "../core.js";
 import { DriftwoodError } from "../error.js";
@@ -18,9 +19,13 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
   }
-  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "summarize", "summaryVersion"]);
-  const { keep = "all", summarize, summaryVersion, token, ...connection } = options ?? {};
+  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion"]);
+  const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
+  if (typeof keepAttachments !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
+  if (keepAttachments && attachmentHooks.forWorkspace === undefined) {
+    throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use keepAttachments, add: import "driftwood-sync/attachments"');
+  }
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
@@ -34,7 +39,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   await afterRemovals({ namespace, ...storage });
   const synchronizer = new Synchronizer(prefix, { namespace, relays, login, ...storage }, keep === "all");
   for (const error of errors) synchronizer.error(error);
-  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion } as IndexOptions));
+  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion } as IndexOptions, keepAttachments));
   if (typeof token === "function") synchronizer.raw.setTokenProvider(requestLogin.bind(undefined, token));
   return facade(prefix, synchronizer, (name, extra) => {
     // The current token selects the workspace's own connection.

@@ -103,6 +103,10 @@ test("a download resumes after a reload, and prefetched files are available offl
   expect(await Promise.all(refs.map((ref) => read(tab, ref)))).toEqual(["x".repeat(20), "small", ""]);
 
   await tab.run(() => attachments.evictAttachments(doc));
+  expect(await read(tab, refs[1], { wait: false })).toBe("small");
+  await offline(tab, false);
+  await tab.run(() => doc.synced().then(() => attachments.evictAttachments(doc)));
+  await offline(tab, true);
   expect(await read(tab, refs[1], { wait: false })).toBe("OFFLINE");
   const waiting = read(tab, refs[1]);
   await offline(tab, false);

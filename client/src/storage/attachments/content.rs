@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek as _, SeekFrom, Write as _};
 use std::path::PathBuf;
 
-use driftwood_client_core::attachments::{FileId, FileState};
+use driftwood_client_core::attachments::{FileId, FileState, Reference};
 use driftwood_store::make_folder;
 use driftwood_sync::DocumentName;
 use fs4::fs_std::FileExt as _;
@@ -56,6 +56,9 @@ impl AttachmentStore {
         let _guard = self.create_and_lock()?;
         // Windows would not let others read the file while it is locked, so it is closed first.
         self.place(&copy.into_temp_path(), &file, FileState::Unsent)?;
+        if self.reference(&file) == Reference::Removed {
+            self.write_reference(&file, Reference::Unseen)?;
+        }
         AttachmentRef::new(sha256, size)
     }
 

@@ -32,6 +32,9 @@ use crate::http::{HttpState, Progress};
 /// The bytes that one download buffers at a time, including those in the bucket's client.
 const DOWNLOAD_BUFFER_BYTES: u64 = 512 << 10;
 
+/// The most documents about which one request to copy a file asks the authorization endpoint.
+const SOURCES_ASKED_MAX: usize = 8;
+
 /// State shared by all attachment requests.
 pub(crate) struct AttachmentApi {
     pub(crate) replicator: Arc<Replicator>,
@@ -54,6 +57,8 @@ struct Parameters {
     document: Option<String>,
     size: Option<u64>,
     wait: Option<Wait>,
+    #[serde(default)]
+    copy: bool,
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -132,6 +137,7 @@ async fn route(
     };
     let buffered = match (head.method.as_str(), &path[..]) {
         ("PUT", _) => PART_BYTES.min(call.parameters.size.unwrap_or(0)),
+        ("POST", _) if call.parameters.copy => PART_BYTES,
         ("GET", [_]) => DOWNLOAD_BUFFER_BYTES,
         _ => 0,
     };
@@ -147,6 +153,9 @@ async fn route(
             // Move the memory reservation (`charge`) into the body, so that it is held until the download ends.
             let keep_charge = move |error| (error, &charge).0;
             return Ok(response.map(|body| Body::new(body.map_err(keep_charge))));
+        }
+        ("POST", [hash]) if call.parameters.copy => {
+            json!(call.copy(&call.upload(hash).await?).await?)
         }
         ("POST", [hash]) => {
             json!(upload::in_time(attachments.resume(&call.upload(hash).await?)).await?)
@@ -188,6 +197,28 @@ impl Call<'_> {
             file,
             self.caller.principal().map_or("", |user| user),
         ))
+    }
+
+    /// Completes an upload with the same file of another document, if the caller may read one that has it.
+    async fn copy(&self, upload: &Upload) -> Result<Status, Rejection> {
+        let status = upload::in_time(self.attachments.resume(upload)).await?;
+        if status.stored {
+            return Ok(status);
+        }
+        let mut sources = self.attachments.holders(&upload.file);
+        sources.sort_by_key(|source| !self.caller.may(source, Right::Read));
+        for source in sources.into_iter().take(SOURCES_ASKED_MAX) {
+            match self.caller.require(self.state, &source, Right::Read).await {
+                Ok(()) => {
+                    let admit = |bytes| upload::throttle(self, bytes);
+                    return upload::in_time(self.attachments.copy(upload, source, status, admit))
+                        .await;
+                }
+                Err(Problem::Forbidden) => {}
+                Err(problem) => return Err(problem.into()),
+            }
+        }
+        Ok(status)
     }
 
     async fn list(&self) -> Result<serde_json::Value, Rejection> {

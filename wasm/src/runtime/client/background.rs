@@ -14,15 +14,20 @@ use crate::runtime::document::Document;
 use crate::runtime::{retained, workspace};
 use crate::storage::layout;
 
-type UploadListener = Box<dyn Fn(&Client)>;
+/// The second argument is whether the relay has lost data.
+type UploadListener = Box<dyn Fn(&Client, bool)>;
 
 thread_local! {
     /// Starts the upload of attachments, which TypeScript does.
     pub(crate) static LISTENER: RefCell<Option<UploadListener>> = const { RefCell::new(None) };
 }
 
+pub(super) fn upload_attachments(client: &Client, has_lost_data: bool) {
+    LISTENER.with_borrow(|it| it.as_ref().map(|listener| listener(client, has_lost_data)));
+}
+
 pub(super) fn read_outbox(client: &Client) {
-    LISTENER.with_borrow(|listener| listener.as_ref().map(|listener| listener(client)));
+    upload_attachments(client, false);
     let client = client.lifetime.retain();
     host::spawn(async move {
         let entries = outbox_entries(&client).await;

@@ -141,7 +141,7 @@ fn notify(client: &Client, notice: Notice) {
             client.workspaces.download_failed(&name, &error.into());
         }
         Notice::Workspace => client.workspaces.wake(),
-        Notice::RelayLostData => {}
+        Notice::RelayLostData => background::upload_attachments(client, true),
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }
 }

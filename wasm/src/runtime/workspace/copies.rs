@@ -1,5 +1,6 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
+use driftwood_client_core::attachments::{references, References};
 use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, FetchedDocument, Level};
@@ -22,6 +23,27 @@ use crate::storage::record::{self, Kind};
 const READER: ReplicaId = ReplicaId::new(0);
 
 impl Workspace {
+    /// The attachment references in a local copy.
+    pub(crate) async fn references(&self, name: &DocumentName) -> Result<References, Failure> {
+        if let Some(document) = self.client.documents.get(name) {
+            return Ok(references(&document.doc.borrow()));
+        }
+        let copy = self.read_copy(name).await?;
+        Ok(references(&loading::load(READER, &copy.records)?.doc))
+    }
+
+    async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
+        let client = &self.client;
+        Ok(match self.store() {
+            Some(store) => {
+                opening::read(&client.setup, &client.activity, &store, name)
+                    .await?
+                    .0
+            }
+            None => client.workspaces.memory_copy(name, None),
+        })
+    }
+
     /// The names of all local copies, also outside the prefix. A name is repeated if it has several copies.
     pub(crate) async fn stored_names(&self) -> Result<Array, Failure> {
         let user = self.user.borrow().clone();
@@ -77,14 +99,7 @@ impl Workspace {
             }
             return Ok(info);
         }
-        let copy = match self.store() {
-            Some(store) => {
-                opening::read(&self.client.setup, &self.client.activity, &store, name)
-                    .await?
-                    .0
-            }
-            None => self.client.workspaces.memory_copy(name, None),
-        };
+        let copy = self.read_copy(name).await?;
         let loaded = loading::load(READER, &copy.records)?;
         if !loaded.damaged.is_empty() {
             let mut failure = corrupt(loaded.damaged.len());

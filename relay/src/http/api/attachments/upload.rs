@@ -75,7 +75,7 @@ pub(super) async fn in_time(
 }
 
 /// Waits until the rate limits of the user and the address allow `bytes`.
-async fn throttle(call: &Call<'_>, bytes: u64) {
+pub(super) async fn throttle(call: &Call<'_>, bytes: u64) {
     let admit = || {
         let mut limiter = call
             .api

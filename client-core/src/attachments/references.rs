@@ -1,0 +1,212 @@
+//! Finds the attachment references in a document's content and in local changes.
+//!
+//! A reference is a map with the keys `sha256`, `size` and `type`, or the string `attachment:HASH?size=N…` of a picture.
+
+use std::sync::Arc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::{codec, Doc, ItemRef, Kind, MapRef, Value};
+
+const HASH_LEN: usize = 64;
+const URL_SCHEME: &str = "attachment:";
+
+/// A longer run of hexadecimal digits in a delta is other data.
+const RUN_MAX: usize = 2 * HASH_LEN;
+
+/// The files that a document refers to: the size of each, by hash.
+pub type References = BTreeMap<Arc<str>, u64>;
+
+/// Returns the references in the current content of a document. O(size of the document).
+pub fn references(doc: &Doc) -> References {
+    let mut found = References::new();
+    in_map(doc.root(), &mut found);
+    found
+}
+
+/// The hashes that local changes have written. It may also hold digits that are no reference.
+#[derive(Debug, Default)]
+pub struct Written(pub(super) References);
+
+impl Written {
+    /// Adds the hashes in an encoded delta. O(size of the delta).
+    pub fn note(&mut self, delta: &[u8]) {
+        if delta.len() < HASH_LEN {
+            return;
+        }
+        let unpacked = codec::unpacked(delta);
+        let bytes = unpacked.as_deref().unwrap_or(delta);
+        let has = |word: &str| bytes.windows(word.len()).any(|it| it == word.as_bytes());
+        if !(has("sha256") || has(URL_SCHEME)) {
+            return;
+        }
+        // The bytes beside a hash can look like digits too, so each window of a run may be the hash.
+        for run in bytes.split(|byte| !is_digit(*byte)) {
+            for hash in run.windows(HASH_LEN).filter(|_| run.len() <= RUN_MAX) {
+                self.0.insert(str::from_utf8(hash).unwrap_or("").into(), 0);
+            }
+        }
+    }
+
+    /// Returns whether no change has written a hash.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+fn is_digit(byte: u8) -> bool {
+    matches!(byte, b'0'..=b'9' | b'a'..=b'f')
+}
+
+// The depth limits for containers and values bound the recursion.
+fn in_item(item: ItemRef<'_>, found: &mut References) {
+    match item {
+        ItemRef::Int(_) | ItemRef::Container(_, Kind::Counter) => {}
+        ItemRef::Value(value) => in_value(value, found),
+        ItemRef::Container(node, Kind::Map) => in_map(node.as_map(), found),
+        ItemRef::Container(node, Kind::List) => {
+            for item in node.as_list().items() {
+                in_item(item, found);
+            }
+        }
+        ItemRef::Container(node, Kind::Set) => {
+            for value in node.as_set().iter() {
+                in_value(value, found);
+            }
+        }
+        ItemRef::Container(node, Kind::Tree) => {
+            for id in node.as_tree().nodes() {
+                in_map(node.as_tree().data(id), found);
+            }
+        }
+        ItemRef::Container(node, Kind::Text) => {
+            for segment in node.as_text().segments() {
+                for value in segment.embed.iter().chain(segment.marks.values()) {
+                    in_value(value, found);
+                }
+            }
+        }
+    }
+}
+
+fn in_map(map: MapRef<'_>, found: &mut References) {
+    let items = map.items();
+    let field = |name: &str| match items.iter().find(|(key, _)| *key == name)? {
+        (_, ItemRef::Value(value)) => Some(*value),
+        _ => None,
+    };
+    add_fields(&field, found);
+    for (_, item) in &items {
+        in_item(*item, found);
+    }
+}
+
+fn in_value(value: &Value, found: &mut References) {
+    match value {
+        Value::String(text) => {
+            let url = text.strip_prefix(URL_SCHEME);
+            if let Some((hash, query)) = url.and_then(|it| it.split_at_checked(HASH_LEN)) {
+                let digits = query.strip_prefix("?size=").unwrap_or("");
+                let length = digits.bytes().take_while(u8::is_ascii_digit).count();
+                add(hash, digits[..length].parse().ok(), found);
+            }
+        }
+        Value::List(values) => {
+            for value in values {
+                in_value(value, found);
+            }
+        }
+        Value::Map(map) => {
+            add_fields(&|name| map.get(name), found);
+            for (_, value) in map {
+                in_value(value, found);
+            }
+        }
+        _ => {}
+    }
+}
+
+fn add_fields<'a>(field: &dyn Fn(&str) -> Option<&'a Value>, found: &mut References) {
+    if let (Some(Value::String(hash)), Some(Value::Int(size)), Some(Value::String(_))) =
+        (field("sha256"), field("size"), field("type"))
+    {
+        add(hash, u64::try_from(*size).ok(), found);
+    }
+}
+
+fn add(hash: &str, size: Option<u64>, found: &mut References) {
+    if let Some(size) = size.filter(|_| hash.len() == HASH_LEN && hash.bytes().all(is_digit)) {
+        found.insert(hash.into(), size);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use driftwood_crdt::ReplicaId;
+
+    use super::*;
+
+    fn hash(number: u64) -> String {
+        format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)).repeat(4)
+    }
+
+    fn reference(number: u64) -> Value {
+        let fields = [
+            ("sha256", Value::String(hash(number))),
+            ("size", Value::Int(number.cast_signed())),
+            ("type", Value::String(String::new())),
+        ];
+        Value::Map(
+            fields
+                .map(|(key, it)| (key.to_owned(), it))
+                .into_iter()
+                .collect(),
+        )
+    }
+
+    fn sizes(doc: &Doc) -> Vec<u64> {
+        let mut sizes: Vec<_> = references(doc).values().copied().collect();
+        sizes.sort_unstable();
+        sizes
+    }
+
+    #[test]
+    fn references_are_found_in_values_containers_and_picture_urls_until_they_are_deleted() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut edit = doc.edit(0);
+        edit.map("files").set("plain", reference(1)).unwrap();
+        let nested = Value::List(vec![reference(2)]);
+        edit.list("rows").insert(0, nested).unwrap();
+        edit.set("tags").add(reference(3)).unwrap();
+        let url = Value::String(format!("attachment:{}?size=4&type=image%2Fpng", hash(4)));
+        edit.text("body")
+            .embed(driftwood_crdt::Unit::Utf16, 0, url)
+            .unwrap();
+        for (key, value) in reference(5).as_map().unwrap() {
+            edit.map("fields").set(key, value.clone()).unwrap();
+        }
+        edit.map("checksum")
+            .set("sha256", hash(6).as_str())
+            .unwrap();
+        edit.commit();
+        assert_eq!(sizes(&doc), [1, 2, 3, 4, 5]);
+        let mut edit = doc.edit(0);
+        edit.map("files").delete("plain").unwrap();
+        edit.commit();
+        assert_eq!(sizes(&doc), [2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn written_hashes_are_found_in_compact_and_in_compressed_deltas() {
+        for count in [1, 2, 500] {
+            let (mut doc, mut written) = (Doc::new(ReplicaId::new(1)), Written::default());
+            let mut edit = doc.edit(0);
+            for number in 1..=count {
+                edit.list("files").insert(0, reference(number)).unwrap();
+            }
+            let delta = edit.commit().encode();
+            assert_eq!(codec::unpacked(&delta).is_some(), count == 500);
+            written.note(&delta);
+            assert!((1..=count).all(|it| written.0.contains_key(hash(it).as_str())));
+        }
+    }
+}

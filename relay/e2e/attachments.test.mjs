@@ -1,0 +1,162 @@
+// What becomes of attachments in the npm package when references are copied or removed, and when a relay loses its files.
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { rmSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { WebSocket } from "ws";
+import { discardAttachment, evictAttachments } from "../../wasm/dist/attachments.js";
+import { fileStorage } from "../../wasm/dist/file-storage.js";
+import { open, unsent, workspace } from "../../wasm/dist/index.node.js";
+import { scratch, signingKey, startRelay, until } from "./support.mjs";
+
+/** @typedef {import("./support.mjs").Test} Test */
+/** @typedef {import("./support.mjs").Relay} Relay */
+
+globalThis.WebSocket ??= WebSocket;
+const key = signingKey();
+const QUOTA = ["--quota", "notes/:bytes=100KB"];
+const file = (size = 1_000) => new Blob([randomBytes(size)]);
+
+/** @param {Test} t @param {Relay} relay @param {object} [options] */
+async function device(t, relay, options) {
+  const notes = await workspace("notes/", { relay: relay.url, storage: fileStorage(scratch()), ...options });
+  t.after(() => notes.close());
+  return notes;
+}
+
+/** Attaches a file to a note that is closed afterwards. @param {{ open: Function }} notes @param {string} name @param {Blob} blob */
+async function attach(notes, name, blob) {
+  const note = await notes.open(name);
+  const ref = await note.attach(blob);
+  note.map("files").set("photo", ref);
+  await note.close();
+  return ref;
+}
+
+/** The hashes of a document's files on a relay. @param {Relay} relay @param {string} name @param {string} [token] */
+async function hashesOn(relay, name, token) {
+  const { attachments } = JSON.parse((await relay.request(`/api/attachments?document=${name}`, token)).text);
+  return attachments.map((/** @type {{ sha256: string }} */ { sha256 }) => sha256);
+}
+
+await test("a workspace counts an unsent file, and names its refusal until the reference is removed", async (t) => {
+  const [relay, storage] = [await startRelay(t, QUOTA), fileStorage(scratch())];
+  t.mock.method(console, "warn", () => undefined);
+  let notes = await device(t, relay, { storage });
+  await attach(notes, "notes/a", file(200_000));
+  await assert.rejects(notes.synced(), { code: "QUOTA_BYTES", message: /notes\/a/ });
+  assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
+  await notes.close();
+
+  notes = await device(t, relay, { storage });
+  assert.equal(notes.status.unsent, 1);
+  const note = await notes.open("notes/a");
+  note.map("files").delete("photo");
+  await note.close();
+  await notes.synced();
+  assert.deepEqual([notes.status.unsent, await unsent({ storage })], [0, []]);
+});
+
+await test("undoing the removal of a refused file queues it again", async (t) => {
+  const note = await (await device(t, await startRelay(t, QUOTA))).open("notes/a");
+  t.after(() => note.close());
+  const files = note.map("files");
+  await assert.rejects(files.set("photo", await note.attach(file(200_000))).saved("relay"), { code: "QUOTA_BYTES" });
+  const undo = note.undoManager();
+  await files.delete("photo").saved("relay");
+  undo.undo();
+  await assert.rejects(note.saved("relay"), { code: "QUOTA_BYTES" });
+});
+
+await test("a reference that is copied offline carries its file, also if the original is gone before the upload", async (t) => {
+  const relay = await startRelay(t);
+  const notes = await device(t, relay);
+  notes.offline(true);
+  const ref = await attach(notes, "notes/a", file(2_500_000));
+  const copy = await notes.open("notes/b");
+  copy.text("body").embed(0, { picture: `attachment:${ref.sha256}?size=${ref.size}&type=` });
+  await copy.close();
+  const [original, reopened] = [await notes.open("notes/a"), await notes.open("notes/b")];
+  await discardAttachment(original, ref);
+  assert.equal((await reopened.attachment(ref, { wait: false })).size, ref.size);
+  await Promise.all([original.close(), reopened.close()]);
+  notes.offline(false);
+  await notes.synced();
+  assert.deepEqual([await hashesOn(relay, "notes/a"), await hashesOn(relay, "notes/b")], [[], [ref.sha256]]);
+});
+
+await test("the relay copies a file that the device lacks, but only from a document that the user may read", async (t) => {
+  const relay = await startRelay(t, ["--auth-key", key.file]);
+  const author = await device(t, relay, { token: key.admin });
+  const [shared, secret] = [await attach(author, "notes/shared/a", file(2_500_000)), await attach(author, "notes/secret", file())];
+  await author.synced();
+  const notes = await device(t, relay, { token: key.token({ docs: [{ prefix: "notes/shared/", right: "write" }] }) });
+  const copy = await notes.open("notes/shared/b");
+  t.after(() => copy.close());
+  /** @type {string[]} */
+  const warnings = [];
+  copy.on("warning", ({ code }) => warnings.push(code));
+  await copy.map("files").set("both", [shared, secret]).saved("relay");
+  assert.deepEqual(await hashesOn(relay, "notes/shared/b", key.admin), [shared.sha256]);
+  assert.deepEqual(warnings, ["ATTACHMENT_MISSING"]);
+});
+
+await test("keepAttachments makes the files of closed documents available offline", async (t) => {
+  const relay = await startRelay(t);
+  const author = await device(t, relay);
+  const refs = [await attach(author, "notes/0", file())];
+  await author.synced();
+  const notes = await device(t, relay, { keepAttachments: true });
+  await notes.synced();
+  refs.push(await attach(author, "notes/1", file(1_500_000)));
+  await author.synced();
+  await until("the second note", () => notes.revision("notes/1"));
+  await notes.synced();
+  notes.offline(true);
+  for (const [index, ref] of refs.entries()) {
+    const note = await notes.open(`notes/${index}`);
+    assert.equal((await note.attachment(ref, { wait: false })).size, ref.size);
+    await note.close();
+  }
+});
+
+await test("eviction keeps a file offline, and uploads one that the relay lacks", async (t) => {
+  const data = scratch();
+  const relay = await startRelay(t, [], { DRIFTWOOD_DATA: data });
+  const note = await (await device(t, relay)).open("notes/a");
+  t.after(() => note.close());
+  const ref = await note.attach(file());
+  await note.saved("relay");
+  note.offline(true);
+  await evictAttachments(note);
+  await note.attachment(ref, { wait: false });
+  await relay.stop();
+  rmSync(join(data, "attachments"), { recursive: true });
+  const restarted = await startRelay(t, [], { DRIFTWOOD_DATA: data, DRIFTWOOD_LISTEN: relay.host });
+  note.offline(false);
+  await until("the connection", () => note.status.state === "online");
+  await evictAttachments(note);
+  await note.saved("relay");
+  assert.deepEqual(await hashesOn(restarted, "notes/a"), [ref.sha256]);
+});
+
+await test("a device without a workspace refills an emptied relay with the files of its closed documents, and no others", async (t) => {
+  const [relay, other, storage] = [await startRelay(t), await startRelay(t), fileStorage(scratch())];
+  const author = await device(t, relay);
+  const ref = await attach(author, "notes/a", file());
+  await author.synced();
+  await author.close();
+  const [note, foreign] = [await open("notes/a", { relay: relay.url, storage }), await open("foreign", { relay: other.url, storage })];
+  await note.synced();
+  await note.attachment(ref);
+  await foreign.map("files").set("photo", await foreign.attach(file())).saved("relay");
+  await Promise.all([note.close(), foreign.close(), relay.stop()]);
+
+  const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
+  const home = await open("home", { relay: relay.url, storage });
+  t.after(() => home.close());
+  await until("the file", async () => (await hashesOn(emptied, "notes/a")).includes(ref.sha256));
+  await until("the end of all uploads", async () => (await unsent({ storage })).length === 0);
+  assert.deepEqual(await hashesOn(emptied, "foreign"), []);
+});

@@ -1,0 +1,78 @@
+/** Adds the attachments of a workspace's documents to its status, and keeps them available offline on request. */
+import type { QueueFailure, RawOutcome, RawWorkspace } from "../core.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { guardedAsync } from "../load.js";
+import { Downloader, type Requester } from "./downloader.js";
+import { onAnyRelay, retryRule } from "./http.js";
+import { AttachmentStore } from "./store.js";
+import { ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
+
+export class WorkspaceAttachments implements WorkspaceObserver {
+  /** Why a file cannot be transferred, once all others are. */
+  error: DriftwoodError | undefined;
+  readonly #uploader: Uploader;
+  #unsent: readonly string[] = [];
+  #isSettled = true;
+
+  constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly wake: () => void) {
+    this.#uploader = uploaderOf(raw.client());
+    this.#uploader.workspaces.add(this);
+  }
+
+  /** Adds the files to the outcome of the documents' changes. */
+  amend(outcome: RawOutcome): RawOutcome {
+    return { ...outcome, unsent: [...new Set([...outcome.unsent, ...this.#unsent])], settled: outcome.settled && this.#isSettled };
+  }
+
+  /** Reads which files are unsent, also those of other tabs. */
+  refresh(): Promise<void> {
+    return this.#uploader.readOutbox(false);
+  }
+
+  /** Tries all failed transfers again. The workspace is not settled until the outbox has been read. */
+  retry(): void {
+    this.#uploader.update((queue) => queue.retryPrefetches());
+    void this.#uploader.whileBusy(() => this.#uploader.readOutbox(true));
+  }
+
+  copyChanged(document: string): void {
+    if (this.keepsFiles) this.#uploader.update((queue) => queue.prefetch(document));
+  }
+
+  close(): void {
+    this.#uploader.workspaces.delete(this);
+  }
+
+  queueChanged(): void {
+    const [unsent, result] = this.#uploader.outcome(this.prefix);
+    const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
+    if (isSettled === this.#isSettled && error === this.error && unsent.length === this.#unsent.length && unsent.every((name, index) => name === this.#unsent[index])) return;
+    [this.#unsent, this.#isSettled, this.error] = [unsent, isSettled, error];
+    this.wake();
+  }
+
+  keeps(document: string): boolean {
+    return this.keepsFiles && document.startsWith(this.prefix);
+  }
+
+  async prefetch(document: string): Promise<QueueFailure | undefined> {
+    const [connection, { table, client }] = [this.#uploader.connection(), this.#uploader];
+    const owner = ownerOfClient(client.info());
+    const isEnded = (): boolean => !this.#uploader.workspaces.has(this);
+    // The queue repeats a failed prefetch, so a request is made only once.
+    const requester: Requester = {
+      request: (task) => onAnyRelay(() => (isEnded() ? undefined : connection()), document, task),
+      retry: (attempt) => attempt(),
+      pause: () => Promise.resolve(),
+    };
+    const downloader = new Downloader(new AttachmentStore(table, document, () => owner, isEnded), requester);
+    const failures: unknown[] = [];
+    const fail = (error: unknown): never[] => (failures.push(error), []);
+    const files = await guardedAsync(() => this.raw.references(document)).catch(fail);
+    await Promise.all(files.map(([sha256, size]) => downloader.fetch({ sha256, size }, { wait: false }).catch(fail)));
+    if (failures.length === 0 || isEnded()) return undefined;
+    const thrown = failures.find((error) => asDriftwoodError(error).code !== "ATTACHMENT_MISSING") ?? failures[0];
+    const cause = asDriftwoodError(thrown);
+    return { error: new DriftwoodError(cause.code, `an attachment of "${document}" was not downloaded: ${cause.message}`, { cause }), rule: retryRule(thrown) };
+  }
+}
