@@ -16,6 +16,7 @@ use crate::platform::host;
 use crate::runtime::client::{background, Client};
 use crate::runtime::status::{self, State};
 use crate::storage::adapter::{self, rows_from_js};
+use crate::storage::comparison;
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
 use crate::storage::store::Store;
 
@@ -100,6 +101,28 @@ impl RawClient {
             stored: !setup.memory && has_backend(&setup),
             adapter: setup.adapter.is_some(),
         })
+    }
+
+    /// Resolves to the names of the stored documents that were synced with this client's relays.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    #[wasm_bindgen(js_name = syncedDocuments)]
+    pub fn synced_documents(&self) -> Result<Promise, Failure> {
+        let database = self.store()?.connection()?;
+        let setup = self.running().map(|client| client.setup.borrow().clone());
+        Ok(host::promise(async move {
+            let names = Array::new();
+            if let Some(setup) = setup {
+                let (owner, connection) = (setup.owner(), setup.destination());
+                for name in
+                    comparison::copies(&database, owner.as_deref(), &connection, false).await?
+                {
+                    names.push(&name.as_str().into());
+                }
+            }
+            Ok(names.into())
+        }))
     }
 
     /// Keeps the client running without open documents, until [`Self::release`].
