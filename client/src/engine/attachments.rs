@@ -207,9 +207,9 @@ impl Attachments {
         self.queue.retry_all();
     }
 
-    /// Checks for the writes of other processes.
+    /// Checks for the writes of other processes, and tries again to record a relay's loss of data.
     pub(super) fn tick(&mut self) {
-        self.is_stale |= self.store.has_changed();
+        self.is_stale |= self.store.has_changed() || self.has_lost_data;
     }
 
     /// Waits for the next report of a transfer task, or for the queue's deadline. This method is cancel safe.

@@ -200,8 +200,8 @@ impl Files {
         if take(&mut host.retries_files) || is_native && is_reachable && is_new_connection {
             self.queue.retry_all();
         }
-        if take(&mut host.has_lost_data) {
-            self.has_lost_data = true;
+        self.has_lost_data |= take(&mut host.has_lost_data);
+        if self.has_lost_data && host.disk.fault(host.now).is_none() {
             self.read_outbox(host);
         }
         let mut written = take(&mut host.written);

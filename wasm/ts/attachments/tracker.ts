@@ -85,7 +85,7 @@ export class SaveTracker implements UploadObserver {
     const info = this.uploader.client.info();
     const write = this.uploader.whileBusy(async () => {
       if (info !== undefined) await task(destinationOf(info)).catch((error: unknown) => this.report(asDriftwoodError(error)));
-      await (this.host.session.closed ? this.uploader.readOutbox(false) : this.refresh());
+      await (this.host.session.closed ? this.uploader.readOutbox() : this.refresh());
     }).catch(reportUncaught).finally(() => this.#writes.delete(write));
     this.#writes.add(write);
     return write;

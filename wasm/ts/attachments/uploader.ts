@@ -131,9 +131,14 @@ export class Uploader {
     };
   }
 
-  /** Reads the unsent files, and queues the new ones. With `retries`, it queues the refused ones too. Reports its failure. */
-  readOutbox(retries: boolean): Promise<void> {
-    return this.#readOutbox(retries).catch((cause: unknown) => this.#readFailed(asDriftwoodError(cause)));
+  /** Queues all unsent files. Reports its failure. */
+  readOutbox(): Promise<void> {
+    return this.#readOutbox().catch((cause: unknown) => this.#readFailed(asDriftwoodError(cause)));
+  }
+
+  /** Queues only the unsent files that are new. If storage fails, the next scan reports that. */
+  async observeOutbox(): Promise<void> {
+    if (this.client.info()?.relays.length) await this.#listUnsent(false).catch(() => undefined);
   }
 
   /** Registers an open document, in place of a closed one with the same name. */
@@ -179,7 +184,7 @@ export class Uploader {
       case "upload": return this.#inBackground(() => this.#attempt(upload));
       case "ended": return this.#ended(upload, number);
       case "report": return this.#report(error as DriftwoodError, observer);
-      case "readOutbox": return this.#inBackground(() => this.readOutbox(true));
+      case "readOutbox": return this.#inBackground(() => this.readOutbox());
       case "check": return void observer?.check(sha256).catch(reportUncaught);
       case "setState": return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
       case "setReference": return observer?.setReference(sha256, number === PRESENT);
@@ -231,7 +236,7 @@ export class Uploader {
     await this.#listUnsent(true);
   }
 
-  async #readOutbox(retries: boolean): Promise<void> {
+  async #readOutbox(): Promise<void> {
     const info = this.client.info();
     if (info === undefined) return;
     if (this.#hasLostData || (!this.requeuing && (await this.table.read([lossKey(info)])).length > 0)) {
@@ -239,7 +244,7 @@ export class Uploader {
       await requeuing.finally(() => {
         if (this.requeuing === requeuing) this.requeuing = undefined;
       });
-    } else await this.#listUnsent(retries);
+    } else await this.#listUnsent(true);
   }
 
   async #listUnsent(retries: boolean): Promise<void> {

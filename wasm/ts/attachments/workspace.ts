@@ -26,13 +26,13 @@ export class WorkspaceAttachments implements WorkspaceObserver {
 
   /** Reads which files are unsent, also those of other tabs. */
   refresh(): Promise<void> {
-    return this.#uploader.readOutbox(false);
+    return this.#uploader.observeOutbox();
   }
 
   /** Tries all failed transfers again. The workspace is not settled until the outbox has been read. */
   retry(): void {
     this.#uploader.update((queue) => queue.retryPrefetches());
-    void this.#uploader.whileBusy(() => this.#uploader.readOutbox(true));
+    if (this.#uploader.client.info()?.relays.length) void this.#uploader.whileBusy(() => this.#uploader.readOutbox());
   }
 
   copyChanged(document: string): void {
