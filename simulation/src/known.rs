@@ -17,24 +17,6 @@ pub struct KnownFault {
 
 /// All expected failures. The first that matches a violation explains it.
 pub const KNOWN_FAULTS: &[KnownFault] = &[
-    // A client never asks again about a file that a relay has acknowledged, except while it waits for the replication.
-    KnownFault {
-        name: "file-lost-after-restore",
-        matches: |it| {
-            matches!(
-                it.kind,
-                Kind::FalseFileClaim(_, Lack::Forgotten)
-                    | Kind::FileNotUploaded(Lack::Forgotten, _)
-            )
-        },
-    },
-    // The npm package's workspace does not count attachments.
-    KnownFault {
-        name: "synced-without-file",
-        matches: |it| {
-            it.kind == Kind::FalseFileClaim(Claim::Synced, Lack::NeverReceived) && is_browser(it)
-        },
-    },
 ];
 
 fn is_browser(violation: &Violation) -> bool {

@@ -1,14 +1,17 @@
-//! Finds the attachment references in a document's content.
+//! Finds the attachment references in a document's content and in local changes.
 //!
 //! A reference is a map with the keys `sha256`, `size` and `type`, or the string `attachment:HASH?size=N…` of a picture.
 
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{Doc, ItemRef, Kind, MapRef, Value};
+use driftwood_crdt::{codec, Doc, ItemRef, Kind, MapRef, Value};
 
 const HASH_LEN: usize = 64;
 const URL_SCHEME: &str = "attachment:";
+
+/// A longer run of hexadecimal digits in a delta is other data.
+const RUN_MAX: usize = 2 * HASH_LEN;
 
 /// The files that a document refers to: the size of each, by hash.
 pub type References = BTreeMap<Arc<str>, u64>;
@@ -18,6 +21,36 @@ pub fn references(doc: &Doc) -> References {
     let mut found = References::new();
     in_map(doc.root(), &mut found);
     found
+}
+
+/// The hashes that local changes have written. It may also hold digits that are no reference.
+#[derive(Debug, Default)]
+pub struct Written(pub(super) References);
+
+impl Written {
+    /// Adds the hashes in an encoded delta. O(size of the delta).
+    pub fn note(&mut self, delta: &[u8]) {
+        if delta.len() < HASH_LEN {
+            return;
+        }
+        let unpacked = codec::unpacked(delta);
+        let bytes = unpacked.as_deref().unwrap_or(delta);
+        let has = |word: &str| bytes.windows(word.len()).any(|it| it == word.as_bytes());
+        if !(has("sha256") || has(URL_SCHEME)) {
+            return;
+        }
+        // The bytes beside a hash can look like digits too, so each window of a run may be the hash.
+        for run in bytes.split(|byte| !is_digit(*byte)) {
+            for hash in run.windows(HASH_LEN).filter(|_| run.len() <= RUN_MAX) {
+                self.0.insert(str::from_utf8(hash).unwrap_or("").into(), 0);
+            }
+        }
+    }
+
+    /// Returns whether no change has written a hash.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
 }
 
 fn is_digit(byte: u8) -> bool {
@@ -160,5 +193,20 @@ mod tests {
         edit.map("files").delete("plain").unwrap();
         edit.commit();
         assert_eq!(sizes(&doc), [2, 3, 4, 5]);
+    }
+
+    #[test]
+    fn written_hashes_are_found_in_compact_and_in_compressed_deltas() {
+        for count in [1, 2, 500] {
+            let (mut doc, mut written) = (Doc::new(ReplicaId::new(1)), Written::default());
+            let mut edit = doc.edit(0);
+            for number in 1..=count {
+                edit.list("files").insert(0, reference(number)).unwrap();
+            }
+            let delta = edit.commit().encode();
+            assert_eq!(codec::unpacked(&delta).is_some(), count == 500);
+            written.note(&delta);
+            assert!((1..=count).all(|it| written.0.contains_key(hash(it).as_str())));
+        }
     }
 }

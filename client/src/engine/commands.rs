@@ -54,7 +54,7 @@ impl Engine {
                 document,
                 level: Level::Local,
                 ..
-            } => self.events.send(&Event::Stored(document)),
+            } => self.on_stored(document),
             Notice::Saved { .. }
             | Notice::Synced { .. }
             | Notice::Event(driftwood_sync::Event::LoginAccepted { .. }) => {
@@ -112,14 +112,12 @@ impl Engine {
                     });
                 }
             }
+            Notice::RelayLostData => self.attachments.relay_lost_data(),
             Notice::AcksWithdrawn(document) => {
                 comparison::store_withdrawal(&mut self.client, &document);
             }
             // A failed transfer needs no event, because its cause was reported as a `Notice::Problem`.
-            Notice::UploadFailed(..)
-            | Notice::DownloadFailed(..)
-            | Notice::RelayLostData
-            | Notice::Event(_) => {}
+            Notice::UploadFailed(..) | Notice::DownloadFailed(..) | Notice::Event(_) => {}
         }
     }
 

@@ -340,7 +340,7 @@ fn prefetch_replaces_a_damaged_copy() -> Result<()> {
 }
 
 #[test]
-fn prefetched_files_are_available_offline_until_they_are_evicted() -> Result<()> {
+fn prefetched_files_are_available_offline_until_they_are_discarded() -> Result<()> {
     run(async |dir| {
         let mut relay = Relay::start(dir).await?;
         let author = relay.repo("a").await?.doc("trip").await?;
@@ -361,7 +361,7 @@ fn prefetched_files_are_available_offline_until_they_are_evicted() -> Result<()>
         doc.prefetch_attachments(Some(&references), without_waiting())
             .await?;
         assert_eq!(read(&doc, &references[1]).await?, b"defg");
-        doc.evict_attachments().await?;
+        doc.discard_attachment(&references[0]).await?;
         assert_eq!(
             code(doc.attachment_with(&references[0], without_waiting()).await),
             "OFFLINE"

@@ -2,8 +2,6 @@
 import assert from "node:assert/strict";
 
 const KNOWN_FAULTS = {
-  "synced-without-file": "In the npm package, a workspace's status and `synced()` ignore attachments.",
-  "file-lost-after-restore": "Clients do not upload a file again that the relay has lost.",
 };
 
 const enforced = process.env.DRIFTWOOD_ENFORCE?.split(",") ?? [];

@@ -72,8 +72,7 @@ export class Ledger {
 
   /** The saved writes whose file must reach the relays. */
   #uploadableFiles() {
-    const isExcused = (/** @type {Action} */ { file }) => this.#forgotten.has(file.sha256) && tolerates("file-lost-after-restore");
-    return this.savedWrites().filter((it) => it.file && !isExcused(it));
+    return this.savedWrites().filter((it) => it.file);
   }
 
   /** The saved writes with a file that a user must be able to fetch. @param {string} user */
@@ -86,11 +85,11 @@ export class Ledger {
    * After a loss, a device relies on earlier acknowledgements until it has heard from the relay.
    * @param {Account} account @param {string} source @param {Action[]} writes
    */
-  claim(account, source, writes, { withFiles = true } = {}) {
+  claim(account, source, writes) {
     const { relay, label } = account;
     const isUnaware = this.#losses.get(relay)?.aware.every((it) => !isSame(it, account));
     for (const write of writes) {
-      const hasFile = withFiles && write.file && isSame(write.author, account);
+      const hasFile = write.file && isSame(write.author, account);
       for (const item of hasFile ? [write.text, write.file.sha256] : [write.text]) {
         if (isUnaware && this.#forgotten.has(item)) continue;
         const key = `${relay} ${item}`;
@@ -104,7 +103,7 @@ export class Ledger {
     // The acknowledgement of a write from after the loss proves that the device has heard from the relay.
     const loss = this.#losses.get(account.relay);
     if (loss && source.includes("synced") && writes.some(({ began }) => began > loss.at)) loss.aware.push({ ...account });
-    this.claim(account, source, writes, { withFiles: account.profile === "rust" || !tolerates("synced-without-file") });
+    this.claim(account, source, writes);
   }
 
   /** Records the statements in a report. @param {Account} account @param {Report} report @param {Action[]} writes Those saved before it. */
@@ -126,7 +125,6 @@ export class Ledger {
       const { relay, item, write, source } = claim;
       const [isText, { text, files }] = [item === write.text, holdings[write.name]];
       if (isText ? text.includes(item) || this.#mayBeDiscarded(write) : files.includes(item)) continue;
-      if (!isText && this.#forgotten.has(item) && tolerates("file-lost-after-restore")) continue;
       yield violation(STATUS, `${source} covered the ${isText ? "text" : "file of"} ${write.text} in ${write.name}, which relay ${relay} lacks`);
     }
   }

@@ -344,6 +344,7 @@ impl Browser {
             Notice::UploadFailed(name, error) | Notice::DownloadFailed(name, error) => {
                 self.errors.insert(name, (error.code, true));
             }
+            Notice::RelayLostData => host.has_lost_data = true,
             Notice::AcksWithdrawn(name) => self.store_withdrawal(host, &name),
             Notice::Workspace => self.storage.wakes_workspace = true,
             _ => {}

@@ -364,6 +364,7 @@ impl Native {
             Notice::Synced { .. } | Notice::Event(Event::LoginAccepted { .. }) => {
                 self.uplink.accepted();
             }
+            Notice::RelayLostData => host.has_lost_data = true,
             Notice::Workspace => {
                 let status = self.core.node().workspace_status(host.notebook().prefix);
                 if status.is_some_and(|status| status.listed) {

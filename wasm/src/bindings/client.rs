@@ -8,6 +8,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
 use crate::bindings::document::RawDocument;
+use crate::bindings::workspace::RawWorkspace;
 use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
@@ -15,6 +16,7 @@ use crate::platform::host;
 use crate::runtime::client::{background, Client};
 use crate::runtime::status::{self, State};
 use crate::storage::adapter::{self, rows_from_js};
+use crate::storage::comparison;
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
 use crate::storage::store::Store;
 
@@ -30,11 +32,16 @@ pub fn set_shared_socket_opener(open: Function) {
     socket::SHARED_OPENER.set(Some(open));
 }
 
-/// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox.
+/// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox. The second argument is whether the
+/// relay has lost data.
 #[wasm_bindgen(js_name = onUpload)]
 pub fn on_upload(listener: Function) {
-    background::LISTENER.set(Some(Box::new(move |client| {
-        let _ = listener.call1(&JsValue::UNDEFINED, &RawClient::of(client));
+    background::LISTENER.set(Some(Box::new(move |client, has_lost_data| {
+        let _ = listener.call2(
+            &JsValue::UNDEFINED,
+            &RawClient::of(client),
+            &has_lost_data.into(),
+        );
     })));
 }
 
@@ -100,6 +107,28 @@ impl RawClient {
         })
     }
 
+    /// Resolves to the names of the stored documents that were synced with this client's relays.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    #[wasm_bindgen(js_name = syncedDocuments)]
+    pub fn synced_documents(&self) -> Result<Promise, Failure> {
+        let database = self.store()?.connection()?;
+        let setup = self.running().map(|client| client.setup.borrow().clone());
+        Ok(host::promise(async move {
+            let names = Array::new();
+            if let Some(setup) = setup {
+                let (owner, connection) = (setup.owner(), setup.destination());
+                for name in
+                    comparison::copies(&database, owner.as_deref(), &connection, false).await?
+                {
+                    names.push(&name.as_str().into());
+                }
+            }
+            Ok(names.into())
+        }))
+    }
+
     /// Keeps the client running without open documents, until [`Self::release`].
     pub fn retain(&self) {
         if let Some(client) = self.running() {
@@ -157,6 +186,14 @@ impl RawDocument {
     /// option.
     pub fn owner(&self) -> Option<String> {
         self.0.owner.borrow().as_deref().map(str::to_owned)
+    }
+}
+
+#[wasm_bindgen]
+impl RawWorkspace {
+    /// The [`RawClient`] of this workspace.
+    pub fn client(&self) -> JsValue {
+        RawClient::of(&self.0.client)
     }
 }
 

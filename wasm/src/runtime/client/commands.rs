@@ -92,8 +92,7 @@ fn notify(client: &Client, notice: Notice) {
             level: Level::Local,
             ..
         }
-        | Notice::Status(_)
-        | Notice::RelayLostData => {}
+        | Notice::Status(_) => {}
         Notice::Saved { document, .. } | Notice::UploadAbandoned(document) => {
             let Some(document) = client.documents.get(&document) else {
                 return;
@@ -158,6 +157,7 @@ fn notify(client: &Client, notice: Notice) {
             client.workspaces.download_failed(&name, &error.into());
         }
         Notice::Workspace => client.workspaces.wake(),
+        Notice::RelayLostData => background::upload_attachments(client, true),
         Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }
