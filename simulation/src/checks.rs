@@ -13,7 +13,7 @@ use driftwood_sync::DocumentName;
 use crate::ledger::Ledger;
 use crate::server::{Server, Versions};
 use crate::story::{DeviceSetup, Notebook, Setup, User};
-use crate::violation::{History, Kind, Lack, Violation};
+use crate::violation::{Kind, Lack, Violation};
 use crate::world::{World, START_MS};
 
 /// What the checks remember about a device.
@@ -38,7 +38,6 @@ pub(crate) struct Monitor {
     pub(crate) first_release: Versions,
     /// The versions of discarded documents that a device need not upload, because a quota has refused them.
     abandoned: BTreeMap<(usize, User, DocumentName), VersionVector>,
-    pub(crate) history: History,
     pub(crate) violations: Vec<Violation>,
     /// How often a device dropped tombstones.
     pub(crate) collections: usize,
@@ -53,7 +52,6 @@ impl Monitor {
             watches: setup.devices.iter().map(|_| Watch::default()).collect(),
             first_release: Versions::default(),
             abandoned: BTreeMap::new(),
-            history: History::default(),
             violations: Vec::new(),
             collections: 0,
         }
@@ -140,9 +138,6 @@ impl World {
             is_open: shell
                 .zip(name)
                 .is_some_and(|(shell, name)| shell.document(name).is_some()),
-            history: History {
-                ..self.monitor.history
-            },
             at_ms: self.now - START_MS,
         }
     }

@@ -7,7 +7,6 @@ mod checks;
 mod content;
 mod device;
 mod dialler;
-mod known;
 mod ledger;
 mod network;
 mod rng;
@@ -17,7 +16,6 @@ mod story;
 mod violation;
 mod world;
 
-pub use known::{KnownFault, KNOWN_FAULTS};
 pub use search::{run, shrink, shrink_while, Run};
 pub use story::Story;
 pub use violation::{Promise, Violation};

@@ -18,13 +18,6 @@ pub struct Run {
     pub collections: usize,
 }
 
-impl Run {
-    /// Returns the first violation that no known fault explains.
-    pub fn failure(&self) -> Option<&Violation> {
-        self.violations.iter().find(|it| it.known_as().is_none())
-    }
-}
-
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.
 pub fn run(story: &Story, prints_trace: bool) -> Run {
     let mut world = World::new(story);
@@ -55,10 +48,7 @@ pub fn run(story: &Story, prints_trace: bool) -> Run {
 
 /// Removes steps while the story still has a violation like this one. Returns the story and its violation.
 pub fn shrink(story: &Story, violation: &Violation) -> (Story, Violation) {
-    let is_like = |other: &Violation| {
-        discriminant(&other.kind) == discriminant(&violation.kind)
-            && other.known_as() == violation.known_as()
-    };
+    let is_like = |other: &Violation| discriminant(&other.kind) == discriminant(&violation.kind);
     let like = |story: &Story| run(story, false).violations.into_iter().find(is_like);
     let story = shrink_while(story, |shorter| like(shorter).is_some());
     let found = like(&story).unwrap_or_else(|| violation.clone());

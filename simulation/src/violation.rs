@@ -92,13 +92,6 @@ pub(crate) enum Kind {
     Crash(String),
 }
 
-/// What had happened before a violation.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct History {
-    /// Whether a relay was restored or wiped.
-    pub(crate) had_data_loss: bool,
-}
-
 /// A broken promise.
 #[derive(Clone, Debug)]
 pub struct Violation {
@@ -108,7 +101,6 @@ pub struct Violation {
     pub(crate) document: Option<DocumentName>,
     /// Whether the app had the document open.
     pub(crate) is_open: bool,
-    pub(crate) history: History,
     /// The time since the story began.
     pub(crate) at_ms: u64,
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::{env, thread};
 
-use driftwood_simulation::{run, shrink, shrink_while, Story, Violation, KNOWN_FAULTS};
+use driftwood_simulation::{run, shrink, shrink_while, Story, Violation};
 
 /// The number of stories that the gate runs.
 const GATE_STORIES: u64 = 1_000;
@@ -56,7 +56,6 @@ fn random_stories_keep_the_promises() {
     let count = number_of("DRIFTWOOD_STORIES").unwrap_or(100);
     let prints_trace = number_of("DRIFTWOOD_TRACE") == Some(1);
     let (next, failures) = (AtomicU64::new(first), Mutex::new(BTreeMap::new()));
-    let known = Mutex::new(BTreeMap::<&str, u64>::new());
     // Each story runs on one thread. Every seed below a failing one has been started, so the lowest failure is reproducible.
     let search = || {
         while failures.lock().unwrap().is_empty() {
@@ -65,15 +64,7 @@ fn random_stories_keep_the_promises() {
                 return;
             }
             let result = run(&story_of(seed), prints_trace);
-            let names: BTreeSet<_> = result
-                .violations
-                .iter()
-                .filter_map(Violation::known_as)
-                .collect();
-            for name in names {
-                *known.lock().unwrap().entry(name).or_default() += 1;
-            }
-            if let Some(violation) = result.failure() {
+            if let Some(violation) = result.violations.first() {
                 failures.lock().unwrap().insert(seed, violation.clone());
             }
         }
@@ -92,23 +83,6 @@ fn random_stories_keep_the_promises() {
         "stories: {count} passed, seeds {first} to {}",
         first + count - 1
     );
-    for (name, stories) in known.into_inner().unwrap() {
-        println!("  expected failure {name}: {stories} stories");
-    }
-}
-
-#[test]
-fn search_finds_every_known_fault_within_the_seeds_of_the_gate() {
-    let mut missing: BTreeSet<_> = KNOWN_FAULTS.iter().map(|fault| fault.name).collect();
-    for seed in 1..=GATE_STORIES {
-        for violation in run(&Story::generate(seed), false).violations {
-            missing.retain(|name| violation.known_as() != Some(*name));
-        }
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("no story shows {missing:?}; if they are fixed, remove them from KNOWN_FAULTS");
 }
 
 #[test]

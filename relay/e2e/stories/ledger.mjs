@@ -1,6 +1,5 @@
 // Records what the users did, and checks the four promises against that record.
 import { createHash } from "node:crypto";
-import { tolerates } from "./known.mjs";
 import { NOTES, notesOf } from "./story.mjs";
 
 /** @typedef {import("./app.mjs").Report} Report */

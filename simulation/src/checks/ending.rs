@@ -17,7 +17,7 @@ use crate::world::World;
 /// The time that the system gets to settle. It covers a workspace's longest delay between two retries.
 const SETTLE_MAX_MS: u64 = 400_000;
 
-/// How long refusals and known faults are watched. It covers a dead connection's timeout, the longest backoff, and two
+/// How long refusals are watched. It covers a dead connection's timeout, the longest backoff, and two
 /// rounds of the outbox.
 const WATCH_MS: u64 = 100_000;
 
@@ -100,10 +100,10 @@ impl World {
             if remaining.is_empty() {
                 return remaining;
             }
-            let is_explained = |it: &Violation| refusal(it).is_some() || it.known_as().is_some();
-            if waited == max_ms || waited >= WATCH_MS && remaining.iter().all(is_explained) {
+            let is_refusal = |it: &Violation| refusal(it).is_some();
+            if waited == max_ms || waited >= WATCH_MS && remaining.iter().all(is_refusal) {
                 // A periodic retry hides its document's error while it runs, so it gets the time to end.
-                if !remaining.iter().all(is_explained) {
+                if !remaining.iter().all(is_refusal) {
                     self.wait(1_500);
                 }
                 return self.remaining();

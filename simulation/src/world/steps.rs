@@ -12,11 +12,6 @@ use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
 impl World {
     pub(crate) fn play(&mut self, step: &Step) {
         self.log(format_args!("STEP {step}"));
-        let history = &mut self.monitor.history;
-        history.had_data_loss |= matches!(
-            step.op,
-            Op::Relay(_, RelayEvent::Restore | RelayEvent::Wipe)
-        );
         self.apply(step.op, letter(step.number));
         self.wait(step.pause_ms);
     }
