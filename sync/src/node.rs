@@ -25,7 +25,7 @@ use crate::base::purge_record::{PurgeRecord, RelayId};
 use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
 use crate::base::time::Time;
-use crate::protocol::control::NOTICE_BYTES_MAX;
+use crate::protocol::control::{NOTICE_BYTES_MAX, VERSION_OF_STATED_TIME};
 use crate::protocol::event::Event;
 use crate::protocol::input::{Input, LinkKind};
 use crate::protocol::output::{Level, Output};
@@ -279,7 +279,7 @@ impl Node {
     }
 
     /// Tells a relay that has answered `CLOCK_AHEAD` the time on this device's system clock. If that time is not too far ahead,
-    /// the relay requests the refused changes again and accepts them. Released relays ignore it.
+    /// the relay requests the refused changes again and accepts them. A relay below protocol version 5 is not told.
     pub fn state_time(
         &mut self,
         now: Time,
@@ -287,7 +287,8 @@ impl Node {
         system_time: Time,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        if self.cx.is_uplink(link) {
+        let version = self.cx.links.get(&link).map_or(0, |it| it.version);
+        if self.cx.is_uplink(link) && version >= VERSION_OF_STATED_TIME {
             let statement = (ErrorCode::ClockAhead, None, system_time.as_millis());
             self.cx.outbox.send_error(link, None, statement);
         }

@@ -22,6 +22,9 @@ pub(crate) const VERSION_OF_CONTROL: u64 = 3;
 /// The first version with [`Control::Epoch`].
 pub(crate) const VERSION_OF_EPOCHS: u64 = 5;
 
+/// The first version in which a client may state its time; see [`Node::state_time`](crate::Node::state_time).
+pub(crate) const VERSION_OF_STATED_TIME: u64 = 5;
+
 /// The largest payload of a [`Control::Notice`], in bytes.
 pub const NOTICE_BYTES_MAX: usize = 4 << 10;
 

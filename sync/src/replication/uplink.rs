@@ -26,7 +26,7 @@ const RETRY_AFTER_REMOTE_CHANGE: Duration = Duration::from_secs(30);
 /// Bounds on the exponential backoff for a refused upload whose document has not changed. A retry can still
 /// succeed, because other documents under the same quota may shrink.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(5);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Whether the peer has refused a document.
 pub(crate) fn refuses(cx: &Context, link: LinkId, key: DocumentKey) -> bool {
