@@ -1,5 +1,8 @@
 //! [`Core`]: the public API, which connects the policies.
 
+#[cfg(test)]
+mod tests;
+
 use std::sync::Arc;
 
 use driftwood_crdt::{ReplicaId, VersionVector};
@@ -84,7 +87,9 @@ impl Core {
                     self.comparison
                         .on_relay_version(&mut self.session, &document, &version);
                 }
-                Command::Notify(Notice::Saved { ref document, .. }) => {
+                Command::Notify(
+                    Notice::Saved { ref document, .. } | Notice::UploadAbandoned(ref document),
+                ) => {
                     self.comparison.on_saved(&self.session, document);
                     return Some(command);
                 }
@@ -131,6 +136,11 @@ impl Core {
         }
         if is_over_capacity(error.code) && self.session.excuses_refusal(name, error) {
             return Impact::None;
+        }
+        // A relay reports its full disk to every subscriber. One that has nothing to upload would never get the
+        // acknowledgement that ends the fault.
+        if error.code == ErrorCode::StorageFull && self.session.is_in_sync(name) {
+            return Impact::Warning;
         }
         if let Some(progress) = self.session.update(name) {
             progress.fault = Some(Fault::Protocol(error));

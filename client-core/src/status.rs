@@ -4,7 +4,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError};
 
 use crate::problem::is_over_capacity;
-use crate::progress::{Fault, Progress};
+use crate::progress::{Access, Fault, Progress};
 
 /// What a document must reach before the client closes it. Each goal includes the earlier ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,13 +52,19 @@ impl Status {
     pub(crate) fn of(node: &Node, name: &DocumentName, progress: &Progress) -> Self {
         let is_confirmed = |level: &Level| node.unsaved(name, *level, &progress.queued).is_empty();
         let levels = [Level::Local, Level::Relay, Level::Replicated].into_iter();
-        // The node keeps sending after `CLOCK_AHEAD`, because a later change may remove the timestamp.
-        let is_ahead = matches!(progress.fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::ClockAhead);
+        // The node may send again after these refusals, although nothing shows that their cause has ended.
+        let is_retrying = match progress.fault {
+            Some(Fault::Protocol(error)) if error.code == ErrorCode::Forbidden => {
+                matches!(progress.access, Access::None | Access::Read)
+            }
+            Some(Fault::Protocol(error)) => error.code == ErrorCode::ClockAhead,
+            _ => false,
+        };
         Self {
             saved: levels.take_while(is_confirmed).last(),
             synced: node.is_synced(name),
             is_refused: progress.fault.is_some() && node.is_refused(name)
-                || is_ahead && progress.unsent() > 0,
+                || is_retrying && progress.unsent() > 0,
             ..Self::offline(progress)
         }
     }

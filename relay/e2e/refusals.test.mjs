@@ -65,6 +65,27 @@ await test("discarding a refused note ends the error, also after a restart", asy
   await after.refuses("notes/second", "QUOTA_DOCUMENTS");
 });
 
+await test("a note that was discarded after its refusal does not count as unsent when the relay is emptied", async (t) => {
+  const [quota, folder] = [["--quota", "notes/:documents=1"], scratch()];
+  const relay = await startRelay(t, quota);
+  const before = await device(t, relay, folder);
+  await before.write("notes/first", "fits");
+  await before.notes.synced();
+  await before.write("notes/second", "one too many");
+  await before.refuses("notes/second", "QUOTA_DOCUMENTS");
+  await before.notes.delete("notes/second", { discard: true });
+  await before.notes.synced();
+  await before.notes.close();
+  await relay.stop();
+
+  const emptied = await startRelay(t, quota, { DRIFTWOOD_LISTEN: relay.host });
+  const after = await device(t, emptied, folder);
+  await after.notes.synced();
+  await after.notes.synced();
+  assert.deepEqual([after.errors, after.notes.status.unsent], [[], 0]);
+  assert.equal((await emptied.read("notes/first")).status, 200);
+});
+
 await test("a note written ten years ahead is refused until the clock is corrected, without a restart", async (t) => {
   const [relay, now] = [await startRelay(t), Date.now];
   const clock = t.mock.method(Date, "now", () => now() + 3_650 * DAY_MS);

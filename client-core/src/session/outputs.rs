@@ -223,19 +223,22 @@ impl Session {
         })
     }
 
+    /// Returns whether an open document is downloaded, and a relay that accepts its changes has acknowledged them all.
+    pub(crate) fn is_in_sync(&self, name: &DocumentName) -> bool {
+        let node = &self.node;
+        self.progress(name).is_some_and(|it| {
+            node.is_synced(name)
+                && !node.is_refused(name)
+                && node.unsaved(name, Level::Relay, &it.queued).is_empty()
+        })
+    }
+
     fn clear_fault_if_recovered(&mut self, name: &DocumentName) {
-        let Some(document) = self.documents.get_mut(name) else {
-            return;
-        };
-        let (node, progress) = (&self.node, &mut document.progress);
-        if progress.fault.is_some()
-            && node.is_synced(name)
-            && !node.is_refused(name)
-            && node
-                .unsaved(name, Level::Relay, &progress.queued)
-                .is_empty()
-        {
-            progress.fault = None;
+        let has_fault = self.progress(name).is_some_and(|it| it.fault.is_some());
+        if has_fault && self.is_in_sync(name) {
+            if let Some(progress) = self.update(name) {
+                progress.fault = None;
+            }
         }
     }
 }

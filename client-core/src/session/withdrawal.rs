@@ -23,7 +23,7 @@ impl Session {
     }
 
     /// Makes all changes count as unsent, except those that a relay has acknowledged on its current link. Returns `false` if the
-    /// document is closed, empty or purged.
+    /// document is closed, empty or purged, or its upload was abandoned.
     pub(crate) fn withdraw_acks(&mut self, name: &DocumentName) -> bool {
         let Some(document) = self.documents.get_mut(name) else {
             return false;
@@ -31,7 +31,7 @@ impl Session {
         let progress = &mut document.progress;
         let is_purged =
             matches!(progress.fault, Some(Fault::Protocol(it)) if it.code == ErrorCode::Purged);
-        if is_purged || progress.queued.is_empty() {
+        if is_purged || progress.abandoned.is_some() || progress.queued.is_empty() {
             return false;
         }
         document.withdrawn.merge(&take(&mut progress.acks).relay);
