@@ -5,7 +5,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { WebSocket } from "ws";
-import { discardAttachment, evictAttachments } from "../../wasm/dist/attachments.js";
+import { discardAttachment, evictAttachments, prefetchAttachments } from "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { open, unsent, workspace } from "../../wasm/dist/index.node.js";
 import { scratch, signingKey, startRelay, until } from "./support.mjs";
@@ -56,6 +56,46 @@ await test("a workspace counts an unsent file, and names its refusal until the r
   await note.close();
   await notes.synced();
   assert.deepEqual([notes.status.unsent, await unsent({ storage })], [0, []]);
+});
+
+await test("discarding a closed note ends the refusal of its file, also after a restart", async (t) => {
+  const [relay, storage] = [await startRelay(t, QUOTA), fileStorage(scratch())];
+  t.mock.method(console, "warn", () => undefined);
+  let notes = await device(t, relay, { storage });
+  await attach(notes, "notes/a", file(200_000));
+  await assert.rejects(notes.synced(), { code: "QUOTA_BYTES" });
+  await notes.delete("notes/a", { discard: true });
+  await notes.synced();
+  await notes.close();
+
+  notes = await device(t, relay, { storage });
+  await notes.synced();
+  assert.deepEqual([notes.status.unsent, await unsent({ storage })], [0, []]);
+});
+
+await test("a workspace's status counts a file as soon as it is attached", async (t) => {
+  const notes = await device(t, await startRelay(t));
+  const note = await notes.open("notes/a");
+  t.after(() => note.close());
+  await notes.synced();
+  await note.attach(file());
+  assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
+});
+
+await test("prefetchAttachments waits for a referenced file that is not uploaded yet", async (t) => {
+  const relay = await startRelay(t);
+  const [author, reader] = [await device(t, relay), await device(t, relay)];
+  author.offline(true);
+  const ref = await attach(author, "notes/a", file());
+  const note = await reader.open("notes/a");
+  t.after(() => note.close());
+  await note.map("files").set("copy", ref).saved("relay");
+  await assert.rejects(prefetchAttachments(note, undefined, { wait: false }), { code: "ATTACHMENT_MISSING" });
+  const prefetch = prefetchAttachments(note);
+  author.offline(false);
+  await prefetch;
+  reader.offline(true);
+  assert.equal((await note.attachment(ref, { wait: false })).size, ref.size);
 });
 
 await test("undoing the removal of a refused file queues it again", async (t) => {

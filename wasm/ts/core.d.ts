@@ -256,6 +256,7 @@ export class RawDocument {
   client(): RawClient;
   owner(): string | undefined;
   hasWrittenHashes(commits: boolean): boolean;
+  references(): [sha256: string, size: number][];
   discardUnsent(): Promise<void>;
   root(name: string, kind: RawKind): Handle;
   roots(): (string | Handle)[];

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{
-    Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, Reference, RemoteState,
-    Retry, StoredFile, Verdict, Written, POLL_PAUSE,
+    references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
+    References, RemoteState, Retry, StoredFile, Verdict, Written, POLL_PAUSE,
 };
 use driftwood_sync::{DocumentName, Level, Time};
 use js_sys::{Array, Promise};
@@ -311,6 +311,11 @@ impl RawDocument {
             .as_ref()
             .is_some_and(|it| !it.is_empty())
     }
+
+    /// Returns the attachment references in the content, as pairs of a hash and a size.
+    pub fn references(&self) -> Array {
+        pairs(&references(&self.0.doc.borrow()))
+    }
 }
 
 #[wasm_bindgen]
@@ -319,13 +324,17 @@ impl RawWorkspace {
     pub fn references(&self, name: String) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {
-            let all = Array::new();
-            for (sha256, size) in &workspace.references(&document_name(&name)?).await? {
-                all.push(&pair(sha256, *size));
-            }
-            Ok(all.into())
+            Ok(pairs(&workspace.references(&document_name(&name)?).await?).into())
         })
     }
+}
+
+fn pairs(references: &References) -> Array {
+    let all = Array::new();
+    for (sha256, size) in references {
+        all.push(&pair(sha256, *size));
+    }
+    all
 }
 
 fn pair(sha256: &str, size: u64) -> Array {

@@ -71,7 +71,7 @@ export class DocumentAttachments {
     const [link, options] = [this.#link, checkedOptions(given)];
     if (refs !== undefined && !(Symbol.iterator in Object(refs))) throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
     if (link.checkOpen().state === "local" && refs === undefined) return;
-    const files = [...(refs ?? (await link.retry(() => link.request((relay) => relay.list()), options)))].map(checkedRef);
+    const files = [...(refs ?? (await this.#allFiles(options)))].map(checkedRef);
     const total = files.reduce((sum, { size }) => sum + size, 0);
     let received = 0;
     await Promise.all(files.map(async (file) => {
@@ -83,6 +83,14 @@ export class DocumentAttachments {
       await this.#downloader.fetch(file, { ...options, onProgress: (progress) => advance(progress.received) });
       advance(file.size);
     }));
+  }
+
+  /** The files that the relay lists, and those that the content refers to, whose upload may still be running. */
+  async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
+    const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
+    const sizes = new Map(this.host.session.demand((raw) => raw.references()));
+    for (const { sha256, size } of listed) sizes.set(sha256, size);
+    return [...sizes].map(([sha256, size]) => ({ sha256, size }));
   }
 
   async evict(): Promise<void> {

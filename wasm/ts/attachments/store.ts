@@ -155,6 +155,16 @@ export class AttachmentStore {
     });
   }
 
+  /** Records that the document refers to none of its files. Returns whether one of them is unsent. */
+  async removeReferences(): Promise<boolean> {
+    let files: [string, StoredFile][] = [];
+    await this.table.update([this.#key(FILES)], (rows) => {
+      files = [...filesIn(rows)];
+      return files.map(([sha256, file]) => [this.#key(FILES, sha256), { ...file, reference: "removed" } satisfies StoredFile]);
+    });
+    return files.some(([, file]) => isUnsent(file));
+  }
+
   /** Queues the file of a copied reference as wanted, unless the document has it. */
   want({ sha256, size }: FileId, destination: Destination): Promise<void> {
     return this.#update(sha256, (file) => {

@@ -10,8 +10,9 @@ import { ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from
 export class WorkspaceAttachments implements WorkspaceObserver {
   /** Why a file cannot be transferred, once all others are. */
   error: DriftwoodError | undefined;
+  /** The documents with unsent files. */
+  unsent: readonly string[] = [];
   readonly #uploader: Uploader;
-  #unsent: readonly string[] = [];
   #isSettled = true;
 
   constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly wake: () => void) {
@@ -21,7 +22,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
 
   /** Adds the files to the outcome of the documents' changes. */
   amend(outcome: RawOutcome): RawOutcome {
-    return { ...outcome, unsent: [...new Set([...outcome.unsent, ...this.#unsent])], settled: outcome.settled && this.#isSettled };
+    return { ...outcome, unsent: [...new Set([...outcome.unsent, ...this.unsent])], settled: outcome.settled && this.#isSettled };
   }
 
   /** Reads which files are unsent, also those of other tabs. */
@@ -35,6 +36,17 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     if (this.#uploader.client.info()?.relays.length) void this.#uploader.whileBusy(() => this.#uploader.readOutbox());
   }
 
+  /** Records that a discarded document refers to no file, which ends their refusals. A closed document cannot notice that itself. */
+  discarded(document: string): Promise<void> {
+    const { table, client } = this.#uploader;
+    return this.#uploader.whileBusy(async () => {
+      const owner = ownerOfClient(client.info());
+      if (!(await new AttachmentStore(table, document, () => owner).removeReferences())) return;
+      await this.#uploader.observers.get(document)?.refresh();
+      this.retry();
+    });
+  }
+
   copyChanged(document: string): void {
     if (this.keepsFiles) this.#uploader.update((queue) => queue.prefetch(document));
   }
@@ -46,8 +58,8 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   queueChanged(): void {
     const [unsent, result] = this.#uploader.outcome(this.prefix);
     const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
-    if (isSettled === this.#isSettled && error === this.error && unsent.length === this.#unsent.length && unsent.every((name, index) => name === this.#unsent[index])) return;
-    [this.#unsent, this.#isSettled, this.error] = [unsent, isSettled, error];
+    if (isSettled === this.#isSettled && error === this.error && unsent.length === this.unsent.length && unsent.every((name, index) => name === this.unsent[index])) return;
+    [this.unsent, this.#isSettled, this.error] = [unsent, isSettled, error];
     this.wake();
   }
 

@@ -100,16 +100,22 @@ export class Synchronizer implements WorkspaceSink {
     this.#lifetime.signal.throwIfAborted();
   }
 
-  /** Events are delayed, but a status that is read must already cover this tab's latest edit. */
+  /** Events are delayed, but a status that is read must already cover this tab's latest edit and attachment. */
   get currentStatus(): WorkspaceStatus {
     if (!this.#isRunning) return this.status;
-    const unsent = Math.max(this.status.unsent, this.raw.unsentCount());
+    const count = this.#attachments?.unsent.length ? this.#outcome().unsent.length : this.raw.unsentCount();
+    const unsent = Math.max(this.status.unsent, count);
     if (unsent > this.status.unsent || (this.status.synced && this.raw.status().storing)) {
       this.status = Object.freeze({ ...this.status, unsent, synced: false });
       this.#isStatusUnannounced = true;
       this.wake();
     }
     return this.status;
+  }
+
+  /** Call it when a document's content has been discarded. */
+  async discarded(name: string): Promise<void> {
+    await this.#attachments?.discarded(name);
   }
 
   wake(): void {

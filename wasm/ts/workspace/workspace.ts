@@ -63,6 +63,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
   const run = async (name: string, action: WorkspaceAction): Promise<void> => {
     check(name);
     await guardedAsync(() => raw.run(name, action));
+    if (action === "discard") await synchronizer.discarded(name);
     synchronizer.publish();
   };
   return {
