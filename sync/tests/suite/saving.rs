@@ -273,7 +273,7 @@ fn a_client_is_synced_when_its_own_storage_supplies_the_missing_changes() {
     );
     let received = |message: Message| Input::Received {
         link: LINK,
-        bytes: message.encode(),
+        bytes: message.encode().to_vec(),
     };
     for input in [
         Input::Connected {
