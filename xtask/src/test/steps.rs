@@ -594,6 +594,8 @@ fn postgres_tests(workspace: &Workspace) -> Result<()> {
 }
 
 fn story_tests(workspace: &Workspace) -> Result<()> {
+    // The Rust device is an example. Selecting only that would build it as a test, so this repeats the `native` step's build.
+    process::run(cargo_test(workspace).arg("--no-run"))?;
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
     test.env("CHROMIUM_PATH", browser::HEADLESS.find()?);
     process::run(test.envs(prerequisites::databases(workspace, &[POSTGRES])?))
