@@ -19,7 +19,7 @@ function interceptDownload() {
 test("a download starts again after 30 seconds without data, but not while data trickles in", async ({ tab, newTab, relay }) => {
   const reader = await newTab();
   for (const it of [tab, reader]) {
-    await it.run(async () => void (await import("/attachments.js")));
+    await it.run(async () => { await import("/attachments.js"); });
     await it.open("note", { relay: relay.url });
     await it.synced();
   }
