@@ -147,6 +147,33 @@ pub const KNOWN_FAULTS: &[KnownFault] = &[
     },
 ];
 
+/// The faults that are too rare for the gate's seeds, each with the seeds up to 100,000 that show it. All break only
+/// [`Promise::NothingIsStuck`](crate::Promise::NothingIsStuck). A change to the stories or to the product's timing can move the seeds.
+pub const RARE_FAULTS: &[(&str, &[u64])] = &[
+    // After a refused login, a Rust client whose user has no access neither uploads nor reports the document.
+    (
+        "silent-after-refused-login",
+        &[
+            12_879, 35_311, 40_152, 43_752, 43_993, 47_772, 60_503, 94_383,
+        ],
+    ),
+    // A relay tells all subscribers that its disk is full. The Rust client keeps that error until the next change.
+    (
+        "error-of-other-writer-lingers",
+        &[20_931, 25_154, 47_376, 89_614],
+    ),
+    // A closed document stays unsent after a refusal, although the relay has accepted its changes since.
+    (
+        "unsent-although-accepted",
+        &[30_273, 47_147, 55_926, 62_559, 87_897],
+    ),
+    // A document that first exceeds a quota and then becomes read-only does not count as refused.
+    ("read-only-after-quota", &[28_641, 59_305, 89_510]),
+    // Variants of `quota-freed` and `clock-corrected` that their rules do not match.
+    ("quota-freed-later", &[41_746, 54_623]),
+    ("clock-corrected-later", &[41_657, 58_551, 60_086, 62_836]),
+];
+
 fn is_browser(violation: &Violation) -> bool {
     violation
         .device

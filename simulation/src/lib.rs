@@ -17,7 +17,7 @@ mod story;
 mod violation;
 mod world;
 
-pub use known::{KnownFault, KNOWN_FAULTS};
+pub use known::{KnownFault, KNOWN_FAULTS, RARE_FAULTS};
 pub use search::{run, shrink, Run};
 pub use story::Story;
 pub use violation::{Promise, Violation};

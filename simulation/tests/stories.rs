@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::{env, thread};
 
-use driftwood_simulation::{run, shrink, Story, Violation, KNOWN_FAULTS};
+use driftwood_simulation::{run, shrink, Promise, Story, Violation, KNOWN_FAULTS, RARE_FAULTS};
 
 /// The number of stories that the gate runs.
 const GATE_STORIES: u64 = 1_000;
@@ -73,8 +73,16 @@ fn random_stories_keep_the_promises() {
             for name in names {
                 *known.lock().unwrap().entry(name).or_default() += 1;
             }
-            if let Some(violation) = result.failure() {
-                failures.lock().unwrap().insert(seed, violation.clone());
+            // A single story is a replay, which must show its failure.
+            let rare = RARE_FAULTS
+                .iter()
+                .find(|(_, seeds)| count > 1 && seeds.contains(&seed));
+            match (result.failure(), rare) {
+                (Some(_), Some((name, _))) => *known.lock().unwrap().entry(name).or_default() += 1,
+                (Some(violation), None) => {
+                    drop(failures.lock().unwrap().insert(seed, violation.clone()))
+                }
+                (None, _) => {}
             }
         }
     };
@@ -109,6 +117,23 @@ fn search_finds_every_known_fault_within_the_seeds_of_the_gate() {
         }
     }
     panic!("no story shows {missing:?}; if they are fixed, remove them from KNOWN_FAULTS");
+}
+
+#[test]
+fn each_seed_of_a_rare_fault_gets_stuck_and_breaks_no_other_promise() {
+    for (name, seeds) in RARE_FAULTS {
+        for &seed in *seeds {
+            let violations = run(&Story::generate(seed), false).violations;
+            let unknown = violations.iter().filter(|it| it.known_as().is_none());
+            let mut promises: Vec<_> = unknown.map(Violation::promise).collect();
+            promises.dedup();
+            assert_eq!(
+                promises,
+                [Promise::NothingIsStuck],
+                "seed {seed}; if {name} is fixed, remove it from RARE_FAULTS"
+            );
+        }
+    }
 }
 
 #[test]
