@@ -173,15 +173,17 @@ impl Scene {
         let [mut author, mut reader] = [(); 2].map(|()| {
             let mut guest = Guest::with_token(self.new_replica(), &self.second_token);
             guest.open(&document);
-            guest.dial(self.address);
             guest
         });
+        author.dial(self.address);
         let text = noise(0, 400 << 10);
         author.write(&document, &text);
         until("the second user's upload", [&mut author], |[it]| {
             it.saved(&document, Level::Relay)
         })
         .await;
+        // A client sends its `Hello` only while it is polled, and the relay does not wait long for it.
+        reader.dial(self.address);
         until("the second user's download", [&mut reader], |[it]| {
             it.version(&document) == author.version(&document)
         })
