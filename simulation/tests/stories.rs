@@ -80,7 +80,7 @@ fn random_stories_keep_the_promises() {
             match (result.failure(), rare) {
                 (Some(_), Some((name, _))) => *known.lock().unwrap().entry(name).or_default() += 1,
                 (Some(violation), None) => {
-                    drop(failures.lock().unwrap().insert(seed, violation.clone()))
+                    drop(failures.lock().unwrap().insert(seed, violation.clone()));
                 }
                 (None, _) => {}
             }
