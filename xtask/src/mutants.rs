@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 const SCHEDULES: u64 = 10_000;
+const STORIES: u64 = 5_000;
 
 /// The options of `cargo xtask mutants`.
 #[derive(clap::Args)]
@@ -22,7 +23,7 @@ pub(crate) struct Args {
     #[arg(long, default_value_t = SCHEDULES)]
     schedules: u64,
     /// Number of the simulation's stories after which a mutant of the client core counts as not caught
-    #[arg(long, default_value_t = simulation::STORIES)]
+    #[arg(long, default_value_t = STORIES)]
     stories: u64,
     /// List the mutants without running them
     #[arg(long)]
@@ -158,7 +159,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     let args = Args {
         names: Vec::new(),
         schedules: SCHEDULES,
-        stories: simulation::STORIES,
+        stories: STORIES,
         list: false,
     };
     run(workspace, &args)

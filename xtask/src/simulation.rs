@@ -6,7 +6,7 @@ use anyhow::Result;
 use std::process::Command;
 
 /// The number of stories in the gate.
-pub(crate) const STORIES: u64 = 1_000;
+const STORIES: u64 = 1_000;
 
 const STORIES_AT_FULL_SCALE: u64 = 100_000;
 
