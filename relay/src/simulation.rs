@@ -45,7 +45,7 @@ pub fn token(claims: serde_json::Value) -> anyhow::Result<String> {
     signer.token(&serde_json::from_value(claims)?)
 }
 
-/// What a relay has written to a connection.
+/// An output of a relay on one connection.
 pub struct Written {
     /// The connection.
     pub link: LinkId,

@@ -16,13 +16,13 @@ use crate::story::{DeviceSetup, Notebook, Setup};
 use crate::violation::{History, Kind, Lack, Violation};
 use crate::world::{World, START_MS};
 
-/// What the checks remember about a device.
+/// The checks' state for one device.
 #[derive(Default)]
 struct Watch {
     connected_at: u64,
     /// See [`History::had_dropped_export`].
     had_dropped_export: bool,
-    /// What the relay held when the connection began.
+    /// The relay's document versions when the connection began.
     held_at_connection: Versions,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
     unacknowledged: BTreeMap<DocumentName, (u64, VersionVector)>,

@@ -75,7 +75,7 @@ pub(crate) trait Shell {
     /// Returns whether the app's `synced()` for all documents would succeed, or `None` if it has no such call.
     fn is_synced(&self, host: &Host) -> Option<bool>;
 
-    /// Returns whether the app is told that the relay refuses the login.
+    /// Returns whether the client reports a refused login to the app.
     fn is_login_refused(&self) -> bool;
 
     /// Returns the error that tells the app why a document does not sync.

@@ -101,7 +101,7 @@ pub(crate) enum Quota {
     Documents(u64),
 }
 
-/// What a user does with a document.
+/// A user's action on a document.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Use {
     Open,
@@ -133,7 +133,7 @@ pub(crate) enum DiskFault {
 pub(crate) enum DeviceEvent {
     SwitchUser,
     Offline(u64),
-    /// As `Offline`, but neither end of the connection is told.
+    /// As `Offline`, but neither end sees the connection close.
     SilentlyOffline(u64),
     PowerCut(u64),
     Disk(DiskFault, u64),
@@ -158,7 +158,7 @@ pub(crate) enum RelayEvent {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Op {
-    /// A device, a document's index in the [`Notebook`], and what is done with it.
+    /// A device, a document's index in the [`Notebook`], and the user's action.
     Note(usize, usize, Use),
     Device(usize, DeviceEvent),
     Relay(usize, RelayEvent),

@@ -7,7 +7,7 @@ use driftwood_sync::{DocumentName, ErrorCode, Level};
 use crate::device::Code;
 use crate::story::DeviceSetup;
 
-/// What the system guarantees.
+/// A guarantee that the simulation checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Promise {
     /// What was saved on a device reaches every device, unless its user discarded it.

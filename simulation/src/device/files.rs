@@ -26,7 +26,7 @@ pub(crate) type Code = &'static str;
 pub(crate) struct LocalFile {
     content: Vec<u8>,
     pub(crate) state: FileState,
-    /// What the token granted when the file was queued. Only the browser stores this.
+    /// The token's grant when the file was queued. Only the browser stores this.
     right: Option<Right>,
 }
 

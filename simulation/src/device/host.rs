@@ -1,4 +1,4 @@
-//! What a device offers to the client that runs on it: a clock, a disk, randomness and the app's token function.
+//! The environment of a simulated client: a clock, a disk, randomness and the app's token function.
 
 use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::gc::{self, Peers};
@@ -52,7 +52,7 @@ pub(crate) struct Host {
     pub(super) rng: Rng,
     pub(crate) user: User,
     notebooks: [Notebook; 2],
-    /// What the next tokens of each user grant.
+    /// For each user, the access right in newly issued tokens.
     pub(crate) rights: [Option<Right>; 2],
     token_lifetime_ms: u64,
     pub(super) last_login: Option<Login>,

@@ -14,7 +14,7 @@ use crate::rng::Rng;
 /// The size of a large write. A byte quota has room for one or two.
 const LARGE_BYTES: usize = 1_500;
 
-/// What a small file counts towards a byte quota.
+/// The number of bytes that a small file counts towards a quota.
 const FILE_BYTES: u64 = 4_096;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
