@@ -29,7 +29,7 @@ pub(crate) struct LocalFile {
     size: u64,
     pub(crate) state: FileState,
     pub(crate) reference: Reference,
-    /// What the token granted when the file was queued. Only the browser stores this.
+    /// The token's grant when the file was queued. Only the browser stores this.
     right: Option<Right>,
 }
 
