@@ -136,7 +136,7 @@ pub(crate) enum Command {
         #[arg(long)]
         overwrite: bool,
     },
-    /// Keep a folder of Markdown files and the notes in sync, both ways, until interrupted
+    /// Sync a folder of Markdown files and attachments with the notes, both ways, until interrupted
     Mirror {
         /// The folder; created if it does not exist
         #[arg(value_hint = ValueHint::DirPath)]
@@ -147,6 +147,12 @@ pub(crate) enum Command {
         /// Exit once the folder, the notes and the relay are in sync
         #[arg(long)]
         once: bool,
+        /// Confirm that most of the folder's files were deleted or emptied on purpose
+        #[arg(long)]
+        allow_mass_deletion: bool,
+        /// Scan the folder regularly instead of relying on notifications, which network drives may not send
+        #[arg(long)]
+        poll: bool,
     },
     /// Delete the local copy of a note; relays and other devices keep theirs
     Forget {

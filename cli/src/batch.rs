@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context as _, Result};
 use driftwood_client::storage::{Lease, Storage, Transaction};
 use driftwood_client::{now, DocumentName};
-use driftwood_crdt::{Delta, Doc};
+use driftwood_crdt::{Delta, Doc, Edit, EditError, ReplicaId, VersionVector};
 
 use crate::markdown::Markdown;
 use crate::names::Names;
@@ -14,11 +14,51 @@ use crate::note;
 /// The maximum number of notes per transaction, so that other commands do not wait long for the store's lock.
 pub(crate) const BATCH_NOTES: usize = 250;
 
-pub(crate) struct Batch {
+/// For each claimed document, the mirrors that intend to create it, and the hash of their content.
+pub(crate) type Claims = BTreeMap<DocumentName, Vec<(String, String)>>;
+
+/// Exclusive access to the local documents, with a replica ID for writing. The mirror's simulation implements it in memory.
+pub(crate) trait Store {
+    fn version(&self, document: &DocumentName) -> Result<VersionVector>;
+    fn load(&self, document: &DocumentName) -> Result<Doc>;
+    fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()>;
+    fn flush(&mut self) -> Result<()>;
+    /// See [`Lease::set_reusable`].
+    fn set_replica_reusable(&mut self, reusable: bool) -> Result<()>;
+}
+
+struct DataFolder {
     // Declared first, so that the leased replica ID is released before the store's lock and the next command can reuse it.
-    pub(crate) lease: Lease,
-    pub(crate) transaction: Transaction,
-    /// The note names as of the last call of `store`.
+    lease: Lease,
+    transaction: Transaction,
+}
+
+impl Store for DataFolder {
+    fn version(&self, document: &DocumentName) -> Result<VersionVector> {
+        Ok(self.transaction.version(document)?)
+    }
+
+    fn load(&self, document: &DocumentName) -> Result<Doc> {
+        Ok(self.transaction.load(document, &self.lease)?)
+    }
+
+    fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()> {
+        Ok(self.transaction.append(document, delta)?)
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        Ok(self.transaction.flush()?)
+    }
+
+    fn set_replica_reusable(&mut self, reusable: bool) -> Result<()> {
+        Ok(self.lease.set_reusable(reusable)?)
+    }
+}
+
+pub(crate) struct Batch {
+    store: Box<dyn Store>,
+    now_ms: u64,
+    /// The note names as of the last call of `store` or `refresh_names`.
     pub(crate) names: Names,
     notebook: Doc,
     deltas: BTreeMap<DocumentName, Delta>,
@@ -28,90 +68,127 @@ impl Batch {
     pub(crate) fn begin(storage: &Storage) -> Result<Self> {
         let mut transaction = storage.transaction()?;
         let lease = transaction.lease()?;
-        let notebook = transaction.load(&note::notebook(), &lease)?;
+        Self::on(
+            Box::new(DataFolder { lease, transaction }),
+            now().as_millis(),
+        )
+    }
+
+    pub(crate) fn on(store: Box<dyn Store>, now_ms: u64) -> Result<Self> {
+        let notebook = store.load(&note::notebook())?;
         Ok(Self {
-            lease,
-            transaction,
+            store,
+            now_ms,
             names: Names::of(&notebook),
             notebook,
             deltas: BTreeMap::new(),
         })
     }
 
+    /// Returns a document's stored version, without this batch's edits.
+    pub(crate) fn version(&self, document: &DocumentName) -> Result<VersionVector> {
+        self.store.version(document)
+    }
+
+    /// Loads a stored document, without this batch's edits.
+    pub(crate) fn load(&self, document: &DocumentName) -> Result<Doc> {
+        self.store.load(document)
+    }
+
+    pub(crate) fn set_replica_reusable(&mut self, reusable: bool) -> Result<()> {
+        self.store.set_replica_reusable(reusable)
+    }
+
+    pub(crate) fn refresh_names(&mut self) {
+        self.names = Names::of(&self.notebook);
+    }
+
     /// Chooses an unused document name for a new note.
     pub(crate) fn allocate(&self, name: &str) -> DocumentName {
         self.names.allocate(name, |it| {
-            !self.deltas.contains_key(it)
-                && self.transaction.version(it).is_ok_and(|it| it.is_empty())
+            !self.deltas.contains_key(it) && self.version(it).is_ok_and(|it| it.is_empty())
         })
     }
 
     /// Creates a note from a file and adds it to the note list. A deleted note with the same name and content is
     /// restored instead.
-    ///
-    /// The content is written deterministically with `Doc::seed`, so two devices that import the same file before
-    /// syncing do not duplicate its text.
-    pub(crate) fn import(&mut self, name: &str, file: &Markdown) -> Result<(DocumentName, Doc)> {
+    pub(crate) fn import(&mut self, name: &str, file: &Markdown) -> Result<()> {
+        let document = if let Some((document, _)) = self.find_deleted(name, file) {
+            document
+        } else {
+            let document = self.allocate(name);
+            self.seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            document
+        };
+        self.list_as(&document, name)
+    }
+
+    /// Finds a deleted note with this name and content.
+    pub(crate) fn find_deleted(&self, name: &str, file: &Markdown) -> Option<(DocumentName, Doc)> {
         let recorded = self
             .names
             .recorded
             .iter()
             .filter(|(_, it)| *it == name)
             .map(|(it, _)| it.clone());
-        let deleted = recorded
+        recorded
             .chain(DocumentName::new(name))
             .filter(|it| note::is_markdown(it) && !self.names.listed.contains_key(it))
-            .filter_map(|it| Some((it.clone(), self.transaction.read(&it).ok()?)))
+            .filter_map(|it| Some((it.clone(), self.load(&it).ok()?)))
             .find(|(_, doc)| {
                 !doc.version().is_empty() && Markdown::of(doc).render() == file.render()
-            });
-        let (document, doc) = if let Some(found) = deleted {
-            found
-        } else {
-            let (document, mut doc) = (self.allocate(name), Doc::new(self.lease.replica()));
-            let seed = doc.seed("file", |edit| file.write(edit, &Markdown::default()))?;
-            self.deltas.insert(
-                document.clone(),
-                seed.context("a file always records its encoding")?.0,
-            );
-            (document, doc)
-        };
-        self.list_as(&document, name)?;
-        Ok((document, doc))
+            })
     }
 
-    /// Edits a note and returns the edited document. Each note may be edited only once per batch.
+    /// Writes a new document's content deterministically, so that two devices that import the same file before syncing do not
+    /// duplicate its text. Returns the document.
+    pub(crate) fn seed(
+        &mut self,
+        document: &DocumentName,
+        fill: impl Fn(&mut Edit<'_>) -> Result<(), EditError>,
+    ) -> Result<Doc> {
+        // A seed has a replica ID of its own, so this one is never used.
+        let mut doc = Doc::new(ReplicaId::new(0));
+        let (delta, _) = doc
+            .seed("file", fill)?
+            .context("a file always records its encoding")?;
+        if !self.version(document)?.includes(delta.to()) {
+            self.deltas.insert(document.clone(), delta);
+        }
+        Ok(doc)
+    }
+
+    /// Edits a note and returns the edited document.
     pub(crate) fn edit(
         &mut self,
         document: &DocumentName,
         edit: impl FnOnce(&mut Doc, u64) -> Result<()>,
     ) -> Result<Doc> {
+        let mut doc = self.load(document)?;
+        edit(&mut doc, self.now_ms)?;
+        self.commit(document, &mut doc);
+        Ok(doc)
+    }
+
+    /// Adds the edits of a document from [`load`](Self::load) to the batch. Each note may be edited only once per batch.
+    pub(crate) fn commit(&mut self, document: &DocumentName, doc: &mut Doc) {
+        let previous = self
+            .deltas
+            .insert(document.clone(), doc.edit(self.now_ms).commit());
         assert!(
-            !self.deltas.contains_key(document),
+            previous.is_none(),
             "a second edit would reuse the first one's dots"
         );
-        let (mut doc, now_ms) = (
-            self.transaction.load(document, &self.lease)?,
-            now().as_millis(),
-        );
-        edit(&mut doc, now_ms)?;
-        self.deltas
-            .insert(document.clone(), doc.edit(now_ms).commit());
-        Ok(doc)
     }
 
     /// Adds a note to the note list, in a way that wins over a concurrent deletion.
     pub(crate) fn list(&mut self, document: &DocumentName) -> Result<()> {
-        Ok(note::relist(
-            &mut self.notebook,
-            document,
-            now().as_millis(),
-        )?)
+        Ok(note::relist(&mut self.notebook, document, self.now_ms)?)
     }
 
     pub(crate) fn list_as(&mut self, document: &DocumentName, name: &str) -> Result<()> {
         if name != document.as_str() || self.names.recorded.contains_key(document) {
-            note::record_name(&mut self.notebook.edit(now().as_millis()), document, name)?;
+            note::record_name(&mut self.notebook.edit(self.now_ms), document, name)?;
         }
         self.list(document)
     }
@@ -119,7 +196,7 @@ impl Batch {
     /// Removes a note from the note list. Its name stays recorded in the notebook, so that other devices do not reuse
     /// its document for a new file.
     pub(crate) fn unlist(&mut self, document: &DocumentName) -> Result<()> {
-        let mut edit = self.notebook.edit(now().as_millis());
+        let mut edit = self.notebook.edit(self.now_ms);
         if !self.names.recorded.contains_key(document) {
             note::record_name(&mut edit, document, document.as_str())?;
         }
@@ -127,18 +204,42 @@ impl Batch {
         Ok(())
     }
 
+    pub(crate) fn claims(&self) -> Claims {
+        let mut claims = Claims::new();
+        for (document, claimant, content) in note::claims(&self.notebook) {
+            claims
+                .entry(document)
+                .or_default()
+                .push((claimant, content));
+        }
+        claims
+    }
+
+    /// Announces that a mirror intends to create a document with content of this hash, or withdraws the announcement.
+    pub(crate) fn claim(
+        &mut self,
+        document: &DocumentName,
+        claimant: &str,
+        content: Option<&str>,
+    ) -> Result<()> {
+        Ok(note::set_claim(
+            &mut self.notebook.edit(self.now_ms),
+            document,
+            claimant,
+            content,
+        )?)
+    }
+
     /// Makes the edits durable. The note list is written last, so after a crash it never names a note without content.
     pub(crate) fn store(&mut self) -> Result<()> {
         for (document, delta) in std::mem::take(&mut self.deltas) {
-            self.transaction.append(&document, &delta)?;
+            self.store.append(&document, &delta)?;
         }
         if self.notebook.has_uncommitted() {
-            self.transaction.append(
-                &note::notebook(),
-                &self.notebook.edit(now().as_millis()).commit(),
-            )?;
-            self.names = Names::of(&self.notebook);
+            let delta = self.notebook.edit(self.now_ms).commit();
+            self.store.append(&note::notebook(), &delta)?;
+            self.refresh_names();
         }
-        Ok(self.transaction.flush()?)
+        self.store.flush()
     }
 }

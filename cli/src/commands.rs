@@ -101,8 +101,21 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
         Command::Rename { name, new_name } => rename::run(storage, &name, &new_name, json),
         Command::Import { dir, overwrite } => transfer::import(storage, &dir, overwrite, json),
         Command::Export { dir, overwrite } => transfer::export(storage, &dir, overwrite, json),
-        Command::Mirror { dir, relay, once } => {
-            block_on(mirror::run(storage, &dir, relay, access, once, json))
+        Command::Mirror {
+            dir,
+            relay,
+            once,
+            allow_mass_deletion,
+            poll,
+        } => {
+            let options = mirror::Options {
+                relay: relay_or_last(storage, relay)?,
+                once,
+                allow_mass_deletion,
+                poll,
+                json,
+            };
+            block_on(mirror::run(storage, &dir, access, options))
         }
         Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("they need no data folder")

@@ -1,17 +1,21 @@
-//! A folder of Markdown files: listing, reading and crash-safe writing.
+//! A folder of files: listing, reading and crash-safe writing.
 //!
 //! Paths are relative and use `/`. Hidden entries are ignored, and symbolic links are never followed.
 
+pub(crate) mod ignore;
 pub(crate) mod paths;
 pub(crate) mod rename;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Metadata};
-use std::io::{self, ErrorKind, Write as _};
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
 use std::path::{Component, Path, PathBuf};
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{bail, ensure, Context as _, Result};
+use serde::{Deserialize, Serialize};
+
+use self::ignore::IgnoreRules;
 
 pub(crate) const FILE_BYTES_MAX: u64 = 16 << 20;
 
@@ -20,45 +24,83 @@ pub(crate) struct Folder {
     pub(crate) root: PathBuf,
 }
 
-/// File metadata that changes whenever the file is written or replaced.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Fingerprint {
-    length: u64,
-    modified: Option<SystemTime>,
-    #[cfg(unix)]
-    inode: (u64, i64, i64),
+/// Identifies a file across renames. The birth time is needed because file systems reuse inodes at once.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct FileId {
+    pub(crate) inode: u64,
+    pub(crate) born_ns: u64,
 }
 
-impl Fingerprint {
-    fn of(metadata: &Metadata) -> Self {
+/// File metadata that changes whenever the file is written or replaced.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Metadata {
+    /// `None` if the platform or the file system does not report an inode and a birth time.
+    pub(crate) id: Option<FileId>,
+    pub(crate) length: u64,
+    /// A digest of the times of the last changes, and of the inode.
+    pub(crate) stamp: u64,
+}
+
+impl Metadata {
+    pub(crate) fn of(metadata: &fs::Metadata) -> Self {
+        let to_ns = |time: io::Result<SystemTime>| {
+            Some(time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_nanos() as u64)
+        };
         #[cfg(unix)]
-        use std::os::unix::fs::MetadataExt as _;
+        let (inode, changed) = {
+            use std::os::unix::fs::MetadataExt as _;
+            (
+                Some(metadata.ino()),
+                [metadata.ctime(), metadata.ctime_nsec()].map(i64::cast_unsigned),
+            )
+        };
+        #[cfg(not(unix))]
+        let (inode, changed) = (None, [0; 2]);
+        let parts = [to_ns(metadata.modified()), inode]
+            .into_iter()
+            .flatten()
+            .chain(changed);
+        let born_ns = to_ns(metadata.created()).filter(|&it| it > 0);
         Self {
+            id: inode
+                .zip(born_ns)
+                .map(|(inode, born_ns)| FileId { inode, born_ns }),
             length: metadata.len(),
-            modified: metadata.modified().ok(),
-            #[cfg(unix)]
-            inode: (metadata.ino(), metadata.ctime(), metadata.ctime_nsec()),
+            stamp: parts.fold(0, |stamp, part| {
+                (stamp ^ part)
+                    .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+                    .rotate_left(32)
+            }),
         }
     }
 }
 
+/// Which files a listing includes.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Scope {
+    Markdown,
+    #[default]
+    AllFiles,
+}
+
 #[derive(Default)]
 pub(crate) struct Listing {
-    pub(crate) files: BTreeMap<String, Fingerprint>,
+    scope: Scope,
+    pub(crate) rules: IgnoreRules,
+    pub(crate) files: BTreeMap<String, Metadata>,
     /// Files and subfolders that cannot be used, with the reason.
     pub(crate) skipped: BTreeMap<String, String>,
-    /// The number of files that are not Markdown.
+    /// The files and subfolders that `rules` leaves out.
+    pub(crate) excluded: Vec<String>,
+    /// The number of files outside the scope.
     pub(crate) ignored: u64,
 }
 
 impl Listing {
-    /// Returns whether a file is known to be absent. Returns `false` for a path in an unreadable subfolder.
-    pub(crate) fn lacks(&self, path: &str) -> bool {
-        !self.files.contains_key(path)
-            && !self
-                .skipped
-                .keys()
-                .any(|skipped| Path::new(path).starts_with(skipped))
+    /// Returns whether a file could exist without being listed, because it is ignored or in an unreadable subfolder.
+    pub(crate) fn hides(&self, path: &str) -> bool {
+        let mut skipped = self.skipped.keys();
+        self.rules.excludes(path) || skipped.any(|it| Path::new(path).starts_with(it))
     }
 }
 
@@ -77,8 +119,12 @@ impl Folder {
         Self::open(root)
     }
 
-    pub(crate) fn list(&self) -> Result<Listing> {
-        let mut listing = Listing::default();
+    pub(crate) fn list(&self, scope: Scope) -> Result<Listing> {
+        let mut listing = Listing {
+            scope,
+            rules: IgnoreRules::read(&self.root)?,
+            ..Listing::default()
+        };
         self.list_into("", &mut listing)
             .with_context(|| format!("cannot read {}", self.root.display()))?;
         Ok(listing)
@@ -88,9 +134,6 @@ impl Folder {
         for entry in fs::read_dir(self.root.join(prefix))? {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
-            if name.starts_with('.') {
-                continue;
-            }
             let path = format!("{prefix}{name}");
             match self.list_entry(&entry, &path, listing) {
                 Err(error) if !is_not_found(&error) => {
@@ -105,7 +148,13 @@ impl Folder {
     fn list_entry(&self, entry: &fs::DirEntry, path: &str, listing: &mut Listing) -> Result<()> {
         let kind = entry.file_type()?;
         let is_folder = kind.is_dir() || (kind.is_symlink() && !entry.path().is_file());
-        if !is_folder && !paths::is_markdown(path) {
+        if listing.rules.matches(path, is_folder) {
+            if !path.starts_with(".driftwood") {
+                listing.excluded.push(path.to_owned());
+            }
+            return Ok(());
+        }
+        if listing.scope == Scope::Markdown && !is_folder && !paths::is_markdown(path) {
             listing.ignored += 1;
             return Ok(());
         }
@@ -124,7 +173,7 @@ impl Folder {
         );
         listing
             .files
-            .insert(path.to_owned(), Fingerprint::of(&entry.metadata()?));
+            .insert(path.to_owned(), Metadata::of(&entry.metadata()?));
         Ok(())
     }
 
@@ -152,19 +201,14 @@ impl Folder {
         Ok(resolved)
     }
 
-    /// Reads a file, or returns `None` if it does not exist.
-    pub(crate) fn read(&self, path: &str) -> Result<Option<Vec<u8>>> {
-        let read = || {
+    /// Opens a regular file, or returns `None` if it does not exist.
+    pub(crate) fn open_file(&self, path: &str) -> Result<Option<File>> {
+        let open = || {
             let path = self.resolve(path)?;
-            let metadata = fs::metadata(&path)?;
-            ensure!(metadata.is_file(), "it is not a regular file");
-            ensure!(
-                metadata.len() <= FILE_BYTES_MAX,
-                "the file exceeds the limit of 16 MiB; split it"
-            );
-            Ok(Some(fs::read(path)?))
+            ensure!(fs::metadata(&path)?.is_file(), "it is not a regular file");
+            Ok(Some(File::open(path)?))
         };
-        read().or_else(|error| {
+        open().or_else(|error| {
             if is_not_found(&error) {
                 Ok(None)
             } else {
@@ -173,20 +217,27 @@ impl Folder {
         })
     }
 
-    /// Reads a file, or returns `None` if it has changed since the folder was scanned.
-    pub(crate) fn read_unchanged(
-        &self,
-        path: &str,
-        listed: Fingerprint,
-    ) -> Result<Option<Vec<u8>>> {
-        let bytes = self.read(path)?;
-        let is_unchanged =
-            fs::metadata(self.resolve(path)?).is_ok_and(|it| Fingerprint::of(&it) == listed);
-        Ok(bytes.filter(|_| is_unchanged))
+    /// Reads a file, or returns `None` if it does not exist.
+    pub(crate) fn read(&self, path: &str) -> Result<Option<Vec<u8>>> {
+        let Some(mut file) = self.open_file(path)? else {
+            return Ok(None);
+        };
+        ensure!(
+            file.metadata()?.len() <= FILE_BYTES_MAX,
+            "the file exceeds the limit of 16 MiB; split it"
+        );
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        Ok(Some(bytes))
     }
 
     /// Creates or replaces a file atomically, and keeps its permissions.
     pub(crate) fn write(&self, path: &str, bytes: &[u8]) -> Result<()> {
+        self.write_from(path, bytes)
+    }
+
+    /// Like [`write`](Self::write), with the content of a reader.
+    pub(crate) fn write_from(&self, path: &str, mut content: impl Read) -> Result<()> {
         let path = self.prepare(path)?;
         let mut file = tempfile::Builder::new()
             .make_in(path.parent().unwrap_or(&self.root), |path| {
@@ -195,7 +246,7 @@ impl Folder {
         if let Ok(metadata) = fs::metadata(&path) {
             file.as_file().set_permissions(metadata.permissions())?;
         }
-        file.write_all(bytes)?;
+        io::copy(&mut content, file.as_file_mut())?;
         file.as_file().sync_all()?;
         file.persist(path)?;
         Ok(())
@@ -209,7 +260,7 @@ impl Folder {
         let _ = source
             .ancestors()
             .skip(1)
-            .take_while(|it| *it != self.root)
+            .take_while(|it| *it != self.root && !it.starts_with(self.root.join(".driftwood")))
             .try_for_each(fs::remove_dir);
         Ok(())
     }

@@ -5,15 +5,16 @@
 
 mod encoding;
 mod front_matter;
+mod merge;
 
 use anyhow::Result;
 use driftwood_crdt::{Doc, Edit, EditError, Item};
 
 use self::front_matter::Metadata;
-use crate::note::{self, BODY, META};
+pub(crate) use self::merge::{merge, plain_text};
+use crate::note::{self, BODY, FILE, META};
 use crate::{json, text_edits};
 
-const FILE: &str = "file";
 const ENCODING: &str = "encoding";
 const NEWLINE: &str = "newline";
 const FRONT_MATTER: &str = "frontMatter";
@@ -26,9 +27,11 @@ pub(crate) struct Markdown {
     /// The original front matter, including its `---` lines. It supplies only the formatting: `metadata` has the
     /// current values.
     front_matter: String,
+    /// Front matter that other devices wrote concurrently with `front_matter`. It supplies the formatting of their values.
+    concurrent_front_matter: Vec<String>,
     metadata: Metadata,
     body: String,
-    /// A non-fatal problem found while parsing the file, such as invalid front matter. No content is lost.
+    /// A non-fatal problem in converting the file or note, such as invalid front matter. No content is lost.
     pub(crate) warning: Option<String>,
 }
 
@@ -71,24 +74,36 @@ impl Markdown {
             fields.filter_map(|(key, item)| Some((key, json::from_value(item.as_value()?))));
         let mut metadata = Metadata::new(fields.collect());
         metadata.tags = note::tags(doc).into_iter().collect();
+        let (block, body) = (setting(FRONT_MATTER), doc.text(BODY).to_string());
+        let mut warning = None;
+        if block.is_empty() && front_matter::starts_block(&body) && metadata != Metadata::default()
+        {
+            metadata = Metadata::default();
+            warning = Some("the note's fields and tags are not in the file, because its text starts with other front matter".into());
+        }
+        let siblings = doc.map(FILE).conflicts(FRONT_MATTER).into_iter();
+        let siblings = siblings.filter_map(|it| Some(it.value.as_str()?.to_owned()));
         Self {
             encoding: setting(ENCODING),
             newline: setting(NEWLINE),
-            front_matter: setting(FRONT_MATTER),
+            concurrent_front_matter: siblings.filter(|it| *it != block).collect(),
+            front_matter: block,
             metadata,
-            body: doc.text(BODY).to_string(),
-            warning: None,
+            body,
+            warning,
         }
     }
 
     pub(crate) fn render(&self) -> Vec<u8> {
-        let mut text = front_matter::render(&self.front_matter, &self.metadata);
-        if !text.is_empty() && !text.ends_with('\n') && !self.body.is_empty() {
-            text.push('\n');
-        }
+        let block = front_matter::render(
+            &self.front_matter,
+            &self.concurrent_front_matter,
+            &self.metadata,
+        );
+        let text = front_matter::prepend(block, &self.body);
         encoding::encode(
             &self.encoding,
-            &encoding::restore_newlines(&self.newline, text + &self.body),
+            &encoding::restore_newlines(&self.newline, text),
         )
     }
 
@@ -117,42 +132,8 @@ impl Markdown {
         }
         text_edits::write(
             &mut edit.text(BODY),
-            &text_edits::replacements(&current.body, &self.body),
+            &text_edits::replacements_by_line(&current.body, &self.body),
         )
-    }
-
-    /// Applies the changes from `base` to `edited`. If both sides changed a field, `edited` wins.
-    pub(crate) fn merge(&mut self, base: &Self, edited: &Self) {
-        for (merged, old, new) in [
-            (&mut self.encoding, &base.encoding, &edited.encoding),
-            (&mut self.newline, &base.newline, &edited.newline),
-            (
-                &mut self.front_matter,
-                &base.front_matter,
-                &edited.front_matter,
-            ),
-        ] {
-            if new != old {
-                merged.clone_from(new);
-            }
-        }
-        for (key, value) in edited.metadata.changed_fields(&base.metadata) {
-            match value {
-                Some(value) => self.metadata.fields.insert(key.to_owned(), value.clone()),
-                None => self.metadata.fields.remove(key),
-            };
-        }
-        let (old, new) = (&base.metadata.tags, &edited.metadata.tags);
-        self.metadata.tags = &(&self.metadata.tags - &(old - new)) | &(new - old);
-        self.body = text_edits::merge(&base.body, &self.body, &edited.body);
-    }
-
-    /// Returns whether every front matter line of `earlier` is still present.
-    pub(crate) fn keeps_front_matter_of(&self, earlier: &Self) -> bool {
-        earlier
-            .front_matter
-            .lines()
-            .all(|line| self.front_matter.lines().any(|kept| kept == line))
     }
 }
 
@@ -179,8 +160,56 @@ mod tests {
         note::add_tag(&mut doc.edit(2), "hills")?;
         assert_eq!(
             String::from_utf8(Markdown::of(&doc).render())?,
-            "---\r\ntitle: \"Skye: day 1\"\r\n# when\r\nday:   '07'\r\ntags:\r\n  - hills\r\n  - sea\r\n---\r\nBoots\r\n"
+            "---\r\ntitle: \"Skye: day 1\"\r\n# when\r\nday:   '07'\r\ntags:\r\n- sea\r\n- hills\r\n---\r\nBoots\r\n"
         );
+        Ok(())
+    }
+
+    #[test]
+    fn changing_a_field_keeps_its_comment_and_the_layout_of_a_list() -> Result<()> {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        store(
+            &mut doc,
+            b"---\ntitle: Trip  # draft\n\ntags: [sea, 007] # two\n---\n",
+        )?;
+        note::set_title(&mut doc.edit(2), "Skye")?;
+        note::add_tag(&mut doc.edit(2), "hills")?;
+        assert_eq!(
+            String::from_utf8(Markdown::of(&doc).render())?,
+            "---\ntitle: Skye  # draft\n\ntags: [sea, 007, hills] # two\n---\n"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn fields_that_two_replicas_store_concurrently_stay_as_typed() -> Result<()> {
+        let [mut here, mut there] = [1, 2].map(|id| Doc::new(ReplicaId::new(id)));
+        store(&mut here, b"---\nzip: 1\nv: 1\n---\n")?;
+        here.edit(1).commit();
+        there.merge(&here.whole())?;
+        store(&mut here, b"---\nzip: 01067\nv: 1\n---\n")?;
+        store(&mut there, b"---\nzip: 1\nv: 1.10\n---\n")?;
+        here.edit(1).commit();
+        here.merge(&there.edit(1).commit())?;
+        assert_eq!(
+            Markdown::of(&here).render(),
+            b"---\nzip: 01067\nv: 1.10\n---\n"
+        );
+        Ok(())
+    }
+
+    #[test]
+    fn front_matter_that_is_not_valid_yaml_gets_no_second_block() -> Result<()> {
+        for text in ["+++\na = 1\n+++\nText\n", "---\na: [\n---\nText\n"] {
+            let mut doc = Doc::new(ReplicaId::new(1));
+            store(&mut doc, text.as_bytes())?;
+            note::add_tag(&mut doc.edit(2), "hills")?;
+            let file = Markdown::of(&doc);
+            assert_eq!(file.render(), text.as_bytes());
+            assert!(file.warning.is_some());
+            store(&mut doc, format!("{text}More\n").as_bytes())?;
+            assert_eq!(note::tags(&doc), ["hills"]);
+        }
         Ok(())
     }
 

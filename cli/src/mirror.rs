@@ -1,147 +1,220 @@
-//! Two-way sync between a folder of Markdown files and the local notes.
+//! Two-way sync between a folder and the notes. Markdown files become notes, and other files become attachments.
 //!
-//! Each mirrored file has a *base*: the last content that was read from it or written to it. A step first merges each
-//! file's changes since its base into the note (`inbound`), then brings the files up to date (`outbound`).
+//! Each mirrored file has a *base*: the last content that was read from it or written to it. A scan finds the user's changes
+//! since the base (`scanner`, `identity`). A pass merges them into the notes (`inbound`), and then brings the files up to date
+//! (`outbound`).
 //!
-//! 1. A file is replaced only if its content is already in the note. Otherwise it is kept as a conflict copy.
-//! 2. A file is never deleted, only moved to the trash.
-//! 3. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
+//! 1. A file is a durable copy, and a CRDT cannot take an edit back. A change therefore stays in its file until the note is in
+//!    sync with the relay, when the base, the file and the note are all known.
+//! 2. If the three do not merge clearly, both versions are kept and the conflict is reported.
+//! 3. A file is replaced only if its content is already in the note, and never deleted, only moved to the trash.
+//! 4. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
+//!
+//! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 
+mod files;
+mod identity;
 mod inbound;
 mod log;
 mod outbound;
 mod scanner;
+#[cfg(test)]
+mod simulation;
 mod state;
+mod trash;
 
-use std::fs::File;
-use std::time::{Duration, Instant};
+use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{ensure, Result};
-use driftwood_client::storage::{Revision, Storage};
+use anyhow::{anyhow, Result};
+use driftwood_client::{AttachmentRef, DocumentName};
 
-use self::log::Log;
+pub(crate) use self::files::{hash, Files};
+pub(crate) use self::log::{Log, Message};
 use self::outbound::Outbound;
-use self::scanner::Scanner;
+use self::scanner::{Scanner, SETTLE_MS};
 use self::state::State;
+pub(crate) use self::state::{incoming_path, lock, LOCK};
 use crate::batch::Batch;
-use crate::folder::Folder;
+use crate::note;
 
-/// How often files with a problem are tried again although nothing has changed.
-const RETRY_PERIOD: Duration = Duration::from_secs(10);
-
-pub(crate) struct Mirror {
-    storage: Storage,
-    folder: Folder,
-    /// The in-memory sync state, or `None` after `step` failed. The next `step` then recovers as it would after a crash.
-    session: Option<Session>,
-    log: Log,
-    _lock: File,
+/// What the mirror knows about the relay at the start of a pass.
+pub(crate) enum Relay {
+    /// No relay is configured, so the local notes are all there is.
+    None,
+    Unreachable,
+    /// The relay has just answered. These documents have all its changes, and it has all of theirs or has refused them.
+    Connected(BTreeSet<DocumentName>),
 }
 
-struct Session {
+impl Relay {
+    fn is_current(&self, document: &DocumentName) -> bool {
+        match self {
+            Self::None => true,
+            Self::Unreachable => false,
+            Self::Connected(current) => current.contains(document),
+        }
+    }
+}
+
+/// A request to copy an attachment from its file into the data folder, or to download it to its [`incoming_path`].
+#[derive(Clone)]
+pub(crate) struct Transfer {
+    pub(crate) document: DocumentName,
+    pub(crate) path: String,
+    pub(crate) reference: AttachmentRef,
+    pub(crate) is_download: bool,
+}
+
+/// A document, the hash of an attachment, and whether it is downloaded.
+pub(crate) type TransferKey = (DocumentName, String, bool);
+
+impl Transfer {
+    pub(crate) fn key(&self) -> TransferKey {
+        (
+            self.document.clone(),
+            self.reference.sha256().to_owned(),
+            self.is_download,
+        )
+    }
+}
+
+/// The results of finished transfers, with the reason for a failure.
+pub(crate) type TransferResults = BTreeMap<TransferKey, Result<(), String>>;
+
+/// The circumstances of one pass.
+pub(crate) struct Pass<'a> {
+    pub(crate) relay: &'a Relay,
+    pub(crate) transfers: &'a TransferResults,
+    /// A name for this mirror that no other mirror has.
+    pub(crate) claimant: &'a str,
+    pub(crate) allows_mass_deletion: bool,
+    pub(crate) now_ms: u64,
+    pub(crate) outcome: Outcome,
+}
+
+impl Pass<'_> {
+    /// Returns whether a transfer has finished, and requests it otherwise.
+    fn request(&mut self, transfer: Transfer) -> Result<bool> {
+        let result = self.transfers.get(&transfer.key());
+        if result != Some(&Ok(())) || transfer.is_download {
+            self.outcome.transfers.push(transfer);
+        }
+        result
+            .cloned()
+            .transpose()
+            .map(|it| it.is_some())
+            .map_err(|reason| anyhow!(reason))
+    }
+}
+
+/// What a pass has done, and what it needs before it can do more.
+#[derive(Default)]
+pub(crate) struct Outcome {
+    /// Whether another scan and pass should follow.
+    pub(crate) has_progressed: bool,
+    /// The number of files that did not fit into this batch.
+    pub(crate) backlog: usize,
+    /// Documents to sync, although the notebook does not list them.
+    pub(crate) wanted: Vec<DocumentName>,
+    pub(crate) transfers: Vec<Transfer>,
+    /// How many files of how many are gone, if the pass was refused for that reason.
+    pub(crate) mass_deletion: Option<(usize, usize)>,
+}
+
+/// After any error, a mirror must be dropped and opened again. It then recovers as it would after a crash.
+pub(crate) struct Mirror {
     state: State,
     scanner: Scanner,
     outbound: Outbound,
-    /// The revision of the note store that the files were last updated from.
-    revision: Option<Revision>,
-    retried: Instant,
 }
 
 impl Mirror {
-    pub(crate) fn open(storage: &Storage, folder: Folder, json: bool) -> Result<Self> {
-        // Refuse a data folder inside the mirrored folder, because its draft files would be imported as notes.
-        if let Ok(inner) = storage.path().canonicalize()?.strip_prefix(&folder.root) {
-            let is_hidden = inner
-                .iter()
-                .any(|name| name.to_string_lossy().starts_with('.'));
-            ensure!(
-                is_hidden,
-                "the data folder is inside the mirrored folder; choose another with --data"
-            );
-        }
-        let mut mirror = Self {
-            _lock: state::lock(&folder)?,
-            storage: storage.clone(),
-            folder,
-            session: None,
-            log: Log::new(json),
-        };
-        mirror.session = Some(mirror.recover()?);
-        Ok(mirror)
-    }
-
-    fn recover(&mut self) -> Result<Session> {
-        let state = State::recover(&self.folder, &self.storage.transaction()?, &mut self.log)?;
-        Ok(Session {
+    pub(crate) fn open(
+        files: Box<dyn Files>,
+        batch: Batch,
+        log: &mut Log,
+        now_ms: u64,
+    ) -> Result<Self> {
+        let state = State::recover(files, batch, log, now_ms)?;
+        Ok(Self {
             state,
             scanner: Scanner::default(),
             outbound: Outbound::default(),
-            revision: None,
-            retried: Instant::now(),
         })
     }
 
-    /// Fails if the folder has disappeared, which must not count as the deletion of every note.
-    pub(crate) fn check_folder(&self) -> Result<()> {
-        ensure!(
-            self.folder.root.join(state::LOCK).exists(),
-            "{} or its .driftwood folder was moved, deleted or unmounted; the notes are unchanged",
-            self.folder.root.display()
-        );
-        Ok(())
+    /// Returns the documents of the mirrored files.
+    pub(crate) fn documents(&self) -> impl Iterator<Item = &DocumentName> {
+        self.state.entries().keys()
     }
 
-    pub(crate) fn has_problems(&self) -> bool {
-        self.log.has_problems()
+    /// Returns the paths that the last scan left out as hidden, temporary or ignored.
+    pub(crate) fn excluded(&self) -> &[String] {
+        &self.scanner.listing.excluded
     }
 
-    /// Scans the folder and handles one batch of changes. Returns whether more work may be waiting.
-    pub(crate) fn step(&mut self) -> Result<bool> {
-        let mut session = self.session.take().map_or_else(|| self.recover(), Ok)?;
-        let is_busy = self.advance(&mut session)?;
-        self.session = Some(session);
-        Ok(is_busy)
+    /// Looks for changes in the folder. Returns whether they may let a pass update a file that it had to leave alone.
+    pub(crate) fn scan(&mut self, log: &mut Log, now_ms: u64) -> Result<bool> {
+        // The files that the previous pass replaced are checked only now, so that an editor that still had one of them open has
+        // had time to finish writing.
+        self.state.finish_writes(log, now_ms)?;
+        Ok(self.scanner.scan(&mut self.state, log, now_ms)? && self.outbound.is_blocked)
     }
 
-    fn advance(&mut self, session: &mut Session) -> Result<bool> {
-        let Session {
+    /// Returns when to scan again even if nothing else happens.
+    pub(crate) fn next_scan_ms(&self, now_ms: u64) -> Option<u64> {
+        let check = (!self.state.writes().is_empty()).then_some(now_ms + SETTLE_MS);
+        check.into_iter().chain(self.scanner.due_ms).min()
+    }
+
+    /// Returns whether the last scan found changes that are not in the notes yet.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.scanner.changes.is_empty()
+    }
+
+    /// Syncs one batch of files and notes. A scan must come before each call.
+    pub(crate) fn sync(
+        &mut self,
+        mut pass: Pass<'_>,
+        mut batch: Batch,
+        log: &mut Log,
+    ) -> Result<Outcome> {
+        let Self {
             state,
             scanner,
             outbound,
-            revision,
-            retried,
-        } = session;
-        // Check the files that the previous step replaced. The check is delayed by one step, so that an editor that still had
-        // one of them open has had time to finish writing.
-        state.finish_writes(&mut self.log)?;
-        let is_stale = *revision != Some(self.storage.revision())
-            || (self.has_problems() && retried.elapsed() > RETRY_PERIOD);
-        if is_stale {
-            scanner.retry_rejected();
-            *retried = Instant::now();
+        } = self;
+        let (entries, messages) = (state.entries().len(), log.messages.len());
+        log.begin_pass();
+        if !scanner.changes.is_empty() && pass.relay.is_current(&note::notebook()) {
+            if !pass.allows_mass_deletion {
+                pass.outcome.mass_deletion =
+                    inbound::mass_deletion(state.entries(), &scanner.changes);
+                if pass.outcome.mass_deletion.is_some() {
+                    return Ok(pass.outcome);
+                }
+            }
+            let revision = state.revision();
+            inbound::run(&mut pass, &mut batch, state, log, &scanner.changes)?;
+            pass.outcome.has_progressed |= state.revision() != revision;
         }
-        let listing = self.folder.list()?;
-        self.check_folder()?;
-        for (path, reason) in &listing.skipped {
-            self.log.problem(path, reason);
-        }
-        let changes = scanner.update(listing, &state.entries);
-        if !is_stale
-            && !changes.has_freed_path
-            && changes.written.is_empty()
-            && changes.missing.is_empty()
-        {
-            self.log.set_backlog(0);
-            return Ok(changes.is_unsettled);
-        }
-
-        let mut batch = Batch::begin(&self.storage)?;
-        let unread = inbound::run(&mut batch, state, scanner, &mut self.log, changes)?;
-        let plan = outbound.plan(&batch, state, scanner, &mut self.log);
-        *revision = (plan.postponed == 0).then(|| self.storage.revision());
+        let plan = outbound.plan(&mut pass, &batch, state, scanner, log);
         drop(batch);
-        self.log.set_backlog(unread + plan.postponed);
-        outbound::apply(plan, state, scanner, &mut self.log)?;
-        Ok(true)
+        outbound::apply(plan, state, log, pass.now_ms)?;
+        let has_acted = log.messages[messages..]
+            .iter()
+            .any(|it| matches!(it, Message::Action { .. }));
+        pass.outcome.has_progressed |= has_acted || state.entries().len() != entries;
+        Ok(pass.outcome)
+    }
+
+    /// Deletes expired trash and unused state, and has the next scan retry the files that could not be read.
+    pub(crate) fn tidy(&mut self, has_transfers: bool, now_ms: u64) -> Result<()> {
+        self.scanner.retry_unusable();
+        if !has_transfers {
+            self.state.remove_incoming()?;
+        }
+        self.state.remove_unused()?;
+        trash::expire(&*self.state.files, self.state.expiring_since_ms, now_ms)
     }
 }

@@ -57,6 +57,8 @@ impl fmt::Display for NoteName {
 pub(crate) struct Names {
     /// The unique name of each listed note.
     pub(crate) listed: BTreeMap<DocumentName, String>,
+    /// The path of each listed attachment.
+    pub(crate) attachments: BTreeMap<DocumentName, String>,
     /// The names that the notebook stores explicitly, for renamed or deleted notes.
     pub(crate) recorded: BTreeMap<DocumentName, String>,
 }
@@ -76,7 +78,18 @@ impl Names {
             let name = first_free(wanted, |name| taken.insert(name.to_owned()));
             listed.insert(document, name);
         }
-        Self { listed, recorded }
+        let attachments = note::listed_attachments(notebook)
+            .filter_map(|document| Some((document.clone(), recorded.get(&document)?.clone())));
+        Self {
+            listed,
+            attachments: attachments.collect(),
+            recorded,
+        }
+    }
+
+    /// Returns whether a note or an attachment is listed.
+    pub(crate) fn contains(&self, document: &DocumentName) -> bool {
+        self.listed.contains_key(document) || self.attachments.contains_key(document)
     }
 
     /// Treats a damaged notebook as empty, so that it does not block access to the notes.
@@ -90,6 +103,7 @@ impl Names {
     pub(crate) fn name<'a>(&'a self, document: &'a DocumentName) -> &'a str {
         self.listed
             .get(document)
+            .or_else(|| self.attachments.get(document))
             .map_or(document.as_str(), String::as_str)
     }
 

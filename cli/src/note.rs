@@ -3,10 +3,14 @@
 //! A note is a document with a text `body`, a map `meta` with a `title`, a set `tags`, a list `todos` of `{text, done}`
 //! maps and a counter `likes`. In the document `notebook`, the map `notes` holds the creation time of each listed note,
 //! and the map `names` the name of each renamed note.
+//!
+//! A mirrored file that is not Markdown has a document whose map `file` holds an attachment as `content`. The notebook lists
+//! these documents in the map `files`, and their paths in `names`. Its map `claims` holds the notes that mirrors are about to
+//! create.
 
 use std::collections::BTreeMap;
 
-use driftwood_client::DocumentName;
+use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::{Doc, Dot, Edit, EditError, Item, Kind, Value};
 
 pub(crate) const BODY: &str = "body";
@@ -19,14 +23,101 @@ pub(crate) const LIKES: &str = "likes";
 pub(crate) const PAGE: &str = "page";
 const NOTES: &str = "notes";
 const NAMES: &str = "names";
+const FILES: &str = "files";
+const CLAIMS: &str = "claims";
+/// The map that describes a document's file.
+pub(crate) const FILE: &str = "file";
+const CONTENT: &str = "content";
+const ATTACHMENT_PREFIX: &str = "file-";
+const ATTACHMENT_DIGITS: usize = 32;
 
-/// Returns whether a document is a Markdown note. The note list and the web demo's rich-text and board documents are not.
+/// Returns whether a document is a Markdown note. The note list, attachments and the web demo's rich-text and board
+/// documents are not.
 pub(crate) fn is_markdown(document: &DocumentName) -> bool {
     match document.as_str().split_once('-') {
         Some(("page" | "board", id)) => {
             id.len() != 16 || !id.bytes().all(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f'))
         }
-        _ => *document != notebook(),
+        _ => *document != notebook() && !is_attachment(document),
+    }
+}
+
+fn is_attachment(document: &DocumentName) -> bool {
+    let id = document.as_str().rsplit_once(ATTACHMENT_PREFIX);
+    id.is_some_and(|(_, id)| {
+        id.len() == ATTACHMENT_DIGITS && id.bytes().all(|it| it.is_ascii_hexdigit())
+    })
+}
+
+/// Names the document of a new attachment after a hash. It starts with the file's folder, so that the rights and quotas of that
+/// prefix apply to it as they do to the folder's notes.
+pub(crate) fn attachment_document(path: &str, hash: &str) -> DocumentName {
+    let folder = &path[..path.rfind('/').map_or(0, |at| at + 1)];
+    let folder = crate::names::shorten(folder);
+    DocumentName::new(&format!(
+        "{folder}{ATTACHMENT_PREFIX}{}",
+        &hash[..ATTACHMENT_DIGITS]
+    ))
+    .expect("the name has at most 237 bytes")
+}
+
+pub(crate) fn attachment(doc: &Doc) -> Option<AttachmentRef> {
+    doc.map(FILE).get(CONTENT)?.try_into().ok()
+}
+
+/// Returns whether an attachment with this hash is one of several that devices have stored concurrently.
+pub(crate) fn has_concurrent_attachment(doc: &Doc, sha256: &str) -> bool {
+    let mut siblings = doc.map(FILE).conflicts(CONTENT).into_iter();
+    siblings.any(|it| AttachmentRef::try_from(&it.value).is_ok_and(|it| it.sha256() == sha256))
+}
+
+pub(crate) fn set_attachment(
+    edit: &mut Edit<'_>,
+    reference: &AttachmentRef,
+) -> Result<(), EditError> {
+    edit.map(FILE).set(CONTENT, reference)
+}
+
+pub(crate) fn listed_attachments(notebook: &Doc) -> impl Iterator<Item = DocumentName> {
+    let entries = notebook.map(FILES).entries().into_iter();
+    entries.filter_map(|(name, _)| DocumentName::new(&name).ok().filter(is_attachment))
+}
+
+/// Returns the map of the notebook that lists a document.
+fn list_of(document: &DocumentName) -> &'static str {
+    if is_attachment(document) {
+        FILES
+    } else {
+        NOTES
+    }
+}
+
+/// Returns each claimed document with its claimant and the hash of the intended content.
+pub(crate) fn claims(notebook: &Doc) -> impl Iterator<Item = (DocumentName, String, String)> {
+    notebook
+        .map(CLAIMS)
+        .entries()
+        .into_iter()
+        .filter_map(|(key, content)| {
+            let (claimant, document) = key.split_once(' ')?;
+            Some((
+                DocumentName::new(document).ok()?,
+                claimant.to_owned(),
+                content.as_str()?.to_owned(),
+            ))
+        })
+}
+
+pub(crate) fn set_claim(
+    edit: &mut Edit<'_>,
+    document: &DocumentName,
+    claimant: &str,
+    content: Option<&str>,
+) -> Result<(), EditError> {
+    let key = format!("{claimant} {document}");
+    match content {
+        Some(content) => edit.map(CLAIMS).set(&key, content),
+        None => edit.map(CLAIMS).delete(&key).map(drop),
     }
 }
 
@@ -134,7 +225,7 @@ fn to_ms(ms: f64) -> u64 {
 pub(crate) fn list(edit: &mut Edit<'_>, name: &DocumentName, now_ms: u64) -> Result<(), EditError> {
     let created = i64::try_from(now_ms).unwrap_or(i64::MAX);
     let note = BTreeMap::from([("created".to_owned(), Value::Int(created))]);
-    edit.map(NOTES).set(name.as_str(), note)
+    edit.map(list_of(name)).set(name.as_str(), note)
 }
 
 /// Adds a note to the note list. An existing entry is rewritten, so that it survives a concurrent deletion.
@@ -143,8 +234,11 @@ pub(crate) fn relist(
     name: &DocumentName,
     now_ms: u64,
 ) -> Result<(), EditError> {
-    match notebook.map(NOTES).get(name.as_str()) {
-        Some(Item::Value(entry)) => notebook.edit(now_ms).map(NOTES).set(name.as_str(), entry),
+    match notebook.map(list_of(name)).get(name.as_str()) {
+        Some(Item::Value(entry)) => notebook
+            .edit(now_ms)
+            .map(list_of(name))
+            .set(name.as_str(), entry),
         _ => list(&mut notebook.edit(now_ms), name, now_ms),
     }
 }
@@ -171,7 +265,7 @@ pub(crate) fn record_name(
 
 /// Removes a note from the note list, but keeps its document.
 pub(crate) fn unlist(edit: &mut Edit<'_>, name: &DocumentName) -> Result<bool, EditError> {
-    edit.map(NOTES).delete(name.as_str())
+    edit.map(list_of(name)).delete(name.as_str())
 }
 
 pub(crate) fn set_title(edit: &mut Edit<'_>, title: &str) -> Result<(), EditError> {

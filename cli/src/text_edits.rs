@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{EditError, TextEdit};
 use similar::{capture_diff_slices_deadline, Algorithm, DiffOp, TextDiff};
 
+use crate::diff::{Alignment, Fate};
+
 /// The time limit of a diff. Ranges that have not been compared by then are replaced whole.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
@@ -68,23 +70,43 @@ fn replacements_until(old: &str, new: &str, deadline: Instant) -> Vec<Replacemen
     found.into_iter().rev().map(replacement).collect()
 }
 
-/// Merges two edited versions of `base`. Every insertion is kept, and one that both sides made appears once.
-pub(crate) fn merge(base: &str, ours: &str, theirs: &str) -> String {
-    if ours == base || ours == theirs {
-        return theirs.to_owned();
+/// Like [`replacements`], but reuses characters only within an edited line. Other lines are inserted and deleted whole, so a
+/// concurrent deletion of an old line cannot take parts of a new one with it.
+pub(crate) fn replacements_by_line(old: &str, new: &str) -> Vec<Replacement> {
+    let [old, new] = [old, new].map(|text| text.split_inclusive('\n').collect::<Vec<_>>());
+    let Alignment {
+        fates, inserted, ..
+    } = Alignment::of(&old, &new);
+    let starts = line_starts(old.iter().copied());
+    let whole = |range, lines: Range<usize>| Replacement {
+        range,
+        text: new[lines].concat(),
+    };
+    let mut found = Vec::new();
+    for (line, inserted) in inserted.into_iter().enumerate().rev() {
+        let start = starts[line];
+        match fates.get(line) {
+            None | Some(Fate::Kept(_)) => {}
+            Some(Fate::Deleted) => found.push(whole(start..starts[line + 1], 0..0)),
+            Some(Fate::Replaced(lines)) => {
+                found.push(whole(start..starts[line + 1], lines.clone()))
+            }
+            Some(Fate::Edited(to)) => {
+                found.extend(
+                    replacements(old[line], new[*to])
+                        .into_iter()
+                        .map(|it| Replacement {
+                            range: start + it.range.start..start + it.range.end,
+                            text: it.text,
+                        }),
+                );
+            }
+        }
+        if !inserted.is_empty() {
+            found.push(whole(start..start, inserted));
+        }
     }
-    let mut edits = [replacements(base, ours), replacements(base, theirs)].concat();
-    edits.sort_by_key(|edit| edit.range.start);
-    edits.dedup();
-    let base: Vec<char> = base.chars().collect();
-    let (mut merged, mut at) = (String::new(), 0);
-    for Replacement { range, text } in edits {
-        merged.extend(base.get(at..range.start).unwrap_or_default());
-        merged += &text;
-        at = at.max(range.end);
-    }
-    merged.extend(&base[at..]);
-    merged
+    found
 }
 
 /// Applies replacements in the order that [`replacements`] returns them.
@@ -161,18 +183,6 @@ mod tests {
     }
 
     #[test]
-    fn three_way_merge_keeps_both_sides() {
-        for (ours, theirs, merged) in [
-            ("A\nb\nc\n", "a\nb\nC\n", "A\nb\nC\n"),
-            ("a\nb\nc\nx\n", "a\nb\nc\ny\n", "a\nb\nc\nx\ny\n"),
-            ("A\nb\nc\nx\n", "a\nb\nc\nx\n", "A\nb\nc\nx\n"),
-            ("", "a\nx\nb\nc\n", "x\n"),
-        ] {
-            assert_eq!(merge("a\nb\nc\n", ours, theirs), merged);
-        }
-    }
-
-    #[test]
     fn replacement_offsets_count_characters_not_bytes() {
         assert_eq!(edit("🧭🧭 a\n", "🧭🧭 b\n"), [(3..4, "b".into())]);
     }
@@ -218,8 +228,9 @@ mod tests {
         #[test]
         fn replacements_produce_the_new_text(old in "[ab \n🧭]{0,40}", new in "[ab \n🧭]{0,40}") {
             let edits = replacements(&old, &new);
-            prop_assert_eq!(carried_out(&old, &edits), new);
+            prop_assert_eq!(&carried_out(&old, &edits), &new);
             let starts: Vec<usize> = edits.iter().map(|edit| edit.range.start).collect();
+            prop_assert_eq!(carried_out(&old, &replacements_by_line(&old, &new)), new);
             prop_assert!(starts.windows(2).all(|pair| pair[0] > pair[1]));
         }
     }

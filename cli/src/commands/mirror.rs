@@ -1,116 +1,376 @@
-//! `driftwood mirror`: runs a [`Mirror`] and syncs the notes with the relay.
+//! `driftwood mirror`: connects a [`Mirror`] to the folder, the relay and the clock.
+
+mod link;
+mod transfers;
+mod watcher;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{bail, ensure, Result};
 use driftwood_client::storage::Storage;
-use driftwood_client::{Event, Level, Repo};
+use indicatif::ProgressBar;
+use serde_json::json;
 use tokio::time::sleep;
 
-use super::{interrupted, relay_or_last, sync, Outcome};
-use crate::access::Access;
+use self::link::Link;
+use self::transfers::Transfers;
+use self::watcher::Watcher;
+use super::transfer::report_excluded;
+use super::{interrupted, now_ms, sync, Outcome};
+use crate::access::{Access, TOKEN_POLL_PERIOD};
+use crate::batch::Batch;
 use crate::folder::Folder;
-use crate::mirror::Mirror;
-use crate::note;
-use crate::output::{complain, tell};
-use crate::problem::log_event;
+use crate::mirror::{self, Files as _, Log, Message, Mirror, Pass, Relay};
+use crate::output::{complain, confirm, progress_bar, tell};
 
-/// The shortest pause between two scans. A file must be unchanged for this long before it is read.
-const SCAN_PAUSE: Duration = Duration::from_millis(150);
-const SCAN_PAUSE_MAX: Duration = Duration::from_secs(2);
-/// When nothing changes, the pause between folder scans is this multiple of a scan's duration.
-const IDLE_FACTOR: u32 = 30;
+/// The shortest pause between two steps. It lets the repo and other commands use the data folder.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+/// The pause after an error, and the longest pause while the relay has not caught up.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// How often files with a problem are tried again although nothing has changed.
+const PROBLEM_PERIOD: Duration = Duration::from_secs(10);
+const TIDY_PERIOD: Duration = Duration::from_secs(300);
+/// `--once` stops waiting for the relay after this long without news.
+const ONCE_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[allow(clippy::struct_excessive_bools)]
+pub(super) struct Options {
+    pub(super) relay: Option<String>,
+    pub(super) once: bool,
+    pub(super) allow_mass_deletion: bool,
+    pub(super) poll: bool,
+    pub(super) json: bool,
+}
 
 pub(super) async fn run(
     storage: &Storage,
     root: &Path,
-    relay: Option<String>,
     access: &Access,
-    once: bool,
-    json: bool,
+    options: Options,
 ) -> Result<Outcome> {
-    let relay = relay_or_last(storage, relay)?;
-    let mut mirror = Mirror::open(storage, Folder::create(root)?, json)?;
-    // Sync first, so that existing files are matched with the relay's notes instead of being imported as new ones.
-    if let Some(relay) = &relay {
-        sync::quietly(storage, access, relay, &[]).await?;
+    let folder = Folder::create(root)?;
+    // Refuse a data folder inside the mirrored folder, because its files would be mirrored.
+    if let Ok(inner) = storage.path().canonicalize()?.strip_prefix(&folder.root) {
+        let is_hidden = inner
+            .iter()
+            .any(|name| name.to_string_lossy().starts_with('.'));
+        ensure!(
+            is_hidden,
+            "the data folder is inside the mirrored folder; choose another with --data"
+        );
     }
-    if !once {
-        return follow(storage, mirror, root, relay.as_deref(), access).await;
-    }
-    while mirror.step()? {
-        sleep(SCAN_PAUSE).await;
-    }
-    let synced = match &relay {
-        Some(relay) => sync::quietly(storage, access, relay, &[]).await?,
-        None => Outcome::Done,
+    let _lock = mirror::lock(&folder)?;
+    let mut log = Log::default();
+    let mirror = Mirror::open(
+        Box::new(folder.clone()),
+        Batch::begin(storage)?,
+        &mut log,
+        now_ms(),
+    )?;
+    let mut link = Link::open(storage, access, options.relay.clone(), !options.once).await?;
+    link.track(mirror.documents().cloned());
+    let mut session = Session {
+        storage,
+        claimant: claimant(storage, &folder),
+        watcher: if options.once || options.poll {
+            Watcher::default()
+        } else {
+            Watcher::start(&folder.root)
+        },
+        transfers: Transfers::new(link.repo.clone(), folder.clone()),
+        mirror: Some(mirror),
+        is_pass_due: true,
+        mass_deletion: None,
+        passed: Instant::now(),
+        tidied: None,
+        bar: None,
+        folder,
+        link,
+        log,
+        options,
     };
-    Ok(if mirror.has_problems() {
+    let result = if session.options.once {
+        session.run_once().await
+    } else {
+        session.follow(root, access).await
+    };
+    let Session {
+        link,
+        transfers,
+        log,
+        options,
+        ..
+    } = session;
+    drop(transfers);
+    link.repo.close().await?;
+    drop(link);
+    result?;
+    let synced = match &options.relay {
+        Some(relay) if options.once => sync::quietly(storage, access, relay, &[]).await?,
+        _ => Outcome::Done,
+    };
+    Ok(if options.once && log.has_problems() {
         Outcome::Failed
     } else {
         synced
     })
 }
 
-async fn follow(
-    storage: &Storage,
-    mut mirror: Mirror,
-    root: &Path,
-    relay: Option<&str>,
-    access: &Access,
-) -> Result<Outcome> {
-    let mut token_file = access.token_file()?;
-    let repo = Repo::with_storage(storage.clone(), access.options()?.sync_all(true))?;
-    let mut events = repo.events();
-    let notebook = repo.doc(note::notebook()).await?;
-    let track_listed = || repo.track(notebook.read(note::listed).into_keys(), Level::Relay);
-    track_listed();
-    if let Some(relay) = relay {
-        repo.connect(relay).await?;
-    }
-    let mode = relay.map_or("without a relay".to_owned(), |relay| {
-        format!("through {relay}")
-    });
-    tell(format_args!(
-        "mirroring {} {mode}; press Ctrl-C to stop",
-        root.display()
-    ));
+/// Derives a name for this mirror that lasts across runs, and that a copy of the folder does not share.
+fn claimant(storage: &Storage, folder: &Folder) -> String {
+    let created = |path: &Path| path.metadata().and_then(|it| it.created()).ok();
+    let facts = [storage.path(), &folder.root].map(|it| (it, created(it)));
+    // Without birth times, two computers with the same paths could not be told apart, so the name lasts for one run.
+    let run = facts
+        .iter()
+        .any(|(_, it)| it.is_none())
+        .then(getrandom::u64);
+    mirror::hash(format!("{facts:?} {run:?}").as_bytes())[..16].to_owned()
+}
 
-    let mut interrupted = std::pin::pin!(interrupted());
-    let (mut pause, mut last_error) = (Duration::ZERO, String::new());
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut interrupted => break,
-            () = sleep(pause) => {}
-        }
-        token_file.reload(&repo);
-        while let Some(event) = events.try_next() {
-            match event {
-                Event::Stored(name) if name == *notebook.name() => track_listed(),
-                event => log_event(relay.unwrap_or_default(), &event),
+struct Session<'a> {
+    storage: &'a Storage,
+    folder: Folder,
+    options: Options,
+    claimant: String,
+    /// `None` after an error. The next step then recovers as it would after a crash.
+    mirror: Option<Mirror>,
+    link: Link,
+    transfers: Transfers,
+    watcher: Watcher,
+    log: Log,
+    is_pass_due: bool,
+    mass_deletion: Option<(usize, usize)>,
+    passed: Instant,
+    tidied: Option<Instant>,
+    bar: Option<ProgressBar>,
+}
+
+impl Session<'_> {
+    async fn run_once(&mut self) -> Result<()> {
+        let mut active = Instant::now();
+        loop {
+            self.check_folder()?;
+            let pause = self.step().await?;
+            self.check_mass_deletion()?;
+            let has_timer = self
+                .mirror
+                .as_ref()
+                .is_some_and(|it| it.next_scan_ms(now_ms()).is_some());
+            if self.is_pass_due || has_timer || self.transfers.is_busy() {
+                active = Instant::now();
+            } else if !self.link.is_catching_up() || active.elapsed() > ONCE_TIMEOUT {
+                break;
+            }
+            if self.wait(pause).await {
+                active = Instant::now();
             }
         }
-        mirror.check_folder()?;
-        let began = Instant::now();
-        pause = match mirror.step() {
-            Ok(is_busy) => {
-                last_error.clear();
-                if is_busy {
-                    SCAN_PAUSE
-                } else {
-                    (began.elapsed() * IDLE_FACTOR).clamp(SCAN_PAUSE, SCAN_PAUSE_MAX)
-                }
-            }
-            Err(error) => {
-                if std::mem::replace(&mut last_error, format!("{error:#}")) != last_error {
-                    complain(format_args!("{last_error}; trying again"));
-                }
-                SCAN_PAUSE_MAX
+        let Some(mirror) = &mut self.mirror else {
+            return Ok(());
+        };
+        if mirror.has_changes() && !self.link.accepts_changes() {
+            complain("the changes in the folder stay in their files, and will be merged when the relay is reachable");
+        }
+        mirror.tidy(false, now_ms())
+    }
+
+    async fn follow(&mut self, root: &Path, access: &Access) -> Result<()> {
+        let (mut token_file, repo) = (access.token_file()?, self.link.repo.clone());
+        let mode = self
+            .options
+            .relay
+            .as_ref()
+            .map_or("without a relay".to_owned(), |relay| {
+                format!("through {relay}")
+            });
+        tell(format_args!(
+            "mirroring {} {mode}; press Ctrl-C to stop",
+            root.display()
+        ));
+        let reload_token = async {
+            loop {
+                sleep(TOKEN_POLL_PERIOD).await;
+                token_file.reload(&repo);
             }
         };
+        tokio::select! {
+            biased;
+            () = interrupted() => Ok(()),
+            result = self.step_forever() => result,
+            result = reload_token => result,
+        }
     }
-    repo.close().await?;
-    Ok(Outcome::Done)
+
+    async fn step_forever(&mut self) -> Result<()> {
+        let mut last_error = String::new();
+        loop {
+            self.check_folder()?;
+            match self.step().await {
+                Ok(pause) => {
+                    last_error.clear();
+                    self.check_mass_deletion()?;
+                    self.wait(pause).await;
+                }
+                Err(error) => {
+                    self.check_folder()?;
+                    if std::mem::replace(&mut last_error, format!("{error:#}")) != last_error {
+                        complain(format_args!("{last_error}; trying again"));
+                    }
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Fails if the folder has disappeared, which must not count as the deletion of every note.
+    fn check_folder(&self) -> Result<()> {
+        ensure!(
+            self.folder.metadata(mirror::LOCK).is_some(),
+            "{} or its .driftwood folder was moved, deleted or unmounted; the notes are unchanged",
+            self.folder.root.display()
+        );
+        Ok(())
+    }
+
+    fn check_mass_deletion(&self) -> Result<()> {
+        if let Some((lost, total)) = self.mass_deletion {
+            bail!(
+                "{lost} of {total} files in {} were deleted or emptied at once; the notes are unchanged. To apply this on all devices, run again with --allow-mass-deletion. To get deleted files back, delete .driftwood/state.json in that folder and run again",
+                self.folder.root.display()
+            );
+        }
+        Ok(())
+    }
+
+    /// Waits for a reason to take another step, at most for `pause`. Returns whether the relay had news.
+    async fn wait(&mut self, pause: Duration) -> bool {
+        if self.is_pass_due {
+            sleep(pause).await;
+            return false;
+        }
+        let has_news = tokio::select! {
+            () = self.link.changed() => true,
+            () = self.transfers.changed() => true,
+            () = self.watcher.changed() => false,
+            () = sleep(pause) => false,
+        };
+        self.is_pass_due |= has_news;
+        sleep(PAUSE_MIN).await;
+        has_news
+    }
+
+    /// Scans the folder, and runs a pass if there may be work. Returns the longest pause before the next step.
+    async fn step(&mut self) -> Result<Duration> {
+        let result = self.advance().await;
+        self.print_messages();
+        result
+    }
+
+    async fn advance(&mut self) -> Result<Duration> {
+        let mut mirror = if let Some(mirror) = self.mirror.take() {
+            mirror
+        } else {
+            self.is_pass_due = true;
+            Mirror::open(
+                Box::new(self.folder.clone()),
+                Batch::begin(self.storage)?,
+                &mut self.log,
+                now_ms(),
+            )?
+        };
+        self.is_pass_due |= self.link.has_changed() | self.transfers.has_changed();
+        let began = Instant::now();
+        self.is_pass_due |= mirror.scan(&mut self.log, now_ms())?;
+        let mut pause = self.watcher.pause_after(began.elapsed());
+        self.check_folder()?;
+        if self.tidied.is_none() {
+            report_excluded(mirror.excluded());
+        }
+        if self.tidied.is_none_or(|it| it.elapsed() > TIDY_PERIOD) {
+            mirror.tidy(self.transfers.is_busy(), now_ms())?;
+            self.tidied = Some(Instant::now());
+        }
+        // The confirmation covers only the files that were gone when the mirror started.
+        self.options.allow_mass_deletion &=
+            mirror.has_changes() || mirror.next_scan_ms(now_ms()).is_some();
+
+        let is_retry = (self.link.is_catching_up() && self.passed.elapsed() >= RETRY_PAUSE)
+            || (self.log.has_problems() && self.passed.elapsed() >= PROBLEM_PERIOD);
+        if self.is_pass_due || is_retry || (mirror.has_changes() && self.link.accepts_changes()) {
+            let began = Instant::now();
+            if self.pass(&mut mirror).await? {
+                // A backlog must not keep the data folder locked most of the time.
+                pause = PAUSE_MIN.max(began.elapsed() / 2).min(RETRY_PAUSE);
+            }
+        }
+        if self.link.is_catching_up() {
+            pause = pause.min(RETRY_PAUSE);
+        }
+        if let Some(due_ms) = mirror.next_scan_ms(now_ms()).filter(|_| !self.is_pass_due) {
+            pause = pause.min(Duration::from_millis(due_ms.saturating_sub(now_ms())));
+        }
+        self.mirror = Some(mirror);
+        Ok(pause)
+    }
+
+    /// Returns whether the pass made progress.
+    async fn pass(&mut self, mirror: &mut Mirror) -> Result<bool> {
+        let relay = self.link.view(mirror.has_changes()).await?;
+        let pass = Pass {
+            relay: &relay,
+            transfers: &self.transfers.results,
+            claimant: &self.claimant,
+            allows_mass_deletion: self.options.allow_mass_deletion,
+            now_ms: now_ms(),
+            outcome: mirror::Outcome::default(),
+        };
+        let outcome = mirror.sync(pass, Batch::begin(self.storage)?, &mut self.log)?;
+        let transferred = outcome.transfers.iter().map(|it| it.document.clone());
+        let has_new = self
+            .link
+            .track(outcome.wanted.into_iter().chain(transferred));
+        self.transfers
+            .request(outcome.transfers, !matches!(relay, Relay::Unreachable));
+        self.set_backlog(outcome.backlog);
+        self.mass_deletion = outcome.mass_deletion;
+        (self.is_pass_due, self.passed) = (outcome.has_progressed || has_new, Instant::now());
+        Ok(self.is_pass_due)
+    }
+
+    fn set_backlog(&mut self, files: usize) {
+        if files == 0 {
+            self.bar = None;
+        } else {
+            let bar = self.bar.get_or_insert_with(|| progress_bar(files, "files"));
+            bar.set_position(bar.length().unwrap_or(0).saturating_sub(files as u64));
+        }
+    }
+
+    fn print_messages(&mut self) {
+        for message in self.log.messages.drain(..) {
+            match message {
+                Message::Warning(warning) => complain(warning),
+                Message::Action { action, path, to } => {
+                    let target = to
+                        .as_ref()
+                        .map(|to| format!(" -> {to}"))
+                        .unwrap_or_default();
+                    let facts = json!({ "action": action, "path": path, "to": to });
+                    let print = || {
+                        confirm(
+                            self.options.json,
+                            &format!("{action} {path}{target}"),
+                            &facts,
+                        )
+                    };
+                    match &self.bar {
+                        Some(bar) => bar.suspend(print),
+                        None => print(),
+                    }
+                }
+            }
+        }
+    }
 }

@@ -11,12 +11,13 @@ use serde_json::{json, Value};
 
 use super::{count, Outcome};
 use crate::batch::{Batch, BATCH_NOTES};
+use crate::folder::ignore::IGNORE_FILE;
 use crate::folder::paths::{to_name, Layout};
-use crate::folder::Folder;
+use crate::folder::{Folder, Scope};
 use crate::markdown::Markdown;
 use crate::names::Names;
 use crate::note;
-use crate::output::{complain, confirm, progress_bar};
+use crate::output::{complain, confirm, progress_bar, tell};
 
 const NOT_DOWNLOADED: &str = "the note is not on this device yet; run `driftwood sync` first";
 
@@ -81,6 +82,24 @@ impl Totals {
     }
 }
 
+/// Names the paths that were left out as hidden, temporary or ignored.
+pub(super) fn report_excluded(paths: &[String]) {
+    const SHOWN_MAX: usize = 5;
+    if paths.is_empty() {
+        return;
+    }
+    let mut shown = paths.to_vec();
+    shown.sort();
+    shown.truncate(SHOWN_MAX);
+    if paths.len() > SHOWN_MAX {
+        shown.push(format!("and {} more", paths.len() - SHOWN_MAX));
+    }
+    tell(format_args!(
+        "ignored as hidden, temporary or listed in {IGNORE_FILE}: {}",
+        shown.join(", ")
+    ));
+}
+
 pub(super) fn import(
     storage: &Storage,
     root: &Path,
@@ -88,7 +107,7 @@ pub(super) fn import(
     as_json: bool,
 ) -> Result<Outcome> {
     let folder = Folder::open(root)?;
-    let listing = folder.list()?;
+    let listing = folder.list(Scope::Markdown)?;
     let mut totals = Totals {
         ignored: listing.ignored,
         ..Totals::default()
@@ -96,6 +115,7 @@ pub(super) fn import(
     for (path, reason) in listing.skipped {
         totals.add(&path, Err(anyhow::Error::msg(reason)));
     }
+    report_excluded(&listing.excluded);
     let bar = progress_bar(listing.files.len(), "files");
     for chunk in listing
         .files
@@ -137,9 +157,9 @@ fn import_file(
         complain(format_args!("warning: {path}: {warning}"));
     }
     let Some(document) = layout.owner(path) else {
-        return batch.import(to_name(path), file).map(|_| Copied::Created);
+        return batch.import(to_name(path), file).map(|()| Copied::Created);
     };
-    let doc = batch.transaction.read(document)?;
+    let doc = batch.load(document)?;
     ensure!(!doc.version().is_empty(), NOT_DOWNLOADED);
     let current = Markdown::of(&doc);
     if current.render() == file.render() {
@@ -165,7 +185,7 @@ pub(super) fn export(
     let names = Names::of(&storage.transaction()?.read(&note::notebook())?);
     let notes = Vec::from_iter(Layout::of(&names).paths);
     let mut totals = Totals {
-        ignored: (names.listed.len() - notes.len()) as u64,
+        ignored: (names.listed.len() + names.attachments.len() - notes.len()) as u64,
         ..Totals::default()
     };
     let mut partial = 0;
@@ -203,7 +223,11 @@ pub(super) fn export(
 
 fn export_note(folder: &Folder, path: &str, doc: &Doc, overwrite: bool) -> Result<Copied> {
     ensure!(!doc.version().is_empty(), NOT_DOWNLOADED);
-    let bytes = Markdown::of(doc).render();
+    let file = Markdown::of(doc);
+    if let Some(warning) = &file.warning {
+        complain(format_args!("warning: {path}: {warning}"));
+    }
+    let bytes = file.render();
     let copied = match folder.read(path)? {
         None => Copied::Created,
         Some(existing) if existing == bytes => return Ok(Copied::Unchanged),

@@ -1,18 +1,19 @@
 //! Maps note names to file paths and back.
 //!
 //! Note names are untrusted, because collaborators choose them. Escaping ensures that every path is relative, is not
-//! hidden and has a Markdown extension.
+//! hidden, and has a Markdown extension unless it belongs to an attachment.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use driftwood_client::DocumentName;
-use unicode_normalization::UnicodeNormalization as _;
+use unicode_normalization::{is_nfc, UnicodeNormalization as _};
 
 use crate::names::{first_free, shorten, Names};
 use crate::note;
 
 const FILE_NAME_BYTES_MAX: usize = 255;
+const CONFLICT_LABEL: &str = " (conflict)";
 
 pub(crate) fn is_markdown(path: &str) -> bool {
     path.rsplit_once('.').is_some_and(|(_, extension)| {
@@ -45,6 +46,16 @@ fn to_path(name: &str) -> String {
     components.join("/")
 }
 
+fn to_attachment_path(name: &str) -> String {
+    let components = name.split('/').map(|it| escape(it, cfg!(windows)));
+    let path = components.collect::<Vec<_>>().join("/");
+    if is_markdown(&path) {
+        path + ".bin"
+    } else {
+        path
+    }
+}
+
 fn escape(component: &str, for_windows: bool) -> String {
     let stem = component
         .split('.')
@@ -75,17 +86,60 @@ fn escape(component: &str, for_windows: bool) -> String {
 /// Finds a free path beside `path`, with a label and, if necessary, a number before the extension.
 pub(crate) fn sibling(path: &str, label: &str, mut is_free: impl FnMut(&str) -> bool) -> String {
     let (folder, file) = path.split_at(path.rfind('/').map_or(0, |at| at + 1));
-    let stem = format!("{folder}{}{label}", shorten(to_name(file)));
-    first_free(&stem, |stem| is_free(&format!("{stem}.md"))) + ".md"
+    let (stem, extension) = match file.rfind('.') {
+        _ if is_markdown(file) => (to_name(file), ".md"),
+        Some(at) if file.len() - at <= 16 => file.split_at(at),
+        _ => (file, ""),
+    };
+    let stem = format!("{folder}{}{label}", shorten(stem));
+    first_free(&stem, |stem| is_free(&format!("{stem}{extension}"))) + extension
 }
 
-/// Returns a key that is equal for paths that name the same file. The usual file systems of macOS and Windows ignore
-/// case, and those of macOS also ignore Unicode normalization.
-pub(crate) fn comparison_key(path: &str) -> String {
-    if cfg!(any(target_os = "macos", windows)) {
-        path.to_lowercase().nfc().collect()
-    } else {
-        path.to_owned()
+/// Finds a free path for a conflict copy of `path`.
+pub(crate) fn conflict_copy(path: &str, is_free: impl FnMut(&str) -> bool) -> String {
+    sibling(path, CONFLICT_LABEL, is_free)
+}
+
+pub(crate) fn is_conflict_copy(path: &str) -> bool {
+    path.contains(CONFLICT_LABEL)
+}
+
+/// How a file system compares paths.
+#[derive(Clone, Copy)]
+pub(crate) struct FileSystem {
+    pub(crate) ignores_case: bool,
+}
+
+impl Default for FileSystem {
+    /// Describes the platform's usual file system.
+    fn default() -> Self {
+        Self {
+            ignores_case: cfg!(any(target_os = "macos", windows)),
+        }
+    }
+}
+
+impl FileSystem {
+    /// Returns a key that is equal for paths that name the same file. macOS also ignores Unicode normalization.
+    pub(crate) fn key(self, path: &str) -> String {
+        if self.ignores_case {
+            path.to_lowercase().nfc().collect()
+        } else if cfg!(target_os = "macos") {
+            path.nfc().collect()
+        } else {
+            path.to_owned()
+        }
+    }
+
+    /// Returns whether two paths differ only in ways that are no rename: in Unicode normalization, or in the case of a folder
+    /// where the file system ignores it. There, the file `work/b.md` lands in an existing folder `Work`.
+    pub(crate) fn is_same_name(self, a: &str, b: &str) -> bool {
+        let parts = |path: &str| {
+            let path: String = path.nfc().collect();
+            let (folder, file) = path.rsplit_once('/').unwrap_or(("", &path));
+            (self.key(folder), file.to_owned())
+        };
+        a == b || parts(a) == parts(b)
     }
 }
 
@@ -93,11 +147,27 @@ pub(crate) fn comparison_key(path: &str) -> String {
 #[derive(Default)]
 pub(crate) struct Layout {
     pub(crate) paths: BTreeMap<DocumentName, String>,
+    file_system: FileSystem,
     owners: BTreeMap<String, DocumentName>,
+    /// The owners of paths that are not in Unicode's composed form (NFC), by that form.
+    decomposed: BTreeMap<String, DocumentName>,
 }
 
 impl Layout {
     pub(crate) fn of(names: &Names) -> Self {
+        Self::of_notes(names, FileSystem::default())
+    }
+
+    /// Also gives a path to each listed attachment.
+    pub(crate) fn with_attachments(names: &Names, file_system: FileSystem) -> Self {
+        let mut layout = Self::of_notes(names, file_system);
+        for (document, name) in &names.attachments {
+            layout.add(document, to_attachment_path(name));
+        }
+        layout
+    }
+
+    fn of_notes(names: &Names, file_system: FileSystem) -> Self {
         let notes = names
             .listed
             .iter()
@@ -108,21 +178,37 @@ impl Layout {
         // Assign paths first to the notes whose names need no escaping. A note imported from a file then keeps that file's
         // path, even if another note's name escapes to the same path.
         notes.sort_by_key(|(_, name, path)| to_name(path) != *name);
-        let mut layout = Self::default();
-        for (document, _, mut path) in notes {
-            if layout.owner(&path).is_some() {
-                path = sibling(&path, "", |path| layout.owner(path).is_none());
-            }
-            layout
-                .owners
-                .insert(comparison_key(&path), document.clone());
-            layout.paths.insert(document.clone(), path);
+        let mut layout = Self {
+            file_system,
+            ..Self::default()
+        };
+        for (document, _, path) in notes {
+            layout.add(document, path);
         }
         layout
     }
 
+    fn add(&mut self, document: &DocumentName, mut path: String) {
+        if self.owner(&path).is_some() {
+            path = sibling(&path, "", |path| self.owner(path).is_none());
+        }
+        let key = self.file_system.key(&path);
+        if !is_nfc(&key) {
+            self.decomposed
+                .insert(key.nfc().collect(), document.clone());
+        }
+        self.owners.insert(key, document.clone());
+        self.paths.insert(document.clone(), path);
+    }
+
     pub(crate) fn owner(&self, path: &str) -> Option<&DocumentName> {
-        self.owners.get(&comparison_key(path))
+        self.owners.get(&self.file_system.key(path))
+    }
+
+    /// Finds a note whose path equals this one after Unicode normalization.
+    pub(crate) fn equivalent_owner(&self, path: &str) -> Option<&DocumentName> {
+        let key: String = self.file_system.key(path).nfc().collect();
+        self.owners.get(&key).or_else(|| self.decomposed.get(&key))
     }
 }
 
@@ -141,11 +227,23 @@ mod tests {
         );
     }
 
+    #[test]
+    fn only_the_case_of_a_folder_is_no_rename_where_the_file_system_ignores_case() {
+        let [folding, exact] = [true, false].map(|ignores_case| FileSystem { ignores_case });
+        assert!(folding.is_same_name("Work/b.md", "work/b.md"));
+        assert!(!folding.is_same_name("work/B.md", "work/b.md"));
+        assert!(!exact.is_same_name("Work/b.md", "work/b.md"));
+        assert!(exact.is_same_name("caf\u{e9}.md", "cafe\u{301}.md"));
+    }
+
     proptest! {
         #[test]
         fn every_note_name_maps_to_a_safe_file_path(name in "([./\\\\\0 a%]|\\.md|\\.MD|é{130}){0,8}") {
             let path = to_path(&name);
             prop_assert!(is_markdown(&path));
+            let attachment = to_attachment_path(&name);
+            prop_assert!(!is_markdown(&attachment));
+            prop_assert!(attachment.split('/').all(|it| !it.is_empty() && !it.starts_with('.')));
             for component in path.split('/') {
                 prop_assert!((1..=255).contains(&component.len()));
                 prop_assert!(!component.starts_with('.') && !component.contains('\0'));

@@ -1,5 +1,8 @@
 //! Parses YAML front matter, and updates single keys without reformatting the others.
 
+mod block;
+mod merge;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{anyhow, bail, ensure, Context as _, Result};
@@ -7,9 +10,11 @@ use serde_json::Value as Json;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::{ScanError, Yaml, YamlLoader};
 
+use self::block::{field, split_comment, Block, Item, List};
+pub(super) use self::merge::merge;
+
 const TITLE: &str = "title";
 const TAGS: &str = "tags";
-const EMPTY_BLOCK: &str = "---\n---\n";
 
 // These bounds keep every field within a document's limits.
 const BYTES_MAX: usize = 128 << 10;
@@ -65,6 +70,20 @@ fn scalar_text(value: &Json) -> Option<String> {
         Json::Number(_) | Json::Bool(_) => Some(value.to_string()),
         _ => None,
     }
+}
+
+/// Returns whether a text starts like YAML, TOML or JSON front matter, valid or not.
+pub(super) fn starts_block(text: &str) -> bool {
+    let first = text.lines().next().unwrap_or_default();
+    matches!(first.trim_end(), "---" | "+++" | ";;;" | "{")
+}
+
+/// Puts front matter, which may be empty or lack its final line break, in front of a body.
+pub(super) fn prepend(mut block: String, body: &str) -> String {
+    if !block.is_empty() && !block.ends_with('\n') && !body.is_empty() {
+        block.push('\n');
+    }
+    block + body
 }
 
 /// Parses the front matter at the start of a text. Also returns its length in bytes, or 0 if the text has no front matter.
@@ -153,8 +172,9 @@ fn to_json(yaml: &Yaml) -> Result<Json> {
     })
 }
 
-/// Renders `metadata` as front matter, reusing the lines of `original` for all unchanged keys.
-pub(super) fn render(original: &str, metadata: &Metadata) -> String {
+/// Renders `metadata` as front matter, reusing the lines of `original` for all unchanged keys. A changed key reuses the lines of
+/// one of the `concurrent` blocks, if that has the same value.
+pub(super) fn render(original: &str, concurrent: &[String], metadata: &Metadata) -> String {
     let parse_block = |block: &str| {
         parse(block)
             .ok()
@@ -163,50 +183,68 @@ pub(super) fn render(original: &str, metadata: &Metadata) -> String {
     };
     let updated = match parse_block(original) {
         Some(old) if old == *metadata => return original.to_owned(),
-        old => old.map(|old| update(original, &old, metadata)),
+        old => old.map(|old| update(original, concurrent, &old, metadata)),
     };
     // Some layouts, such as one `{...}` mapping, cannot be updated line by line.
     updated
         .filter(|block| parse_block(block).as_ref() == Some(metadata))
-        .unwrap_or_else(|| update(EMPTY_BLOCK, &Metadata::default(), metadata))
+        .unwrap_or_else(|| update("", &[], &Metadata::default(), metadata))
 }
 
-fn update(block: &str, old: &Metadata, new: &Metadata) -> String {
+fn update(original: &str, concurrent: &[String], old: &Metadata, new: &Metadata) -> String {
     let tags = new.tags.iter().cloned().collect::<Json>();
     let mut changes = new.changed_fields(old);
     if new.tags != old.tags {
         changes.insert(TAGS, Some(&tags).filter(|_| !new.tags.is_empty()));
     }
-    let lines = block.split_inclusive('\n').collect::<Vec<_>>();
-    let [opening, lines @ .., closing] = lines.as_slice() else {
-        return update(EMPTY_BLOCK, old, new);
-    };
-    let mut output = (*opening).to_owned();
-    for entry in lines.chunk_by(|_, next| next.starts_with([' ', '\t', '\r', '\n', '-', ']', '}']))
-    {
-        let entry = entry.concat();
-        let key = parse_yaml(&entry)
-            .ok()
-            .and_then(|fields| fields.into_keys().next());
-        output += &key
-            .and_then(|key| changes.remove_entry(key.as_str()))
-            .map_or(entry, format_entry);
+    let concurrent: Vec<_> = concurrent.iter().map(|it| Block::of(it)).collect();
+    let (mut block, mut appended) = (Block::of(original), String::new());
+    for (key, value) in changes.remove_entry(TITLE).into_iter().chain(changes) {
+        let previous = block.get(key);
+        let text = value.map_or_else(String::new, |value| {
+            let wanted = Metadata::new(BTreeMap::from([(key.to_owned(), value.clone())]));
+            let typed = concurrent
+                .iter()
+                .filter_map(|it| it.get(key).map(str::to_owned));
+            typed
+                .chain(previous.and_then(|it| update_entry(it, key, value)))
+                .find(|text| field(text).is_some_and(|it| Metadata::new([it].into()) == wanted))
+                .unwrap_or_else(|| format_entry(key, value))
+        });
+        if previous.is_some() {
+            block.replace(key, &text);
+        } else {
+            appended += &text;
+        }
     }
-    output.extend(
-        changes
-            .remove_entry(TITLE)
-            .into_iter()
-            .chain(changes)
-            .map(format_entry),
-    );
-    output + closing
+    format!(
+        "{}{}{appended}{}",
+        block.opening,
+        block.content(),
+        block.closing
+    )
 }
 
-fn format_entry((key, value): (&str, Option<&Json>)) -> String {
+/// Changes an entry's value, and keeps the layout of a list or the comment after a scalar.
+fn update_entry(text: &str, key: &str, value: &Json) -> Option<String> {
+    let Json::Array(values) = value else {
+        let entry = format_entry(key, value);
+        return Some(format!("{}{}", entry.trim_end(), split_comment(text).1));
+    };
+    let items = values.iter().map(|it| {
+        Some(Item {
+            value: scalar_text(it)?,
+            text: format_value(it),
+        })
+    });
+    let items: Vec<Item> = items.collect::<Option<_>>()?;
+    Some(List::of(text)?.edited(|value| items.iter().any(|it| it.value == value), &items))
+}
+
+fn format_entry(key: &str, value: &Json) -> String {
     let key = format_value(&key.into());
     match value {
-        None => String::new(),
-        Some(Json::Array(items)) if !items.is_empty() => {
+        Json::Array(items) if !items.is_empty() => {
             format!(
                 "{key}:\n  - {}\n",
                 items
@@ -216,7 +254,7 @@ fn format_entry((key, value): (&str, Option<&Json>)) -> String {
                     .join("\n  - ")
             )
         }
-        Some(value) => format!("{key}: {}\n", format_value(value)),
+        value => format!("{key}: {}\n", format_value(value)),
     }
 }
 

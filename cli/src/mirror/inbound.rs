@@ -1,118 +1,129 @@
 //! Applies created, edited, renamed and deleted files to the notes.
+//!
+//! A change is applied only to a note that is in sync with the relay. Until then it waits in the file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use anyhow::{ensure, Result};
-use driftwood_client::DocumentName;
+use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::Doc;
 
+use super::files::hash;
 use super::log::Log;
-use super::scanner::{Changes, Scanner};
-use super::state::{hash, note_hash, trash_path, Entries, State};
-use crate::batch::{Batch, BATCH_NOTES};
-use crate::folder::paths::{to_name, Layout};
-use crate::markdown::Markdown;
-use crate::output::complain;
+use super::scanner::{Changes, Saved};
+use super::state::{Entries, Entry, State};
+use super::{trash, Pass, Relay, Transfer};
+use crate::batch::{Batch, Claims, BATCH_NOTES};
+use crate::diff::{loses_text, skips_update};
+use crate::folder::paths::{self, is_markdown, to_name, Layout};
+use crate::markdown::{self, plain_text, Markdown};
+use crate::names::shorten;
+use crate::note;
 
-/// A new file counts as a rename of a missing file if they share more than this fraction of their distinct words.
-const RENAME_SIMILARITY: f64 = 0.5;
-/// With more pairs of missing and new files than this, only identical content counts as a rename.
-const RENAME_PAIRS_MAX: usize = 10_000;
+/// Deleting or emptying fewer files than this never needs a confirmation.
+const MASS_DELETION_MIN: usize = 5;
 
-struct Inbound<'a> {
+/// Returns how many files of how many the user has deleted or emptied, if that is most of the notes or of all files.
+pub(super) fn mass_deletion(entries: &Entries, changes: &Changes) -> Option<(usize, usize)> {
+    let emptied = changes
+        .edited
+        .iter()
+        .filter(|(_, saved)| saved.metadata.length == 0);
+    let lost: Vec<&Entry> = (changes.deleted.iter())
+        .chain(emptied.map(|(document, _)| document))
+        .filter_map(|document| entries.get(document))
+        .collect();
+    if lost.len() < MASS_DELETION_MIN {
+        return None;
+    }
+    let is_note = |entry: &&Entry| is_markdown(&entry.path);
+    let notes = (
+        lost.iter().copied().filter(is_note).count(),
+        entries.values().filter(is_note).count(),
+    );
+    [(lost.len(), entries.len()), notes]
+        .into_iter()
+        .find(|&(lost, total)| lost >= MASS_DELETION_MIN && lost * 2 > total)
+}
+
+struct Inbound<'a, 'p> {
+    pass: &'a mut Pass<'p>,
     batch: &'a mut Batch,
     state: &'a mut State,
     log: &'a mut Log,
     layout: Layout,
-    /// The updated sync state of each mirrored file. It replaces the old state only after the batch is stored. The `actions`
-    /// are logged at the same time.
-    entries: Entries,
+    claims: Claims,
+    /// The new entries, with `None` for a file that is no longer tracked. They take effect once the batch is stored, and the
+    /// `actions` are logged then.
+    updates: BTreeMap<DocumentName, Option<Entry>>,
     actions: Vec<(&'static str, String, Option<String>)>,
+    /// The entries whose base is new.
+    merges: Entries,
 }
 
-/// Applies one batch of file changes to the notes. Returns the number of files left for the next batch.
+/// Applies one batch of file changes to the notes.
 pub(super) fn run(
+    pass: &mut Pass<'_>,
     batch: &mut Batch,
     state: &mut State,
-    scanner: &mut Scanner,
     log: &mut Log,
-    changes: Changes,
-) -> Result<usize> {
-    // If a note has lost changes, for example because a backup was restored, stop tracking its file and treat the file as new.
-    // Otherwise the outdated note would overwrite the file.
-    state.entries.retain(|document, entry| {
-        batch
-            .transaction
-            .version(document)
-            .ok()
-            .is_none_or(|it| entry.is_included_in(&it))
-    });
-    state.save()?;
+    changes: &Changes,
+) -> Result<()> {
     let mut inbound = Inbound {
-        layout: Layout::of(&batch.names),
-        entries: state.entries.clone(),
+        layout: Layout::with_attachments(&batch.names, state.file_system),
+        claims: batch.claims(),
+        updates: BTreeMap::new(),
         actions: Vec::new(),
+        merges: Entries::new(),
+        pass,
         batch,
         state,
         log,
     };
-    inbound.handle_missing(&changes)?;
-
-    let tracked = inbound
-        .entries
-        .iter()
-        .map(|(document, entry)| (entry.path.clone(), document.clone()))
-        .collect::<BTreeMap<_, _>>();
-    let mut written = changes.written.into_iter();
-    while inbound.state.merges.len() < BATCH_NOTES {
-        let Some((path, fingerprint)) = written.next() else {
-            break;
-        };
-        let Some(bytes) = inbound
-            .state
-            .folder
-            .read_unchanged(&path, fingerprint)
-            .transpose()
-        else {
-            continue;
-        };
-        let result = bytes.and_then(|bytes| {
-            Ok((
-                inbound.handle_file(&path, &bytes, tracked.get(&path))?,
-                bytes,
-            ))
-        });
-        let Some((merged, bytes)) = inbound.log.check(&path, result) else {
-            scanner.reject(path);
-            continue;
-        };
-        if let Some((document, doc)) = merged {
-            // A failure here abandons the whole batch. If the merge were stored without recording the file's content as
-            // the new merge base, the same edits would be merged again.
-            let entry = inbound.state.new_entry(&path, &bytes, doc.version())?;
-            inbound.entries.insert(document.clone(), entry.clone());
-            inbound.state.merges.insert(document, entry);
-        }
-        scanner.accept(path);
+    for document in &changes.deleted {
+        inbound.delete(document)?;
     }
-    inbound.store().map(|()| written.len())
+    for document in &changes.renamed {
+        inbound.rename(document)?;
+    }
+    if !inbound.updates.is_empty() {
+        inbound.batch.refresh_names();
+        inbound.layout = Layout::with_attachments(&inbound.batch.names, inbound.state.file_system);
+    }
+    for (document, saved) in &changes.edited {
+        if let Some(entry) = inbound.syncable_entry(document) {
+            inbound.read(&entry.path, saved, |it, bytes| {
+                it.edit(document, &entry, saved, bytes)
+            })?;
+        }
+    }
+    for (path, saved) in &changes.created {
+        inbound.read(path, saved, |it, bytes| it.create(path, saved, bytes))?;
+    }
+    inbound.store()
 }
 
-impl Inbound<'_> {
+/// A note that now includes a file's content, or that the file must be replaced with.
+type Synced = Option<(DocumentName, Doc)>;
+
+impl Inbound<'_, '_> {
     fn store(self) -> Result<()> {
-        let has_merges = !self.state.merges.is_empty();
+        let has_merges = !self.merges.is_empty();
         if has_merges {
             // Crash recovery checks the note's version to see whether these merges were stored. No other command may
             // therefore reuse this replica ID after a crash.
-            self.batch.lease.set_reusable(false)?;
+            self.batch.set_replica_reusable(false)?;
+            self.state.set_merges(self.merges);
             self.state.save()?;
         }
         self.batch.store()?;
         if has_merges {
-            self.batch.lease.set_reusable(true)?;
+            self.batch.set_replica_reusable(true)?;
         }
-        self.state.entries = self.entries;
-        self.state.merges.clear();
+        for (document, entry) in self.updates {
+            self.state.set(document, entry);
+        }
+        self.state.set_merges(Entries::new());
         self.state.save()?;
         for (action, path, to) in self.actions {
             self.log.action(action, &path, to.as_deref());
@@ -120,160 +131,364 @@ impl Inbound<'_> {
         Ok(())
     }
 
-    fn handle_missing(&mut self, changes: &Changes) -> Result<()> {
-        let mut renames = self.find_renames(changes);
-        for document in &changes.missing {
-            let Some(mut entry) = self.entries.remove(document) else {
-                continue;
-            };
-            let expected = self.layout.paths.get(document);
-            if let Some(path) = renames.remove(document) {
-                if expected != Some(&path) {
-                    self.batch.list_as(document, to_name(&path))?;
-                    self.actions
-                        .push(("renamed", entry.path, Some(path.clone())));
-                }
-                entry.path = path;
-                self.entries.insert(document.clone(), entry);
-            } else if expected == Some(&entry.path)
-                && self
-                    .batch
-                    .transaction
-                    .read(document)
-                    .is_ok_and(|doc| note_hash(&doc) == entry.base)
-            {
-                // The file was deleted and its note is unchanged, so remove the note from the list. A note that was
-                // edited or renamed meanwhile would stay, and get a new file.
-                self.batch.unlist(document)?;
-                self.actions.push(("unlisted", entry.path, None));
-            }
+    fn entry(&self, document: &DocumentName) -> Option<&Entry> {
+        match self.updates.get(document) {
+            Some(update) => update.as_ref(),
+            None => self.state.entries().get(document),
         }
+    }
+
+    /// Returns a file's entry, if its note is in sync with the relay and has everything that the base has.
+    fn syncable_entry(&self, document: &DocumentName) -> Option<Entry> {
+        let entry = self
+            .entry(document)
+            .filter(|_| self.pass.relay.is_current(document))?;
+        let version = self.batch.version(document).ok()?;
+        entry.is_included_in(&version).then(|| entry.clone())
+    }
+
+    /// Unlists the note of a deleted file. A note that was edited or renamed meanwhile stays, and gets a new file.
+    fn delete(&mut self, document: &DocumentName) -> Result<()> {
+        let Some(entry) = self.syncable_entry(document) else {
+            return Ok(());
+        };
+        let is_unchanged = |doc: Doc| {
+            if !is_markdown(&entry.path) {
+                return note::attachment(&doc).is_some_and(|it| it.sha256() == entry.base);
+            }
+            let bytes = Markdown::of(&doc).render();
+            hash(&bytes) == entry.base || plain_text(&bytes) == self.state.base_text(&entry.base)
+        };
+        let path = self.layout.paths.get(document);
+        if path.is_some_and(|it| self.state.file_system.is_same_name(it, &entry.name))
+            && self.batch.load(document).is_ok_and(is_unchanged)
+        {
+            self.batch.unlist(document)?;
+            self.actions.push(("unlisted", entry.path, None));
+        }
+        self.updates.insert(document.clone(), None);
         Ok(())
     }
 
-    /// Pairs missing files with new files: first by identical content, then by similarity.
-    fn find_renames(&self, changes: &Changes) -> BTreeMap<DocumentName, String> {
-        let mut renames = BTreeMap::new();
-        if changes.missing.is_empty() {
-            return renames;
+    fn rename(&mut self, document: &DocumentName) -> Result<()> {
+        let Some(mut entry) = self.syncable_entry(document) else {
+            return Ok(());
+        };
+        if self.layout.paths.get(document) != Some(&entry.path) {
+            self.batch.list_as(document, to_name(&entry.path))?;
+            self.actions
+                .push(("renamed", entry.name, Some(entry.path.clone())));
         }
-        let tracked = self
-            .entries
-            .values()
-            .map(|entry| &entry.path)
-            .collect::<BTreeSet<_>>();
-        let new = changes
-            .written
-            .keys()
-            .filter(|path| !tracked.contains(path));
-        let mut new = new
-            .filter_map(|path| Some((path, self.state.folder.read(path).ok()??)))
-            .collect::<Vec<_>>();
-        let mut unmatched = Vec::new();
-        for document in &changes.missing {
-            let Some(base) = self
-                .entries
-                .get(document)
-                .and_then(|entry| self.state.base(entry))
-            else {
-                continue;
-            };
-            match new.iter().position(|(_, bytes)| *bytes == base) {
-                Some(index) => drop(renames.insert(document.clone(), new.remove(index).0.clone())),
-                None => unmatched.push((document, base)),
-            }
-        }
-        if unmatched.len() * new.len() <= RENAME_PAIRS_MAX {
-            for (document, base) in unmatched {
-                let scores = new
-                    .iter()
-                    .map(|(_, bytes)| similarity(&base, bytes))
-                    .enumerate();
-                if let Some((index, _)) = scores
-                    .filter(|(_, score)| *score > RENAME_SIMILARITY)
-                    .max_by(|a, b| a.1.total_cmp(&b.1))
-                {
-                    renames.insert(document.clone(), new.remove(index).0.clone());
-                }
-            }
-        }
-        renames
+        entry.name = entry.path.clone();
+        self.updates.insert(document.clone(), Some(entry));
+        Ok(())
     }
 
-    /// Merges or imports a new or changed file. Returns the note that now includes the file's content, if that content
-    /// must be recorded as the new merge base.
-    fn handle_file(
+    /// Passes a saved file to `apply`, and records its content as the new base. The bytes of an attachment are not read.
+    fn read(
         &mut self,
         path: &str,
+        saved: &Saved,
+        apply: impl FnOnce(&mut Self, &[u8]) -> Result<Synced>,
+    ) -> Result<()> {
+        if self.merges.len().max(self.pass.outcome.wanted.len()) >= BATCH_NOTES {
+            self.pass.outcome.backlog += 1;
+            return Ok(());
+        }
+        let files = &self.state.files;
+        let bytes = if is_markdown(path) {
+            files
+                .read(path)
+                .ok()
+                .flatten()
+                .filter(|it| hash(it) == saved.hash)
+        } else {
+            (files.metadata(path) == Some(saved.metadata)).then(Vec::new)
+        };
+        // If the file has changed since the scan, the next scan reports it again.
+        let Some(bytes) = bytes else { return Ok(()) };
+        let result = apply(self, &bytes);
+        let Some((document, doc)) = self.log.check(path, result).flatten() else {
+            return Ok(());
+        };
+        if is_markdown(path) {
+            // A failure here abandons the whole batch. If the merge were stored without the new base, the same edits would be
+            // merged again.
+            self.state.store_base(&bytes)?;
+        }
+        let mut entry = Entry::new(path, saved.hash.clone(), doc.version());
+        (entry.id, entry.metadata) = (saved.metadata.id, Some(saved.metadata));
+        self.merges.insert(document.clone(), entry.clone());
+        self.updates.insert(document, Some(entry));
+        Ok(())
+    }
+
+    fn edit(
+        &mut self,
+        document: &DocumentName,
+        entry: &Entry,
+        saved: &Saved,
         bytes: &[u8],
-        tracked: Option<&DocumentName>,
-    ) -> Result<Option<(DocumentName, Doc)>> {
-        if tracked.is_some_and(|document| self.entries[document].base == hash(bytes)) {
+    ) -> Result<Synced> {
+        let (path, mut doc) = (&entry.path, self.batch.load(document)?);
+        let is_merged = if is_markdown(path) {
+            self.merge_note(entry, &mut doc, bytes)?
+        } else if note::attachment(&doc)
+            .is_some_and(|it| it.sha256() != entry.base && it.sha256() != saved.hash)
+        {
+            false
+        } else if let Some(reference) = self.attached(document, path, saved)? {
+            note::set_attachment(&mut doc.edit(self.pass.now_ms), &reference)?;
+            true
+        } else {
+            return Ok(None);
+        };
+        self.batch.list(document)?;
+        if is_merged {
+            self.batch.commit(document, &mut doc);
+            self.actions.push(("merged", path.clone(), None));
+        } else {
+            // The file's content becomes the base, so the note replaces the file once the copy exists.
+            let cause = "the file's changes overlap with changes from elsewhere, which replace it";
+            self.keep_copy(path, &saved.hash, cause, |state, copy| {
+                if is_markdown(path) {
+                    state.files.write(copy, bytes)
+                } else {
+                    state.files.copy(path, copy)
+                }
+            })?;
+        }
+        Ok(Some((document.clone(), doc)))
+    }
+
+    /// Merges a file into its note. Returns `false` for a conflict.
+    fn merge_note(&mut self, entry: &Entry, doc: &mut Doc, bytes: &[u8]) -> Result<bool> {
+        let current = Markdown::of(doc);
+        let note = current.render();
+        // Without the stored base, its hash still shows whether the note has changed.
+        let is_base = hash(&note) == entry.base || note == bytes;
+        let base = self
+            .state
+            .base(&entry.base)
+            .or_else(|| is_base.then(|| note.clone()));
+        let Some((merged, base)) =
+            base.and_then(|base| Some((markdown::merge(&base, bytes, &note)?, base)))
+        else {
+            return Ok(false);
+        };
+        if merged != note {
+            let file = Markdown::parse(&merged)?;
+            if let Some(warning) = &file.warning {
+                self.log.warn(&entry.path, warning);
+            }
+            file.write(&mut doc.edit(self.pass.now_ms), &current)?;
+        }
+        self.keep_overwritten(entry, &base, bytes)?;
+        Ok(true)
+    }
+
+    /// Keeps the base if a save removes text that the user may never have seen, because the editor showed an older version.
+    fn keep_overwritten(&mut self, entry: &Entry, base: &[u8], saved: &[u8]) -> Result<()> {
+        let [old, new] = [base, saved].map(|it| plain_text(it).unwrap_or_default());
+        if !(entry.is_from_note || saved.is_empty()) || !loses_text(&old, &new) {
+            return Ok(());
+        }
+        let mut earlier = entry
+            .earlier
+            .iter()
+            .filter_map(|it| self.state.base_text(it));
+        if earlier.any(|earlier| skips_update(&earlier, &old, &new)) {
+            let cause = "the save removed all text that had just arrived, so the editor may not have reloaded the file";
+            return self.keep_copy(&entry.path, &entry.base, cause, |state, copy| {
+                state.files.write(copy, base)
+            });
+        }
+        let target = trash::free_path(&*self.state.files, &entry.path, self.pass.now_ms);
+        self.state.files.write(&target, base)?;
+        self.state.files.sync_parents(&[&target])?;
+        self.log.action("kept", &entry.path, Some(&target));
+        Ok(())
+    }
+
+    /// Has `create` make a conflict copy of `path` with the given hash, unless one exists from an interrupted attempt.
+    fn keep_copy(
+        &mut self,
+        path: &str,
+        content: &str,
+        cause: &str,
+        create: impl FnOnce(&State, &str) -> Result<()>,
+    ) -> Result<()> {
+        let files = &self.state.files;
+        let is_done = |copy: &str| {
+            files
+                .hash(copy)
+                .is_ok_and(|it| it.as_deref() == Some(content))
+        };
+        let copy = paths::conflict_copy(path, |it| self.is_free(it) || is_done(it));
+        if !is_done(&copy) {
+            create(self.state, &copy)?;
+            files.sync_parents(&[&copy])?;
+        }
+        self.log.conflict(path, &copy, cause);
+        Ok(())
+    }
+
+    fn is_free(&self, path: &str) -> bool {
+        self.state.is_free(path) && self.layout.owner(path).is_none()
+    }
+
+    fn create(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
+        let namesake = || {
+            let document = self.layout.equivalent_owner(path)?;
+            let has_own_file = self
+                .state
+                .files
+                .metadata(&self.layout.paths[document])
+                .is_some();
+            (!has_own_file && self.entry(document).is_none()).then_some(document)
+        };
+        if let Some(document) = self.layout.owner(path).or_else(namesake).cloned() {
+            return self.adopt(document, path, saved, bytes);
+        }
+        let imported = if is_markdown(path) {
+            self.import_note(path, saved, bytes)?
+        } else {
+            self.import_attachment(path, saved)?
+        };
+        if imported.is_some() {
+            self.actions.push(("imported", path.to_owned(), None));
+        }
+        Ok(imported)
+    }
+
+    /// Handles a new file at the path of an existing note.
+    fn adopt(
+        &mut self,
+        document: DocumentName,
+        path: &str,
+        saved: &Saved,
+        bytes: &[u8],
+    ) -> Result<Synced> {
+        // If the note's own file was at this path, its rename or deletion must be applied first.
+        let key = |path| self.state.file_system.key(path);
+        let was_here = self
+            .entry(&document)
+            .is_some_and(|it| key(&it.name) == key(path));
+        if was_here || !self.pass.relay.is_current(&document) {
             return Ok(None);
         }
-        let file = Markdown::parse(bytes)?;
-        if let Some(warning) = &file.warning {
-            complain(format_args!("warning: {path}: {warning}"));
-        }
-        if let Some(document) = tracked {
-            if let Some(base) = self.state.base(&self.entries[document]) {
-                // The editor may have saved an outdated buffer, removing remote text that the user never saw. Keep the
-                // previous content in the trash.
-                if self.entries[document].is_from_note && !is_subsequence(&base, bytes) {
-                    self.state.folder.write(&trash_path(path), &base)?;
-                }
-                let doc = self.merge(document, &Markdown::parse(&base)?, &file)?;
-                self.actions.push(("merged", path.to_owned(), None));
-                return Ok(Some((document.clone(), doc)));
-            }
-            // Stop tracking the file before it is moved to a conflict copy. After a crash, the move would otherwise
-            // look like a deletion.
-            self.entries.remove(document);
-            self.state.entries.remove(document);
-            self.state.save()?;
-        }
-        let Some(document) = self.layout.owner(path) else {
-            let imported = self.batch.import(to_name(path), &file)?;
-            self.actions.push(("imported", path.to_owned(), None));
-            return Ok(Some(imported));
-        };
-        let doc = self.batch.transaction.read(document)?;
+        let doc = self.batch.load(&document)?;
         ensure!(
             !doc.version().is_empty(),
             "waiting for the note of this name to download"
         );
-        if !self.entries.contains_key(document) && note_hash(&doc) == hash(bytes) {
-            return Ok(Some((document.clone(), doc)));
+        let is_equal = if is_markdown(path) {
+            plain_text(&Markdown::of(&doc).render()) == plain_text(bytes)
+        } else {
+            note::attachment(&doc).is_some_and(|it| it.sha256() == saved.hash)
+        };
+        if is_equal && self.entry(&document).is_none() {
+            return Ok(Some((document, doc)));
         }
-        // The file and the note have no common ancestor, so an insertion in one cannot be distinguished from a deletion
-        // in the other. Keep the file as a conflict copy.
-        self.state
-            .keep_conflict(path, path, self.log)
-            .map(|()| None)
+        // The file and the note have no common ancestor, so an insertion in one cannot be distinguished from a deletion in the
+        // other.
+        let copy = paths::conflict_copy(path, |it| self.is_free(it));
+        self.state.files.relocate(path, &copy)?;
+        self.log
+            .conflict(path, &copy, "a different note already has this name");
+        Ok(None)
     }
 
-    fn merge(&mut self, document: &DocumentName, base: &Markdown, file: &Markdown) -> Result<Doc> {
-        self.batch.list(document)?;
-        self.batch.edit(document, |doc, now_ms| {
-            let current = Markdown::of(doc);
-            // Render and reparse the note, so that all three merge inputs treat front matter and line endings alike.
-            let mut merged = Markdown::parse(&current.render())?;
-            merged.merge(base, file);
-            Ok(merged.write(&mut doc.edit(now_ms), &current)?)
-        })
+    fn import_note(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
+        let (name, file) = (to_name(path), Markdown::parse(bytes)?);
+        let deleted = self.batch.find_deleted(name, &file);
+        let (document, doc) =
+            if let Some(found) = deleted.filter(|(it, _)| self.entry(it).is_none()) {
+                found
+            } else if let Some(document) = self.reserve(name, &saved.hash)? {
+                let doc = self
+                    .batch
+                    .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+                (document, doc)
+            } else {
+                return Ok(None);
+            };
+        self.batch.list_as(&document, name)?;
+        if let Some(warning) = &file.warning {
+            self.log.warn(path, warning);
+        }
+        Ok(Some((document, doc)))
     }
-}
 
-fn similarity(a: &[u8], b: &[u8]) -> f64 {
-    let [a, b] = [a, b].map(|text| {
-        text.split(u8::is_ascii_whitespace)
-            .filter(|word| !word.is_empty())
-            .collect::<BTreeSet<_>>()
-    });
-    a.intersection(&b).count() as f64 / a.len().max(b.len()).max(1) as f64
-}
+    /// Chooses the document for a new note, or returns `None` until the relay has confirmed the choice.
+    ///
+    /// Two devices that wrote different texts to one new document would join them for good. A mirror therefore first claims the
+    /// document in the notebook. Once the relay has acknowledged that claim, every earlier claim has arrived here.
+    fn reserve(&mut self, name: &str, content: &str) -> Result<Option<DocumentName>> {
+        let document = self.batch.allocate(name);
+        if matches!(self.pass.relay, Relay::None) {
+            return Ok(Some(document));
+        }
+        let (mut is_claimed, mut is_contested) = (false, false);
+        for (claimant, claimed) in self.claims.get(&document).into_iter().flatten() {
+            is_claimed |= claimant == self.pass.claimant && claimed == content;
+            is_contested |= claimant != self.pass.claimant && claimed != content;
+        }
+        if !is_contested && !is_claimed {
+            self.batch
+                .claim(&document, self.pass.claimant, Some(content))?;
+            self.pass.outcome.has_progressed = true;
+        }
+        // The relay may have a document of this name that the notebook does not list.
+        if !(is_contested || (is_claimed && self.pass.relay.is_current(&document))) {
+            self.pass.outcome.wanted.push(document);
+            return Ok(None);
+        }
+        self.batch.claim(&document, self.pass.claimant, None)?;
+        // A name that derives from the content needs no claim, because equal initial content is stored once.
+        Ok(Some(if is_contested {
+            self.batch
+                .allocate(&format!("{}~{}", shorten(name), &content[..12]))
+        } else {
+            document
+        }))
+    }
 
-fn is_subsequence(part: &[u8], whole: &[u8]) -> bool {
-    let mut rest = whole.iter();
-    part.iter().all(|byte| rest.any(|other| other == byte))
+    fn import_attachment(&mut self, path: &str, saved: &Saved) -> Result<Synced> {
+        // The name derives from the path and the content, so two devices share a document only for the same file.
+        let document = (0..u64::MAX)
+            .map(|attempt| {
+                note::attachment_document(
+                    path,
+                    &hash(format!("{attempt} {} {path}", saved.hash).as_bytes()),
+                )
+            })
+            .find(|it| !self.batch.names.recorded.contains_key(it) && self.entry(it).is_none())
+            .expect("only finitely many names are taken");
+        let Some(reference) = self.attached(&document, path, saved)? else {
+            return Ok(None);
+        };
+        let doc = self
+            .batch
+            .seed(&document, |edit| note::set_attachment(edit, &reference))?;
+        self.batch.list_as(&document, path)?;
+        Ok(Some((document, doc)))
+    }
+
+    /// Returns the reference to a file's content if the content is in the data folder. Otherwise requests a copy.
+    fn attached(
+        &mut self,
+        document: &DocumentName,
+        path: &str,
+        saved: &Saved,
+    ) -> Result<Option<AttachmentRef>> {
+        let reference = AttachmentRef::new(saved.hash.clone(), saved.metadata.length)?;
+        let transfer = Transfer {
+            document: document.clone(),
+            path: path.to_owned(),
+            reference: reference.clone(),
+            is_download: false,
+        };
+        Ok(self.pass.request(transfer)?.then_some(reference))
+    }
 }

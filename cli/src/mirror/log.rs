@@ -1,54 +1,80 @@
-//! The mirror's output: one line per action, each problem once, and a progress bar for a large backlog.
+//! Collects what the mirror has to tell the user: each action, and each problem once.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use indicatif::ProgressBar;
-use serde_json::json;
+pub(crate) enum Message {
+    /// A completed action, such as `moved`, with the path that it concerns and its target.
+    Action {
+        action: &'static str,
+        path: String,
+        to: Option<String>,
+    },
+    Warning(String),
+}
 
-use crate::output::{complain, confirm, progress_bar};
-
-pub(super) struct Log {
-    json: bool,
+#[derive(Default)]
+pub(crate) struct Log {
+    /// The messages that have not been shown yet.
+    pub(crate) messages: Vec<Message>,
+    /// The files that cannot be read, with the reason.
+    unusable: BTreeMap<String, String>,
+    /// The files that could not be synced in the current pass and in the previous one.
     problems: BTreeMap<String, String>,
-    bar: Option<ProgressBar>,
+    previous_problems: BTreeMap<String, String>,
 }
 
 impl Log {
-    pub(super) fn new(json: bool) -> Self {
-        Self {
-            json,
-            problems: BTreeMap::new(),
-            bar: None,
+    pub(super) fn action(&mut self, action: &'static str, path: &str, to: Option<&str>) {
+        self.messages.push(Message::Action {
+            action,
+            path: path.to_owned(),
+            to: to.map(str::to_owned),
+        });
+    }
+
+    pub(super) fn warn(&mut self, path: &str, warning: impl Display) {
+        self.messages
+            .push(Message::Warning(format!("warning: {path}: {warning}")));
+    }
+
+    pub(super) fn conflict(&mut self, path: &str, copy: &str, cause: &str) {
+        self.action("conflict", path, Some(copy));
+        self.warn(
+            path,
+            format_args!("{cause}; compare it with {copy}, and then delete that copy"),
+        );
+    }
+
+    pub(super) fn set_unusable<'a>(
+        &mut self,
+        files: impl Iterator<Item = (&'a String, &'a String)>,
+    ) {
+        let previous = std::mem::take(&mut self.unusable);
+        for (path, reason) in files {
+            if previous.get(path) != Some(reason) {
+                self.skipped(path, reason);
+            }
+            self.unusable.insert(path.clone(), reason.clone());
         }
     }
 
-    pub(super) fn action(&mut self, action: &str, path: &str, to: Option<&str>) {
-        self.problems.remove(path);
-        let target = to.map(|to| format!(" -> {to}")).unwrap_or_default();
-        let print = || {
-            confirm(
-                self.json,
-                &format!("{action} {path}{target}"),
-                &json!({ "action": action, "path": path, "to": to }),
-            );
-        };
-        match &self.bar {
-            Some(bar) => bar.suspend(print),
-            None => print(),
-        }
+    /// Starts a pass over the notes. A problem that does not recur in it is resolved.
+    pub(super) fn begin_pass(&mut self) {
+        self.previous_problems = std::mem::take(&mut self.problems);
     }
 
     pub(super) fn problem(&mut self, path: &str, reason: impl Display) {
         let reason = format!("{reason:#}");
-        if self
-            .problems
-            .insert(path.to_owned(), reason.clone())
-            .as_ref()
-            != Some(&reason)
-        {
-            complain(format_args!("{path}: skipped: {reason}"));
+        if self.previous_problems.get(path) != Some(&reason) {
+            self.skipped(path, &reason);
         }
+        self.problems.insert(path.to_owned(), reason);
+    }
+
+    fn skipped(&mut self, path: &str, reason: &str) {
+        self.messages
+            .push(Message::Warning(format!("{path}: skipped: {reason}")));
     }
 
     /// Reports an error as a problem with one file, so that it does not hold up the others.
@@ -56,20 +82,11 @@ impl Log {
         result.map_err(|error| self.problem(path, error)).ok()
     }
 
-    pub(super) fn has_problem(&self, path: &str) -> bool {
-        self.problems.contains_key(path)
+    pub(super) fn had_problem(&self, path: &str) -> bool {
+        self.previous_problems.contains_key(path)
     }
 
-    pub(super) fn has_problems(&self) -> bool {
-        !self.problems.is_empty()
-    }
-
-    pub(super) fn set_backlog(&mut self, files: usize) {
-        if files == 0 {
-            self.bar = None;
-        } else {
-            let bar = self.bar.get_or_insert_with(|| progress_bar(files, "files"));
-            bar.set_position(bar.length().unwrap_or(0).saturating_sub(files as u64));
-        }
+    pub(crate) fn has_problems(&self) -> bool {
+        !self.problems.is_empty() || !self.unusable.is_empty()
     }
 }

@@ -1,191 +1,326 @@
-//! Updates the files after notes were created, edited, renamed or deleted. Files with unmerged edits are left alone.
+//! Updates the files after notes were created, edited, renamed or deleted. Files with unmerged changes are left alone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 
-use anyhow::{ensure, Result};
+use anyhow::{ensure, Context as _, Result};
 use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
+use unicode_normalization::UnicodeNormalization as _;
 
+use super::files::hash;
 use super::log::Log;
 use super::scanner::Scanner;
-use super::state::{hash, staged_path, State};
+use super::state::{incoming_path, staged_path, Entry, State};
+use super::{trash, Pass, Transfer};
 use crate::batch::{Batch, BATCH_NOTES};
-use crate::folder::paths::{comparison_key, Layout};
-use crate::folder::{rename, FILE_BYTES_MAX};
+use crate::folder::paths::{self, is_markdown, Layout};
+use crate::folder::FILE_BYTES_MAX;
 use crate::markdown::Markdown;
+use crate::note;
+
+/// How many replaced bases are kept per file, to recognise a save from an outdated editor buffer.
+const EARLIER_BASES_MAX: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Outbound {
     /// For each note, the version last rendered and the hash of the result, so that unchanged notes are not loaded again.
     rendered: BTreeMap<DocumentName, (VersionVector, String)>,
+    /// Whether the last plan left out a note because of the state of a file.
+    pub(super) is_blocked: bool,
 }
 
 #[derive(Default)]
 pub(super) struct Plan {
+    /// Notes that lack changes of their file even after syncing. Their files count as new, or the notes would overwrite them.
+    outdated: Vec<DocumentName>,
     removals: Vec<DocumentName>,
     moves: Vec<(DocumentName, String)>,
     writes: Vec<Write>,
-    /// The number of notes that did not fit into this batch.
-    pub(super) postponed: usize,
+    loads: usize,
 }
 
 struct Write {
     document: DocumentName,
-    path: String,
-    bytes: Vec<u8>,
-    version: VersionVector,
+    entry: Entry,
+    /// The content of a note, or `None` for a downloaded attachment.
+    bytes: Option<Vec<u8>>,
 }
 
 impl Outbound {
     pub(super) fn plan(
         &mut self,
+        pass: &mut Pass<'_>,
         batch: &Batch,
         state: &State,
         scanner: &Scanner,
         log: &mut Log,
     ) -> Plan {
-        let (layout, mut plan) = (Layout::of(&batch.names), Plan::default());
-        let tracked = state
-            .entries
-            .values()
-            .map(|entry| comparison_key(&entry.path))
-            .collect::<BTreeSet<_>>();
-        let is_tracked = |path: &str| tracked.contains(&comparison_key(path));
-        let is_free = |path: &str| !is_tracked(path) && !scanner.listing.files.contains_key(path);
-        for (document, entry) in state
-            .entries
+        let (file_system, listing) = (state.file_system, &scanner.listing);
+        let (layout, mut plan) = (
+            Layout::with_attachments(&batch.names, file_system),
+            Plan::default(),
+        );
+        let tracked: BTreeMap<_, _> = state
+            .entries()
             .iter()
-            .filter(|(_, entry)| scanner.is_clean(&entry.path))
-        {
-            match layout.paths.get(document) {
-                Some(path) if is_free(path) => plan.moves.push((document.clone(), path.clone())),
-                Some(path) if *path == entry.path || !is_tracked(path) => {}
-                // Remove the file. Either its note was deleted, or the note was renamed and another note's file still occupies
-                // the new path. A later pass writes a renamed note to its new path. This also lets two notes swap names.
-                _ => plan.removals.push(document.clone()),
-            }
-        }
-        let mut loads = 0;
-        for (document, path) in layout.paths {
-            let entry = state.entries.get(&document);
-            if !entry.map_or_else(
-                || is_free(&path),
-                |entry| entry.path == path && scanner.is_clean(&path),
-            ) {
+            .map(|(document, entry)| (file_system.key(&entry.path), document))
+            .collect();
+        // A new file may turn out to be the note whose name differs from its own only in Unicode normalization.
+        let new = listing
+            .files
+            .keys()
+            .map(|it| file_system.key(it))
+            .filter(|it| !tracked.contains_key(it));
+        let new: BTreeSet<String> = new.map(|it| it.nfc().collect()).collect();
+        let is_free = |path: &str| {
+            let key = file_system.key(path);
+            !tracked.contains_key(&key) && !new.contains(&key.nfc().collect::<String>())
+        };
+        let has_notebook = pass.relay.is_current(&note::notebook());
+        let (mut waiting, mut versions) = (Vec::new(), BTreeMap::new());
+        self.is_blocked = false;
+
+        for (document, entry) in state.entries() {
+            let Some(version) = log.check(&entry.path, batch.version(document)) else {
+                continue;
+            };
+            if !entry.is_included_in(&version) {
+                if pass.relay.is_current(document) {
+                    plan.outdated.push(document.clone());
+                }
                 continue;
             }
-            let version = log.check(
-                &path,
-                batch.transaction.version(&document).map_err(Into::into),
-            );
+            let target = layout.paths.get(document);
+            let is_in_place = target.is_some_and(|it| file_system.is_same_name(&entry.path, it));
+            if !scanner.is_clean(entry) || !file_system.is_same_name(&entry.path, &entry.name) {
+                self.is_blocked |= !is_in_place || !self.is_rendered(document, entry, &version);
+                continue;
+            }
+            match target {
+                _ if is_in_place || !has_notebook => {}
+                None => {
+                    plan.removals.push(document.clone());
+                    continue;
+                }
+                Some(path) if listing.rules.excludes(path) => {}
+                Some(path) if is_free(path) => {
+                    plan.moves.push((document.clone(), path.clone()));
+                    continue;
+                }
+                Some(path) => waiting.push((document, entry, path)),
+            }
+            versions.insert(document, version);
+        }
+
+        // Files that wait for each other's paths, as after a swap, step aside. A later pass moves them on.
+        let wanted: BTreeSet<_> = waiting
+            .iter()
+            .map(|(.., path)| file_system.key(path))
+            .collect();
+        for (document, entry, _) in waiting {
+            self.is_blocked = true;
+            if wanted.contains(&file_system.key(&entry.path)) {
+                let aside = paths::sibling(&entry.path, " (moving)", |it| {
+                    is_free(it) && layout.owner(it).is_none()
+                });
+                plan.moves.push((document.clone(), aside));
+                versions.remove(document);
+            }
+        }
+
+        for (document, path) in &layout.paths {
+            let entry = state.entries().get(document);
+            let version = match entry {
+                Some(_) => versions.remove(document),
+                None if listing.rules.excludes(path) => None,
+                None if is_free(path) => log.check(path, batch.version(document)),
+                None => {
+                    self.is_blocked = true;
+                    None
+                }
+            };
             let Some(version) = version.filter(|it| !it.is_empty()) else {
                 continue;
             };
-            let is_current = |hash: &String| entry.is_some_and(|entry| entry.base == *hash);
-            if self
-                .rendered
-                .get(&document)
-                .is_some_and(|(at, hash)| *at == version && is_current(hash))
-            {
+            if entry.is_some_and(|entry| self.is_rendered(document, entry, &version)) {
                 continue;
             }
+            let path = entry.map_or(path, |entry| &entry.path);
             // Files that failed before do not count towards the batch size, or permanent failures could fill every batch.
-            if !log.has_problem(&path) {
-                loads += 1;
-                if loads > BATCH_NOTES {
-                    plan.postponed += 1;
+            if is_markdown(path) && !log.had_problem(path) {
+                plan.loads += 1;
+                if plan.loads > BATCH_NOTES {
+                    pass.outcome.backlog += 1;
+                    pass.outcome.has_progressed = true;
                     continue;
                 }
             }
-            let Some(doc) = log.check(&path, batch.transaction.read(&document).map_err(Into::into))
-            else {
-                continue;
-            };
-            let bytes = Markdown::of(&doc).render();
-            let hash = hash(&bytes);
-            if !is_current(&hash) {
-                plan.writes.push(Write {
-                    document: document.clone(),
-                    path,
-                    bytes,
-                    version: version.clone(),
-                });
-            }
-            self.rendered.insert(document, (version, hash));
+            let write = self.plan_write(pass, batch, state, log, document, path);
+            plan.writes.extend(log.check(path, write).flatten());
         }
         plan
     }
+
+    fn is_rendered(&self, document: &DocumentName, entry: &Entry, version: &VersionVector) -> bool {
+        entry.shows(version)
+            || self
+                .rendered
+                .get(document)
+                .is_some_and(|(at, hash)| at == version && *hash == entry.base)
+    }
+
+    fn plan_write(
+        &mut self,
+        pass: &mut Pass<'_>,
+        batch: &Batch,
+        state: &State,
+        log: &mut Log,
+        document: &DocumentName,
+        path: &str,
+    ) -> Result<Option<Write>> {
+        let (doc, old) = (batch.load(document)?, state.entries().get(document));
+        let (content, bytes, reference) = if is_markdown(path) {
+            let file = Markdown::of(&doc);
+            if let Some(warning) = file
+                .warning
+                .as_ref()
+                .filter(|_| !self.rendered.contains_key(document))
+            {
+                log.warn(path, warning);
+            }
+            let bytes = file.render();
+            ensure!(
+                bytes.len() as u64 <= FILE_BYTES_MAX,
+                "the note exceeds the limit of 16 MiB; use `driftwood export`"
+            );
+            (hash(&bytes), Some(bytes), None)
+        } else {
+            let reference = note::attachment(&doc).context("its document has no attachment")?;
+            (reference.sha256().to_owned(), None, Some(reference))
+        };
+        self.rendered
+            .insert(document.clone(), (doc.version().clone(), content.clone()));
+        if old.is_some_and(|old| old.base == content) {
+            return Ok(None);
+        }
+        if let Some(reference) = reference.filter(|_| {
+            state
+                .files
+                .metadata(&incoming_path(document, &content))
+                .is_none()
+        }) {
+            pass.request(Transfer {
+                document: document.clone(),
+                path: path.to_owned(),
+                reference,
+                is_download: true,
+            })?;
+            return Ok(None);
+        }
+        let mut entry = Entry::new(path, content, doc.version());
+        entry.is_from_note = true;
+        entry.is_conflict = old.is_some_and(|old| note::has_concurrent_attachment(&doc, &old.base));
+        if let Some(old) = old.filter(|_| bytes.is_some()) {
+            let kept = old.earlier.len().saturating_sub(EARLIER_BASES_MAX - 1);
+            entry.earlier = old.earlier[kept..]
+                .iter()
+                .chain([&old.base])
+                .cloned()
+                .collect();
+        }
+        Ok(Some(Write {
+            document: document.clone(),
+            entry,
+            bytes,
+        }))
+    }
 }
 
-pub(super) fn apply(
-    plan: Plan,
-    state: &mut State,
-    scanner: &mut Scanner,
-    log: &mut Log,
-) -> Result<()> {
+pub(super) fn apply(plan: Plan, state: &mut State, log: &mut Log, now_ms: u64) -> Result<()> {
+    // The user may have renamed or saved a file since the scan. The next scan then reports it.
+    let is_untouched =
+        |state: &State, entry: &Entry| state.files.metadata(&entry.path) == entry.metadata;
+    for document in plan.outdated {
+        state.set(document, None);
+    }
     for document in plan.removals {
-        let path = state.entries[&document].path.clone();
-        if let Some(target) = log.check(&path, state.move_to_trash(&path, &path)) {
-            state.entries.remove(&document);
-            log.action("trashed", &path, Some(&target));
+        let entry = state.entries()[&document].clone();
+        let target = trash::free_path(&*state.files, &entry.path, now_ms);
+        if is_untouched(state, &entry)
+            && log
+                .check(&entry.path, state.files.relocate(&entry.path, &target))
+                .is_some()
+        {
+            state.set(document, None);
+            log.action("trashed", &entry.path, Some(&target));
         }
     }
-    for (document, path) in plan.moves {
-        let entry = state
-            .entries
-            .get_mut(&document)
-            .expect("only tracked files are planned to move");
-        if log
-            .check(&path, state.folder.relocate(&entry.path, &path))
-            .is_some()
-        {
-            log.action("moved", &entry.path, Some(&path));
-            entry.path = path;
-        }
+    for (document, path) in &plan.moves {
+        let mut entry = state.entries()[document].clone();
+        entry.moving_to = Some(path.clone());
+        state.set(document.clone(), Some(entry));
     }
     for write in plan.writes {
-        log.check(&write.path, stage(state, &write));
+        let path = write.entry.path.clone();
+        log.check(&path, stage(state, write));
     }
     state.save()?;
-    for (document, entry) in &state.writes {
-        match log.check(&entry.path, install(state, document, &entry.path)) {
-            Some(true) => log.action("wrote", &entry.path, None),
-            Some(false) => scanner.invalidate(&entry.path),
-            None => {}
+
+    for (document, path) in plan.moves {
+        let mut entry = state.entries()[&document].clone();
+        if is_untouched(state, &entry)
+            && log
+                .check(&path, state.files.relocate(&entry.path, &path))
+                .is_some()
+        {
+            log.action("moved", &entry.path, Some(&path));
+            entry.found_at(&path, entry.id);
+            entry.metadata = None;
+            state.set(document, Some(entry));
         }
     }
-    Ok(())
+    for (document, entry) in state.writes() {
+        let (staged, old) = (staged_path(document), state.entries().get(document));
+        let result = match old {
+            None => state.files.install(&staged, &entry.path),
+            Some(old) if is_untouched(state, old) => state.files.exchange(&staged, &entry.path),
+            Some(_) => continue,
+        };
+        if log.check(&entry.path, result).is_some() {
+            log.action("wrote", &entry.path, None);
+        }
+    }
+    state.save()
 }
 
-fn stage(state: &mut State, write: &Write) -> Result<()> {
+fn stage(
+    state: &mut State,
+    Write {
+        document,
+        mut entry,
+        bytes,
+    }: Write,
+) -> Result<()> {
+    let staged = staged_path(&document);
+    // A leftover from an earlier write would pass on its permissions.
+    if state.files.metadata(&staged).is_some() {
+        state.files.remove(&staged)?;
+    }
+    state.files.create_parents(&entry.path)?;
+    let is_new = !state.entries().contains_key(&document);
     ensure!(
-        write.bytes.len() as u64 <= FILE_BYTES_MAX,
-        "the note exceeds the limit of 16 MiB; use `driftwood export`"
+        !is_new || state.files.metadata(&entry.path).is_none(),
+        "something else is at this path; move it away"
     );
-    state.folder.prepare(&write.path)?;
-    state
-        .folder
-        .write(&staged_path(&write.document), &write.bytes)?;
-    let mut entry = state.new_entry(&write.path, &write.bytes, &write.version)?;
-    entry.is_from_note = true;
-    state.writes.insert(write.document.clone(), entry);
-    Ok(())
-}
-
-/// Puts a staged file in place. Returns `false` if the user has changed the target, which must be merged first.
-fn install(state: &State, document: &DocumentName, path: &str) -> Result<bool> {
-    let (staged, target) = (
-        state.folder.resolve(&staged_path(document))?,
-        state.folder.resolve(path)?,
-    );
-    match (state.entries.get(document), state.folder.read(path)?) {
-        (None, _) => rename::without_replacing(&staged, &target)?,
-        (Some(entry), Some(bytes)) if hash(&bytes) == entry.base => {
-            fs::set_permissions(&staged, fs::metadata(&target)?.permissions())?;
-            rename::exchange(&staged, &target)?;
-        }
-        _ => return Ok(false),
+    if let Some(bytes) = bytes {
+        state.store_base(&bytes)?;
+        state.files.write(&staged, &bytes)?;
+    } else {
+        state
+            .files
+            .install(&incoming_path(&document, &entry.base), &staged)?;
     }
-    Ok(true)
+    entry.id = state.files.metadata(&staged).and_then(|it| it.id);
+    state.begin_write(document, entry);
+    Ok(())
 }

@@ -1,116 +1,352 @@
-//! Detects changed files by comparing successive directory listings.
+//! Finds out what the user has done to the files, by comparing a listing with the mirror's state.
 //!
-//! Polling works however an editor saves, and needs no file system notifications. A file counts as written once two
-//! listings agree. It counts as missing only after a grace period, because editors truncate or move a file while
-//! saving.
+//! The scanner never touches a note, so it also runs offline. It records only where each mirrored file is now.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{Duration, Instant};
 
+use anyhow::{Context as _, Result};
 use driftwood_client::DocumentName;
 
-use super::state::Entries;
-use crate::folder::{Fingerprint, Listing};
+use super::files::{hash, Files};
+use super::identity::{identify, File, Identity, Texts};
+use super::log::Log;
+use super::state::{Entry, State};
+use crate::folder::paths::{is_conflict_copy, is_markdown};
+use crate::folder::{Listing, Metadata};
+use crate::markdown::{plain_text, Markdown};
 
-const MISSING_GRACE: Duration = Duration::from_secs(1);
+/// A file is read once it has been unchanged for this long.
+pub(super) const SETTLE_MS: u64 = 50;
+/// The same for a file that is empty or cut off, because a slow save passes through those states.
+const UNFINISHED_MS: u64 = 5_000;
+/// Files count as deleted once no further file has disappeared for this long. Editors move a file away while saving, and the
+/// guard against mass deletion must see the whole of a slow `rm -r`.
+const MISSING_MS: u64 = 1_000;
+
+/// A new or changed file that is completely written.
+#[derive(Clone)]
+pub(super) struct Saved {
+    pub(super) metadata: Metadata,
+    pub(super) hash: String,
+}
+
+/// The user's changes that are not in the notes yet.
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) created: BTreeMap<String, Saved>,
+    pub(super) edited: BTreeMap<DocumentName, Saved>,
+    pub(super) renamed: BTreeSet<DocumentName>,
+    pub(super) deleted: BTreeSet<DocumentName>,
+}
+
+impl Changes {
+    pub(super) fn is_empty(&self) -> bool {
+        self.created.is_empty()
+            && self.edited.is_empty()
+            && self.renamed.is_empty()
+            && self.deleted.is_empty()
+    }
+}
+
+/// A file that differs from the mirror's state.
+struct Observed {
+    metadata: Metadata,
+    since_ms: u64,
+    content: Content,
+}
+
+impl Observed {
+    fn next_read_ms(&self, now_ms: u64) -> u64 {
+        (self.since_ms + SETTLE_MS).max(now_ms + 1)
+    }
+}
+
+enum Content {
+    Unread,
+    /// The file cannot be mirrored, for this reason.
+    Unusable(String),
+    Read {
+        hash: String,
+        ends_with_break: bool,
+    },
+}
 
 #[derive(Default)]
 pub(super) struct Scanner {
     pub(super) listing: Listing,
-    /// Files that have not changed since they were last synced with their note.
-    clean: BTreeSet<String>,
-    /// Files that could not be read or merged.
-    rejected: BTreeSet<String>,
-    missing_since: BTreeMap<DocumentName, Instant>,
-}
-
-#[derive(Default)]
-pub(super) struct Changes {
-    /// New or changed files.
-    pub(super) written: BTreeMap<String, Fingerprint>,
-    /// Notes whose file was deleted or renamed.
-    pub(super) missing: Vec<DocumentName>,
-    /// Whether a file has disappeared. Its path is then free for a note that could not be written before.
-    pub(super) has_freed_path: bool,
-    /// Whether some files are still changing, and can be reported only after another scan.
-    pub(super) is_unsettled: bool,
+    pub(super) changes: Changes,
+    /// When the next scan is due, because a file has not settled yet.
+    pub(super) due_ms: Option<u64>,
+    observed: BTreeMap<String, Observed>,
+    missing_since_ms: BTreeMap<DocumentName, u64>,
+    /// The revision of the state that `changes` refers to.
+    revision: Option<u64>,
 }
 
 impl Scanner {
-    pub(super) fn update(&mut self, listing: Listing, entries: &Entries) -> Changes {
-        let previous = std::mem::replace(&mut self.listing, listing).files;
-        let files = &self.listing.files;
-        let is_stable = |path: &String| files.get(path) == previous.get(path);
-        let tracked = entries
-            .values()
-            .map(|entry| &entry.path)
-            .collect::<BTreeSet<_>>();
-        self.clean
-            .retain(|path| is_stable(path) && tracked.contains(path));
-        self.rejected.retain(is_stable);
+    /// Returns whether a file still has the content of its last sync.
+    pub(super) fn is_clean(&self, entry: &Entry) -> bool {
+        entry.metadata.is_some() && self.listing.files.get(&entry.path) == entry.metadata.as_ref()
+    }
 
-        let missing = entries
-            .iter()
-            .filter(|(_, entry)| self.listing.lacks(&entry.path));
-        let since = |document| {
-            self.missing_since
-                .get(document)
-                .copied()
-                .unwrap_or_else(Instant::now)
-        };
-        self.missing_since = missing
-            .map(|(document, _)| (document.clone(), since(document)))
-            .collect();
-        // A rename shows as a missing file and a new file. Both halves must be reported together.
-        let awaits_rename = self
-            .missing_since
-            .values()
-            .any(|since| since.elapsed() < MISSING_GRACE)
-            || (!self.missing_since.is_empty()
-                && files
-                    .keys()
-                    .any(|path| !tracked.contains(path) && !is_stable(path)));
-
-        let has_freed_path = previous.keys().any(|path| !files.contains_key(path));
-        let mut changes = Changes {
-            has_freed_path,
-            is_unsettled: awaits_rename,
-            ..Changes::default()
-        };
-        if !awaits_rename {
-            changes.missing.extend(self.missing_since.keys().cloned());
+    /// Returns whether a file has changed or settled since the previous scan.
+    pub(super) fn scan(&mut self, state: &mut State, log: &mut Log, now_ms: u64) -> Result<bool> {
+        let listing = state.files.list()?;
+        let is_same = listing.files == self.listing.files
+            && listing.skipped == self.listing.skipped
+            && listing.excluded == self.listing.excluded;
+        self.listing = listing;
+        let has_changed = !is_same || self.due_ms.is_some();
+        if !has_changed && self.revision == Some(state.revision()) {
+            return Ok(false);
         }
-        for (path, fingerprint) in files {
-            if self.clean.contains(path) || self.rejected.contains(path) {
+        (self.changes, self.due_ms) = (Changes::default(), None);
+        let changed = self.observe(state, now_ms);
+        let identities = self.identify(state, &changed, now_ms);
+        self.classify(state, changed.into_iter().zip(identities), now_ms);
+
+        let unusable = self
+            .observed
+            .iter()
+            .filter_map(|(path, it)| match &it.content {
+                Content::Unusable(reason) => Some((path, reason)),
+                _ => None,
+            });
+        log.set_unusable(self.listing.skipped.iter().chain(unusable));
+        state.save()?;
+        self.revision = Some(state.revision());
+        Ok(has_changed)
+    }
+
+    /// Updates `observed`, and returns the notes whose file is not as the mirror left it.
+    fn observe(&mut self, state: &State, now_ms: u64) -> Vec<DocumentName> {
+        let (mut clean, mut changed) = (BTreeSet::new(), Vec::new());
+        for (document, entry) in state.entries() {
+            if self.is_clean(entry) {
+                clean.insert(entry.path.as_str());
+            } else if !self.listing.hides(&entry.path) {
+                changed.push(document.clone());
+            }
+        }
+        let mut previous = std::mem::take(&mut self.observed);
+        for (path, &metadata) in &self.listing.files {
+            if clean.contains(path.as_str()) {
                 continue;
             }
-            if is_stable(path) && (!awaits_rename || tracked.contains(path)) {
-                changes.written.insert(path.clone(), *fingerprint);
-            } else {
-                changes.is_unsettled = true;
+            let is_same = |it: &Observed| it.metadata == metadata && it.since_ms <= now_ms;
+            let mut file = previous.remove(path).filter(is_same).unwrap_or(Observed {
+                metadata,
+                since_ms: now_ms,
+                content: Content::Unread,
+            });
+            if matches!(file.content, Content::Unread) && now_ms >= file.since_ms + SETTLE_MS {
+                file.content = read(&*state.files, path, metadata)
+                    .unwrap_or_else(|error| Content::Unusable(format!("{error:#}")));
+            }
+            self.observed.insert(path.clone(), file);
+        }
+        changed
+    }
+
+    fn identify(&self, state: &State, changed: &[DocumentName], now_ms: u64) -> Vec<Identity> {
+        let old = changed
+            .iter()
+            .map(|it| &state.entries()[it])
+            .map(|entry| File {
+                path: &entry.path,
+                id: entry.id,
+                hash: Some(&entry.base),
+            });
+        let current = self.observed.iter().map(|(path, file)| File {
+            path,
+            id: file.metadata.id,
+            hash: match &file.content {
+                Content::Unread => None,
+                Content::Unusable(_) => Some(""),
+                Content::Read { .. }
+                    if file.metadata.length == 0 && now_ms < file.since_ms + UNFINISHED_MS =>
+                {
+                    None
+                }
+                Content::Read { hash, .. } => Some(hash),
+            },
+        });
+        let (old, current): (Vec<_>, Vec<_>) = (old.collect(), current.collect());
+        identify(
+            &old,
+            &current,
+            &StoredTexts {
+                state,
+                changed,
+                current: &current,
+            },
+        )
+    }
+
+    fn classify(
+        &mut self,
+        state: &mut State,
+        identities: impl Iterator<Item = (DocumentName, Identity)>,
+        now_ms: u64,
+    ) {
+        let mut unclaimed: Vec<_> = self.observed.iter().map(Some).collect();
+        let (mut missing, mut away) = (BTreeMap::new(), BTreeSet::new());
+        let (mut due, mut has_undecided) = (BTreeSet::new(), false);
+        let mut has_passed = |time_ms: u64| {
+            if now_ms < time_ms {
+                due.insert(time_ms);
+            }
+            now_ms >= time_ms
+        };
+        for (document, identity) in identities {
+            let found = match identity {
+                Identity::Found(index) => unclaimed[index].take(),
+                Identity::Undecided => {
+                    has_undecided = true;
+                    None
+                }
+                Identity::Missing => {
+                    let since_ms = self.missing_since_ms.get(&document);
+                    missing.insert(
+                        document.clone(),
+                        since_ms.map_or(now_ms, |it| now_ms.min(*it)),
+                    );
+                    None
+                }
+            };
+            let Some((path, file)) = found else {
+                away.insert(document);
+                continue;
+            };
+            let mut entry = state.entries()[&document].clone();
+            if matches!(file.content, Content::Unread) {
+                // The path may be one that an editor uses only during a save.
+                has_passed(file.next_read_ms(now_ms));
+                away.insert(document);
+                continue;
+            }
+            entry.found_at(path, file.metadata.id);
+            match &file.content {
+                Content::Read { hash, .. } if *hash == entry.base => {
+                    entry.metadata = Some(file.metadata)
+                }
+                Content::Read {
+                    hash,
+                    ends_with_break,
+                } => {
+                    let is_cut_off = !ends_with_break
+                        && state.base_text(&entry.base).is_some_and(|base| {
+                            base.ends_with('\n') && base.len() as u64 > file.metadata.length
+                        });
+                    if !(is_cut_off || file.metadata.length == 0)
+                        || has_passed(file.since_ms + UNFINISHED_MS)
+                    {
+                        let saved = Saved {
+                            metadata: file.metadata,
+                            hash: hash.clone(),
+                        };
+                        self.changes.edited.insert(document.clone(), saved);
+                    }
+                }
+                _ => {}
+            }
+            state.set(document, Some(entry));
+        }
+
+        let latest_ms = missing.values().max();
+        let are_all_accounted_for =
+            latest_ms.is_none_or(|it| has_passed(it + MISSING_MS)) && !has_undecided;
+        for (path, file) in unclaimed.into_iter().flatten() {
+            match &file.content {
+                Content::Unread => _ = has_passed(file.next_read_ms(now_ms)),
+                Content::Read { hash, .. }
+                    if (file.metadata.length > 0 || has_passed(file.since_ms + UNFINISHED_MS))
+                        && !has_undecided =>
+                {
+                    let saved = Saved {
+                        metadata: file.metadata,
+                        hash: hash.clone(),
+                    };
+                    self.changes.created.insert(path.clone(), saved);
+                }
+                _ => {}
             }
         }
-        changes
+        if are_all_accounted_for {
+            self.changes.deleted.extend(missing.keys().cloned());
+        }
+        let renamed = state.entries().iter().filter(|(document, entry)| {
+            !state.file_system.is_same_name(&entry.path, &entry.name) && !away.contains(*document)
+        });
+        self.changes
+            .renamed
+            .extend(renamed.map(|(document, _)| document.clone()));
+        self.missing_since_ms = missing;
+        self.due_ms = due.first().copied();
     }
 
-    pub(super) fn is_clean(&self, path: &str) -> bool {
-        self.clean.contains(path)
+    /// Makes the next scan read the unusable files again. The cause may have been a passing one, such as a lock.
+    pub(super) fn retry_unusable(&mut self) {
+        for file in self.observed.values_mut() {
+            if matches!(file.content, Content::Unusable(_)) {
+                (file.content, self.revision) = (Content::Unread, None);
+            }
+        }
+    }
+}
+
+fn read(files: &dyn Files, path: &str, listed: Metadata) -> Result<Content> {
+    let read = || -> Result<Content> {
+        const GONE: &str = "the file was deleted meanwhile";
+        if !is_markdown(path) {
+            return Ok(Content::Read {
+                hash: files.hash(path)?.context(GONE)?,
+                ends_with_break: true,
+            });
+        }
+        let bytes = files.read(path)?.context(GONE)?;
+        Markdown::parse(&bytes)?;
+        let ends_with_break = plain_text(&bytes).is_some_and(|it| it.ends_with('\n'));
+        Ok(Content::Read {
+            hash: hash(&bytes),
+            ends_with_break,
+        })
+    };
+    let content = read();
+    if files.metadata(path) == Some(listed) {
+        content
+    } else {
+        Ok(Content::Unread)
+    }
+}
+
+struct StoredTexts<'a> {
+    state: &'a State,
+    changed: &'a [DocumentName],
+    current: &'a [File<'a>],
+}
+
+impl Texts for StoredTexts<'_> {
+    fn old(&self, index: usize) -> Option<String> {
+        self.state
+            .base_text(&self.state.entries()[&self.changed[index]].base)
     }
 
-    pub(super) fn accept(&mut self, path: String) {
-        self.clean.insert(path);
+    fn current(&self, index: usize) -> Option<String> {
+        let path = Some(self.current[index].path).filter(|it| is_markdown(it))?;
+        plain_text(&self.state.files.read(path).ok()??)
     }
 
-    /// Makes the next update report a file again, although its fingerprint is unchanged.
-    pub(super) fn invalidate(&mut self, path: &str) {
-        self.clean.remove(path);
-    }
-
-    pub(super) fn reject(&mut self, path: String) {
-        self.rejected.insert(path);
-    }
-
-    pub(super) fn retry_rejected(&mut self) {
-        self.rejected.clear();
+    fn others(&self, except: &BTreeSet<usize>) -> impl Iterator<Item = String> {
+        let except: BTreeSet<_> = except.iter().map(|&it| &self.changed[it]).collect();
+        // A conflict copy repeats its note's text, but does not make that text a template.
+        let others = self
+            .state
+            .entries()
+            .iter()
+            .filter(move |(document, entry)| {
+                !except.contains(document) && !is_conflict_copy(&entry.path)
+            });
+        others.filter_map(|(_, entry)| self.state.base_text(&entry.base))
     }
 }

@@ -2,78 +2,134 @@
 //!
 //! ```text
 //! .driftwood/state.json   the mirrored files, and the merges and writes in progress
-//! .driftwood/bases/       each file's last synced content (its merge base), named by its SHA-256
+//! .driftwood/bases/       each note's last synced content (its merge base), named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
-//! .driftwood/trash/       removed files, in subfolders named by the time of removal
+//! .driftwood/incoming/    downloaded attachments that are not staged yet
+//! .driftwood/trash/       removed and replaced files, in subfolders named by the time
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
 use std::fs::{self, File, TryLockError};
 use std::mem::take;
 
 use anyhow::{bail, ensure, Context as _, Result};
-use driftwood_client::storage::{make_folder, Transaction};
-use driftwood_client::{now, text, DocumentName};
-use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_client::storage::make_folder;
+use driftwood_client::DocumentName;
+use driftwood_crdt::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
+use super::files::{hash, Files};
 use super::log::Log;
-use crate::folder::{paths, Folder};
-use crate::markdown::Markdown;
-use crate::names::Names;
+use super::trash;
+use crate::batch::Batch;
+use crate::diff::loses_text;
+use crate::folder::paths::{self, is_markdown, FileSystem};
+use crate::folder::{FileId, Folder, Metadata};
+use crate::markdown::plain_text;
 
-pub(super) const LOCK: &str = ".driftwood/lock";
+pub(crate) const LOCK: &str = ".driftwood/lock";
 const STATE: &str = ".driftwood/state.json";
 const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
-const TRASH: &str = ".driftwood/trash";
-const FORMAT: u32 = 1;
+const INCOMING: &str = ".driftwood/incoming";
+/// Format 2 adds attachments, and the fields that have defaults.
+const FORMAT: u32 = 2;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 
 /// A mirrored file.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Entry {
+    /// Where the file was last seen.
     pub(super) path: String,
+    /// The path that the note's name stood for at the last sync. It is the merge base for renames.
+    #[serde(default)]
+    pub(super) name: String,
+    /// The target of a move that the mirror has begun. Finding the file there does not mean that the user renamed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) moving_to: Option<String>,
+    #[serde(default)]
+    pub(super) id: Option<FileId>,
+    /// The file's metadata when it was last found to equal the base. While that stays the same, the file is not read.
+    #[serde(default)]
+    pub(super) metadata: Option<Metadata>,
     /// The hash of the merge base: the content that was last read from the file or written to it.
     pub(super) base: String,
-    /// Whether the last sync wrote the note to the file, rather than reading the file. If so, an editor that has the file open
-    /// may still show the older content.
+    /// The latest bases that the mirror has replaced since the user's last save. An editor may still show one of them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) earlier: Vec<String>,
+    /// Whether the last sync wrote the note to the file, rather than reading the file.
     pub(super) is_from_note: bool,
+    /// Whether this write replaces a version that lost against a concurrent one, and that must become a conflict copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_conflict: bool,
     /// The note's version vector at a point when the note contained the file's last synced content.
     version: Vec<(u64, u64)>,
 }
 
 impl Entry {
-    /// Returns `false` if the local note has lost changes, as after `forget` or a restored backup.
+    pub(super) fn new(path: &str, base: String, version: &VersionVector) -> Self {
+        Self {
+            path: path.to_owned(),
+            name: path.to_owned(),
+            base,
+            version: version
+                .iter()
+                .map(|(replica, seq)| (replica.get(), seq))
+                .collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns `false` if the local note lacks changes that the file has, as in a new data folder or a restored backup.
     pub(super) fn is_included_in(&self, version: &VersionVector) -> bool {
         self.version
             .iter()
             .all(|&(replica, seq)| version.get(ReplicaId::new(replica)) >= seq)
     }
+
+    /// Returns whether the base was rendered from exactly this version of the note.
+    pub(super) fn shows(&self, version: &VersionVector) -> bool {
+        let version = version.iter().map(|(replica, seq)| (replica.get(), seq));
+        self.is_from_note && version.eq(self.version.iter().copied())
+    }
+
+    pub(super) fn found_at(&mut self, path: &str, id: Option<FileId>) {
+        if self.moving_to.take().is_some_and(|it| it == path) {
+            path.clone_into(&mut self.name);
+        }
+        path.clone_into(&mut self.path);
+        self.id = id;
+    }
 }
 
-#[derive(Default, PartialEq, Serialize, Deserialize)]
-struct StateFile {
+#[derive(Default, Serialize, Deserialize)]
+struct StateFile<M> {
     format: u32,
-    entries: BTreeMap<String, Entry>,
-    merges: BTreeMap<String, Entry>,
-    writes: BTreeMap<String, Entry>,
+    /// When this folder's trash began to expire. Format 1 kept the trash forever.
+    #[serde(default)]
+    expiring_since_ms: Option<u64>,
+    entries: M,
+    merges: M,
+    writes: M,
 }
 
 pub(super) struct State {
-    pub(super) folder: Folder,
-    pub(super) entries: Entries,
+    pub(super) files: Box<dyn Files>,
+    pub(super) file_system: FileSystem,
+    pub(super) expiring_since_ms: u64,
+    entries: Entries,
     /// Files whose edits are merged into their note but not yet stored. Recorded for crash recovery.
-    pub(super) merges: Entries,
+    merges: Entries,
     /// File writes in progress. After a crash, each may or may not have happened.
-    pub(super) writes: Entries,
-    saved: StateFile,
+    writes: Entries,
+    /// The number of changes to this state, and the number that is saved.
+    revision: u64,
+    saved_revision: u64,
 }
 
 /// Creates the `.driftwood` state folder and locks it against a second `driftwood mirror` process.
-pub(super) fn lock(folder: &Folder) -> Result<File> {
+pub(crate) fn lock(folder: &Folder) -> Result<File> {
     let create = || -> Result<File> {
         for path in [".driftwood", BASES, STAGED] {
             make_folder(&folder.resolve(path)?)?;
@@ -93,214 +149,239 @@ pub(super) fn lock(folder: &Folder) -> Result<File> {
     }
 }
 
-pub(super) fn hash(bytes: &[u8]) -> String {
-    let mut hex = String::new();
-    for byte in ring::digest::digest(&ring::digest::SHA256, bytes).as_ref() {
-        let _ = write!(hex, "{byte:02x}");
-    }
-    hex
-}
-
-/// Renders a note as a Markdown file and hashes the bytes.
-pub(super) fn note_hash(doc: &Doc) -> String {
-    hash(&Markdown::of(doc).render())
-}
-
 pub(super) fn staged_path(document: &DocumentName) -> String {
     format!("{STAGED}/{}", hash(document.as_str().as_bytes()))
 }
 
-pub(super) fn trash_path(path: &str) -> String {
-    format!("{TRASH}/{}/{path}", now().as_millis())
+/// Returns where the download of an attachment with this hash must be put.
+pub(crate) fn incoming_path(document: &DocumentName, content: &str) -> String {
+    format!(
+        "{INCOMING}/{}-{content}",
+        hash(document.as_str().as_bytes())
+    )
 }
 
 impl State {
     /// Loads the state, and determines which of the merges and writes that a crash interrupted took effect.
     pub(super) fn recover(
-        folder: &Folder,
-        transaction: &Transaction,
+        files: Box<dyn Files>,
+        mut batch: Batch,
         log: &mut Log,
+        now_ms: u64,
     ) -> Result<Self> {
-        let mut state = Self::load(folder).with_context(|| {
-            format!(
-                "cannot read {}; delete it to match files and notes afresh",
-                folder.root.join(STATE).display()
-            )
+        let mut state = Self::load(files, now_ms).with_context(|| {
+            format!("cannot read {STATE} in the mirrored folder; delete it to match files and notes afresh")
         })?;
-        let names = Names::read(transaction);
-        for (document, entry) in take(&mut state.merges) {
-            let was_stored = transaction
+        for (document, mut entry) in take(&mut state.merges) {
+            let was_stored = batch
                 .version(&document)
                 .is_ok_and(|it| entry.is_included_in(&it));
-            if was_stored && names.listed.contains_key(&document) {
-                state.entries.insert(document, entry);
+            if was_stored && batch.names.contains(&document) {
+                // The crash may have come before the notebook was stored, so the note is listed again, which wins over a
+                // concurrent deletion, and a rename is repeated.
+                batch.list(&document)?;
+                if let Some(old) = state.entries.get(&document) {
+                    entry.name.clone_from(&old.name);
+                }
+                state.set(document, Some(entry));
             }
+            state.revision += 1;
         }
-        state.finish_writes(log)?;
+        batch.store()?;
+        drop(batch);
+        state.finish_writes(log, now_ms)?;
         state.save()?;
         Ok(state)
     }
 
-    fn load(folder: &Folder) -> Result<Self> {
-        fn parse_keys<T: Clone>(map: &BTreeMap<String, T>) -> Result<BTreeMap<DocumentName, T>> {
-            map.iter()
-                .map(|(key, value)| Ok((DocumentName::new(key)?, value.clone())))
-                .collect()
+    fn load(files: Box<dyn Files>, now_ms: u64) -> Result<Self> {
+        fn parse(map: BTreeMap<String, Entry>) -> Result<Entries> {
+            let entries = map.into_iter().map(|(key, mut entry)| {
+                if entry.name.is_empty() {
+                    entry.name.clone_from(&entry.path);
+                }
+                Ok((DocumentName::new(&key)?, entry))
+            });
+            entries.collect()
         }
-        let path = folder.resolve(STATE)?;
-        let saved = if path.try_exists()? {
-            serde_json::from_str(&text::read(path)?)?
-        } else {
-            StateFile::default()
+        let saved: StateFile<BTreeMap<String, Entry>> = match files.read_all(STATE)? {
+            Some(bytes) => serde_json::from_slice(&bytes)?,
+            None => StateFile::default(),
         };
         ensure!(
             saved.format <= FORMAT,
             "a newer version of driftwood wrote it"
         );
         Ok(Self {
-            folder: folder.clone(),
-            entries: parse_keys(&saved.entries)?,
-            merges: parse_keys(&saved.merges)?,
-            writes: parse_keys(&saved.writes)?,
-            saved,
+            file_system: FileSystem {
+                ignores_case: files.metadata(&LOCK.replace("lock", "LOCK")).is_some(),
+            },
+            files,
+            expiring_since_ms: saved.expiring_since_ms.unwrap_or(now_ms),
+            entries: parse(saved.entries)?,
+            merges: parse(saved.merges)?,
+            writes: parse(saved.writes)?,
+            revision: u64::from(saved.format < FORMAT),
+            saved_revision: 0,
         })
     }
 
-    /// Saves the state durably if it has changed, and removes the files that it no longer refers to.
+    pub(super) fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
+    pub(super) fn writes(&self) -> &Entries {
+        &self.writes
+    }
+
+    /// Returns a number that grows with each change to the state.
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Replaces a note's entry, or stops tracking its file.
+    pub(super) fn set(&mut self, document: DocumentName, entry: Option<Entry>) {
+        self.revision += u64::from(self.entries.get(&document) != entry.as_ref());
+        match entry {
+            Some(entry) => self.entries.insert(document, entry),
+            None => self.entries.remove(&document),
+        };
+    }
+
+    pub(super) fn set_merges(&mut self, merges: Entries) {
+        self.revision += u64::from(self.merges != merges);
+        self.merges = merges;
+    }
+
+    /// Records that the note's staged file is about to be put in place.
+    pub(super) fn begin_write(&mut self, document: DocumentName, entry: Entry) {
+        self.revision += 1;
+        self.writes.insert(document, entry);
+    }
+
+    /// Saves the state durably if it has changed.
     pub(super) fn save(&mut self) -> Result<()> {
-        fn format_keys<T: Clone>(map: &BTreeMap<DocumentName, T>) -> BTreeMap<String, T> {
-            map.iter()
-                .map(|(key, value)| (key.to_string(), value.clone()))
+        fn by_name(entries: &Entries) -> BTreeMap<&str, &Entry> {
+            entries
+                .iter()
+                .map(|(key, entry)| (key.as_str(), entry))
                 .collect()
+        }
+        if self.saved_revision == self.revision {
+            return Ok(());
         }
         let file = StateFile {
             format: FORMAT,
-            entries: format_keys(&self.entries),
-            merges: format_keys(&self.merges),
-            writes: format_keys(&self.writes),
+            expiring_since_ms: Some(self.expiring_since_ms),
+            entries: by_name(&self.entries),
+            merges: by_name(&self.merges),
+            writes: by_name(&self.writes),
         };
-        if file == self.saved {
-            return Ok(());
-        }
-        let entries = self
-            .entries
-            .values()
-            .chain(self.writes.values())
-            .chain(self.merges.values());
-        let needed = entries
-            .map(|entry| format!("{BASES}/{}", entry.base))
-            .chain(self.writes.keys().map(staged_path))
-            .collect::<BTreeSet<_>>();
-        // Fsync the folders `bases/` and `staged/`. The paths in `needed` are sorted, so the first and the last path cover
-        // every folder in use.
-        self.folder.sync_parents(
-            needed
-                .first()
-                .into_iter()
-                .chain(needed.last())
-                .map(String::as_str),
-        )?;
-        self.folder
+        // The bases and staged files that the state refers to must be durable first.
+        self.files
+            .sync_parents(&[&format!("{BASES}/*"), &format!("{STAGED}/*")])?;
+        self.files
             .write(STATE, &serde_json::to_vec(&file)?)
             .context("cannot save the mirror's state")?;
-        self.folder.sync_parents([STATE])?;
-        self.saved = file;
-        for subfolder in [BASES, STAGED] {
-            for file in fs::read_dir(self.folder.prepare(subfolder)?)
-                .into_iter()
-                .flatten()
-                .flatten()
-            {
-                if !needed.contains(&format!("{subfolder}/{}", file.file_name().display())) {
-                    fs::remove_file(file.path())?;
+        self.files.sync_parents(&[STATE])?;
+        self.saved_revision = self.revision;
+        Ok(())
+    }
+
+    /// Deletes the bases and staged files that the state no longer refers to.
+    pub(super) fn remove_unused(&mut self) -> Result<()> {
+        self.save()?;
+        let entries = self.entries.values().chain(self.writes.values());
+        let needed: BTreeSet<String> = entries
+            .flat_map(|entry| entry.earlier.iter().chain([&entry.base]))
+            .map(|base| format!("{BASES}/{base}"))
+            .chain(self.writes.keys().map(staged_path))
+            .collect();
+        for folder in [BASES, STAGED] {
+            for name in self.files.children(folder) {
+                let path = format!("{folder}/{name}");
+                if !needed.contains(&path) {
+                    self.files.remove(&path)?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Stores `base`, a file's content for later three-way merges, and returns an entry that refers to it.
-    pub(super) fn new_entry(
-        &self,
-        path: &str,
-        base: &[u8],
-        version: &VersionVector,
-    ) -> Result<Entry> {
-        let version = version
-            .iter()
-            .map(|(replica, seq)| (replica.get(), seq))
-            .collect();
-        let entry = Entry {
-            path: path.to_owned(),
-            base: hash(base),
-            is_from_note: false,
-            version,
-        };
-        self.folder
-            .write(&format!("{BASES}/{}", entry.base), base)
-            .context("cannot save the mirror's state")?;
-        Ok(entry)
+    /// Deletes the downloads that an earlier run did not put in place.
+    pub(super) fn remove_incoming(&self) -> Result<()> {
+        self.files
+            .metadata(INCOMING)
+            .map_or(Ok(()), |_| self.files.remove(INCOMING))
     }
 
-    /// Reads a file's last synced content. Returns `None` if the stored copy is missing or damaged.
-    pub(super) fn base(&self, entry: &Entry) -> Option<Vec<u8>> {
-        self.folder
-            .read(&format!("{BASES}/{}", entry.base))
-            .ok()?
-            .filter(|bytes| hash(bytes) == entry.base)
+    /// Stores a note's content for later three-way merges.
+    pub(super) fn store_base(&self, bytes: &[u8]) -> Result<()> {
+        self.files
+            .write(&format!("{BASES}/{}", hash(bytes)), bytes)
+            .context("cannot save the mirror's state")
+    }
+
+    /// Reads a base. Returns `None` for an attachment, and if the stored copy is missing or damaged.
+    pub(super) fn base(&self, base: &str) -> Option<Vec<u8>> {
+        let bytes = self.files.read(&format!("{BASES}/{base}")).ok()?;
+        bytes.filter(|bytes| hash(bytes) == base)
+    }
+
+    pub(super) fn base_text(&self, base: &str) -> Option<String> {
+        plain_text(&self.base(base)?)
     }
 
     /// Completes the pending file writes. A write swaps the target with a staged file, so the staged file's content shows
     /// whether the write happened. If the replaced file had edits that were not merged into its note, it is kept as a conflict
     /// copy.
-    pub(super) fn finish_writes(&mut self, log: &mut Log) -> Result<()> {
+    pub(super) fn finish_writes(&mut self, log: &mut Log, now_ms: u64) -> Result<()> {
         if self.writes.is_empty() {
             return Ok(());
         }
-        self.folder
-            .sync_parents(self.writes.values().map(|entry| entry.path.as_str()))?;
-        for (document, entry) in take(&mut self.writes) {
+        let paths: Vec<&str> = self
+            .writes
+            .values()
+            .map(|entry| entry.path.as_str())
+            .collect();
+        self.files.sync_parents(&paths)?;
+        for (document, mut entry) in take(&mut self.writes) {
+            let is_conflict = take(&mut entry.is_conflict);
             let staged = staged_path(&document);
-            let is_old_base = |bytes: &[u8]| {
-                self.entries
-                    .get(&document)
-                    .is_some_and(|old| old.base == hash(bytes))
-            };
-            match self.folder.read(&staged) {
+            let old = self.entries.get(&document).map(|old| &old.base);
+            match self.files.hash(&staged) {
                 Ok(None) => {}
-                Ok(Some(bytes)) if hash(&bytes) == entry.base => continue,
-                Ok(Some(bytes)) if is_old_base(&bytes) => {
-                    // Front matter fields are last-writer-wins, so a concurrent write may have overwritten a value from the
-                    // replaced file. If the new file lacks any of its front matter lines, keep the replaced file in the trash.
-                    let [old, new] = [bytes, self.base(&entry).unwrap_or_default()]
-                        .map(|it| Markdown::parse(&it).unwrap_or_default());
-                    if !new.keeps_front_matter_of(&old) {
-                        self.move_to_trash(&staged, &entry.path)?;
+                Ok(Some(hash)) if hash == entry.base => continue,
+                Ok(Some(hash)) if Some(&hash) == old && !is_conflict => {
+                    let texts = self.base_text(&hash).zip(self.base_text(&entry.base));
+                    if !is_markdown(&entry.path)
+                        || texts.is_none_or(|(old, new)| loses_text(&old, &new))
+                    {
+                        self.files.relocate(
+                            &staged,
+                            &trash::free_path(&*self.files, &entry.path, now_ms),
+                        )?;
                     }
                 }
-                _ => self.keep_conflict(&staged, &entry.path, log)?,
+                _ => {
+                    let copy = paths::conflict_copy(&entry.path, |it| self.is_free(it));
+                    self.files.relocate(&staged, &copy)?;
+                    log.conflict(
+                        &entry.path,
+                        &copy,
+                        "the file was changed here and elsewhere at the same moment",
+                    );
+                }
             }
             self.entries.insert(document, entry);
         }
+        self.revision += 1;
         self.save()
     }
 
-    /// Moves `source` to a conflict copy beside `path`. The copy becomes a note of its own.
-    pub(super) fn keep_conflict(&self, source: &str, path: &str, log: &mut Log) -> Result<()> {
-        let is_free = |path: &str| {
-            fs::symlink_metadata(self.folder.root.join(path)).is_err()
-                && self.entries.values().all(|it| it.path != path)
-        };
-        let copy = paths::sibling(path, " (conflict)", is_free);
-        self.folder.relocate(source, &copy)?;
-        log.action("conflict", path, Some(&copy));
-        Ok(())
-    }
-
-    /// Moves `source` to the trash under the name `path`, and returns its new path.
-    pub(super) fn move_to_trash(&self, source: &str, path: &str) -> Result<String> {
-        let target = trash_path(path);
-        self.folder.relocate(source, &target).map(|()| target)
+    /// Returns whether a path has no file, and is not that of a mirrored file that is missing.
+    pub(super) fn is_free(&self, path: &str) -> bool {
+        self.files.metadata(path).is_none() && self.entries.values().all(|it| it.path != path)
     }
 }
 
@@ -309,7 +390,6 @@ mod tests {
     use driftwood_client::storage::Storage;
 
     use super::*;
-    use crate::folder::rename::exchange;
 
     #[test]
     fn recovery_detects_interrupted_writes_and_keeps_concurrent_editor_saves() -> Result<()> {
@@ -320,23 +400,26 @@ mod tests {
         ] {
             let dir = tempfile::tempdir()?;
             let (folder, document) = (Folder::open(dir.path())?, DocumentName::new("a")?);
-            let mut state = State::load(&folder)?;
+            let mut state = State::load(Box::new(folder.clone()), 0)?;
             folder.write("a.md", on_disk.as_bytes())?;
             folder.write(&staged_path(&document), b"new")?;
-            let [old, new] =
-                [b"old", b"new"].map(|it| state.new_entry("a.md", it, &VersionVector::new()));
-            state.entries.insert(document.clone(), old?);
-            state.writes.insert(document.clone(), new?);
+            let [old, new] = [b"old", b"new"].map(|it| {
+                state
+                    .store_base(it)
+                    .map(|()| Entry::new("a.md", hash(it), &VersionVector::new()))
+            });
+            state.set(document.clone(), Some(old?));
+            state.begin_write(document.clone(), new?);
             state.save()?;
             if exchanged {
-                exchange(
-                    &folder.resolve(&staged_path(&document))?,
-                    &folder.resolve("a.md")?,
-                )?;
+                folder.exchange(&staged_path(&document), "a.md")?;
             }
-            let transaction = Storage::open(dir.path().join(".data"))?.transaction()?;
-            let state = State::recover(&folder, &transaction, &mut Log::new(false))?;
-            assert_eq!(state.base(&state.entries[&document]), Some(base.into()));
+            let batch = Batch::begin(&Storage::open(dir.path().join(".data"))?)?;
+            let state = State::recover(Box::new(folder.clone()), batch, &mut Log::default(), 0)?;
+            assert_eq!(
+                state.base(&state.entries[&document].base),
+                Some(base.into())
+            );
             assert_eq!(folder.read("a (conflict).md")?, conflict.map(Vec::from));
         }
         Ok(())

@@ -4,6 +4,8 @@ use std::fs;
 use std::io::Write as _;
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::folders::{scaled, Files};
 use crate::support::{until, Device, Relay};
 
@@ -95,10 +97,7 @@ fn file_and_note_edits_made_while_mirror_is_stopped_are_merged() {
     assert_files(
         &files,
         &[
-            (
-                "both.md",
-                "---\ntags:\n  - b\n---\nRed Boots\nMap of Skye\n",
-            ),
+            ("both.md", "---\ntags: [b]\n---\nRed Boots\nMap of Skye\n"),
             ("deleted.md", "one, edited"),
             ("new (conflict).md", "file"),
             ("new.md", "note"),
@@ -141,16 +140,29 @@ fn file_edited_offline_survives_deletion_on_another_device() {
 }
 
 #[test]
-fn overwritten_text_is_kept_in_the_trash() {
+fn text_that_a_save_removes_right_after_it_arrived_is_kept() {
     let (device, files) = mirrored(&[("trip.md", "Boots\n")]);
-    device.write("trip", "Boots\nMap\n");
-    mirror_once(&device, &files);
-    files.write("trip.md", "Red Boots\n");
-    mirror_once(&device, &files);
+    let overwrite_update = |saved| {
+        device.write("trip", "Boots\nMap\n");
+        mirror_once(&device, &files);
+        files.write("trip.md", saved);
+        mirror_once(&device, &files)
+    };
+    assert!(overwrite_update("Boots\n").starts_with("kept trip.md -> .driftwood/trash/"));
     assert!(files
         .all(".driftwood/trash/")
         .into_values()
         .eq([b"Boots\nMap\n"]));
+
+    // This save also adds text, as one from an editor that has not reloaded the file would.
+    overwrite_update("Red Boots\n");
+    assert_files(
+        &files,
+        &[
+            ("trip (conflict).md", "Boots\nMap\n"),
+            ("trip.md", "Red Boots\n"),
+        ],
+    );
 }
 
 #[test]
@@ -214,4 +226,202 @@ fn killing_the_mirror_process_neither_loses_nor_duplicates_edits() {
     expected.sort();
     assert_eq!(lines, expected);
     assert_eq!(device.body("log"), files.read("log.md"));
+}
+
+/// Two computers whose folders both have these files.
+fn two_mirrors(relay: &Relay, contents: &[(&str, &str)]) -> [(Device, Files); 2] {
+    let computers = [mirrored(contents), (Device::new(), Files::new())];
+    for (device, files) in &computers {
+        device.run(&["mirror", files.root(), "--once", "--relay", &relay.url()]);
+    }
+    computers
+}
+
+/// Runs the first mirror, the second, and the first again, and checks both folders.
+fn assert_converged(computers: &[(Device, Files); 2], expected: &[(&str, &str)]) {
+    for (device, files) in [&computers[0], &computers[1], &computers[0]] {
+        mirror_once(device, files);
+    }
+    for (_, files) in computers {
+        assert_files(files, expected);
+    }
+}
+
+#[test]
+fn changes_made_offline_stay_in_their_files_and_merge_after_syncing() {
+    let mut relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("shop.md", "- [ ] milk\n- [ ] eggs\n")]);
+    relay.stop();
+    for ((device, files), name) in computers.iter().zip(["rent", "cake"]) {
+        files.write("shop.md", "- [x] milk\n- [ ] eggs\n");
+        files.write("Untitled.md", name);
+        let errors = device.fails(3, &["mirror", files.root(), "--once"]);
+        assert!(errors.contains("stay in their files"), "{errors}");
+        assert_eq!(device.body("shop"), "- [ ] milk\n- [ ] eggs\n");
+        files.rename("Untitled.md", &format!("{name}.md"));
+    }
+    let _relay = relay.restarted();
+    assert_converged(
+        &computers,
+        &[
+            ("cake.md", "cake"),
+            ("rent.md", "rent"),
+            ("shop.md", "- [x] milk\n- [ ] eggs\n"),
+        ],
+    );
+    let documents = computers[0].0.run(&["list", "--all"]);
+    assert!(!documents.contains('~'), "{documents}");
+}
+
+#[test]
+fn overlapping_edits_leave_a_reported_conflict_copy() {
+    let (device, files) = mirrored(&[("plan.md", "Meet at six\n")]);
+    device.write("plan", "Meet at nine\n");
+    files.write("plan.md", "Meet at five\n");
+    let errors = device.fails(0, &["mirror", files.root(), "--once"]);
+    assert!(
+        errors.contains("compare it with plan (conflict).md"),
+        "{errors}"
+    );
+    assert_files(
+        &files,
+        &[
+            ("plan (conflict).md", "Meet at five\n"),
+            ("plan.md", "Meet at nine\n"),
+        ],
+    );
+}
+
+#[test]
+fn edit_follows_a_moved_file_whose_name_is_reused() {
+    let relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("todo.md", "- [ ] paint\n")]);
+    computers[0].1.rename("todo.md", "may.md");
+    computers[0].1.write("todo.md", "- [ ] fly\n");
+    computers[1].1.write("todo.md", "- [x] paint\n");
+    assert_converged(
+        &computers,
+        &[("may.md", "- [x] paint\n"), ("todo.md", "- [ ] fly\n")],
+    );
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn composed_and_decomposed_names_are_one_note() {
+    let (device, composed) = mirrored(&[("caf\u{e9}.md", "Open\n")]);
+    let decomposed = Files::new();
+    decomposed.write("cafe\u{301}.md", "Open\n");
+    assert_eq!(mirror_once(&device, &decomposed), "");
+    decomposed.write("cafe\u{301}.md", "Open until ten\n");
+    for (files, path) in [(&decomposed, "cafe\u{301}.md"), (&composed, "caf\u{e9}.md")] {
+        mirror_once(&device, files);
+        assert_files(files, &[(path, "Open until ten\n")]);
+    }
+}
+
+#[test]
+fn losing_most_files_stops_the_mirror_until_it_is_confirmed() {
+    let paths = ["a.md", "b.md", "c.md", "d.md", "e.md", "f.md"];
+    let (device, files) = mirrored(&paths.map(|path| (path, path)));
+    let remove_most = || paths[1..].iter().for_each(|path| files.remove(path));
+    remove_most();
+    for once in [&["--once"][..], &[]] {
+        let errors = device.fails(1, &[&["mirror", files.root()], once].concat());
+        assert!(
+            errors.contains("5 of 6 files") && errors.contains("--allow-mass-deletion"),
+            "{errors}"
+        );
+    }
+    files.remove(".driftwood/state.json");
+    mirror_once(&device, &files);
+    assert_files(&files, &paths.map(|path| (path, path)));
+
+    remove_most();
+    let output = device.run(&["mirror", files.root(), "--once", "--allow-mass-deletion"]);
+    assert_eq!(output.matches("unlisted").count(), 5);
+}
+
+#[test]
+fn pictures_travel_as_attachments_and_follow_renames() {
+    let relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("map.png", "first"), ("old.pdf", "old")]);
+    let [(_, a), (_, b)] = &computers;
+    assert_files(b, &[("map.png", "first"), ("old.pdf", "old")]);
+    a.rename("map.png", "skye.png");
+    a.remove("old.pdf");
+    b.write("map.png", "second");
+    assert_converged(&computers, &[("skye.png", "second")]);
+    assert!(a.all(".driftwood/trash/").into_values().eq([b"first"]));
+
+    a.write("skye.png", "third");
+    b.write("skye.png", "fourth");
+    assert_converged(
+        &computers,
+        &[("skye (conflict).png", "fourth"), ("skye.png", "third")],
+    );
+}
+
+#[test]
+fn ignored_paths_are_reported_and_neither_synced_nor_deleted() {
+    let (device, files) = mirrored(&[("drafts/old.md", "old"), ("trip.md", "Boots")]);
+    files.write(".driftwoodignore", "drafts/\n*.mov\n!keep.mov\n");
+    for path in ["drafts/new.md", "big.mov", "keep.mov", "trip.md~"] {
+        files.write(path, path);
+    }
+    device.run(&["new", "drafts/remote", "--text", "remote"]);
+    let output = device
+        .command(&["mirror", files.root(), "--once"])
+        .output()
+        .expect("it starts");
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "imported keep.mov\n"
+    );
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains("big.mov, drafts, trip.md~"), "{errors}");
+    assert!(device.run(&["list"]).contains("drafts/old"));
+    assert!(!files.path("drafts/remote.md").exists());
+}
+
+#[test]
+fn polling_finds_changes_without_notifications() {
+    let (device, files) = mirrored(&[("trip.md", "Boots\n")]);
+    let mirror = device.start(&["mirror", files.root(), "--poll"]);
+    for text in ["Red Boots\n", "Red Boots\nMap\n"] {
+        files.write("trip.md", text);
+        mirror.prints("merged trip.md");
+        assert_eq!(device.body("trip"), text);
+    }
+}
+
+#[test]
+fn state_of_format_1_still_provides_the_merge_base() {
+    let (device, files) = mirrored(&[("trip.md", "Boots\nMap\n")]);
+    let state: serde_json::Value =
+        serde_json::from_str(&files.read(".driftwood/state.json")).expect("JSON");
+    let entry = &state["entries"]["trip"];
+    let entry = json!({ "path": "trip.md", "base": entry["base"], "is_from_note": false, "version": entry["version"] });
+    let state = json!({ "format": 1, "entries": { "trip": entry }, "merges": {}, "writes": {} });
+    files.write(".driftwood/state.json", state.to_string());
+    files.write(".driftwood/trash/1000/old.md", "old");
+    files.write("trip.md", "Red Boots\nMap\n");
+    device.write("trip", "Boots\nMap\nTent\n");
+    device.run(&["rename", "trip", "skye"]);
+    mirror_once(&device, &files);
+    assert_files(&files, &[("skye.md", "Red Boots\nMap\nTent\n")]);
+    assert_eq!(files.read(".driftwood/trash/1000/old.md"), "old");
+}
+
+#[test]
+fn deleting_a_file_that_exceeds_a_quota_makes_the_mirror_succeed_again() {
+    let mut relay = Relay::start();
+    relay.options.quota = vec!["inbox/:documents=1".into()];
+    let relay = relay.restarted();
+    let [(device, files), _] = two_mirrors(&relay, &[("inbox/first.md", "fits")]);
+    files.write("inbox/second.md", "one too many");
+    assert!(device
+        .fails(1, &["mirror", files.root(), "--once"])
+        .contains("QUOTA"));
+    files.remove("inbox/second.md");
+    assert_eq!(mirror_once(&device, &files), "unlisted inbox/second.md\n");
 }

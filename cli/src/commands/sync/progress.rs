@@ -6,7 +6,7 @@ use anyhow::Result;
 use driftwood_client::{DocumentName, DocumentStatus, Error, ErrorCode, Level, Repo, Status};
 
 use super::summary::{State, Summary};
-use crate::names::NoteName;
+use crate::names::{Names, NoteName};
 use crate::note::{listed, notebook};
 use crate::problem::{explain, refuser};
 
@@ -15,6 +15,8 @@ pub(super) struct Progress {
     typed: Vec<NoteName>,
     /// The documents that the note names on the command line refer to.
     requested: BTreeSet<DocumentName>,
+    /// The notes that were deleted before the sync began.
+    deleted: BTreeSet<DocumentName>,
     level: Level,
     /// Whether the notebook (the list of notes) has finished syncing. Until then, more notes may appear, and the
     /// requested names may resolve to other documents.
@@ -24,7 +26,10 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn start(repo: &Repo, names: &[NoteName], level: Level) -> Result<Self> {
+        let known = Names::read(&repo.storage().transaction()?);
+        let deleted = known.recorded.keys().filter(|it| !known.contains(it));
         let mut progress = Self {
+            deleted: deleted.cloned().collect(),
             typed: names.to_vec(),
             requested: names.iter().map(|it| it.document.clone()).collect(),
             level,
@@ -111,6 +116,10 @@ impl Progress {
             _ if !status.is_settled(self.level) => State::Pending,
             None if status.changes == 0 && (requested || *name != notebook()) => State::Missing { requested },
             None => State::Done,
+            // Deleting a note that exceeds a quota or a size limit is the remedy, so it must not fail every later sync.
+            Some(error) if error.is_over_capacity() && !requested && self.deleted.contains(name) => {
+                State::Skipped(format!("it is deleted, and the relay has no room for it ({error})"))
+            }
             Some(Error::Protocol(error)) => {
                 let mut reason = explain(*error);
                 if error.code == ErrorCode::Forbidden && status.synced {

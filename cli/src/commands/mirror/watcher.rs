@@ -1,0 +1,89 @@
+//! Tells when the mirrored folder should be scanned: after a notification from the file system, or else regularly.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+use notify::{Event, RecommendedWatcher, RecursiveMode, Watcher as _};
+use tokio::sync::Notify;
+
+use crate::folder::ignore::IGNORE_FILE;
+use crate::output::complain;
+
+/// Without notifications, the pause between scans is this multiple of a scan's duration, within the bounds below.
+const POLL_FACTOR: u32 = 30;
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(150);
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(2);
+/// With notifications, a rare scan still finds the changes that were not announced.
+const BACKUP_FACTOR: u32 = 1_000;
+const BACKUP_PAUSE_MIN: Duration = Duration::from_secs(10);
+const BACKUP_PAUSE_MAX: Duration = Duration::from_secs(120);
+
+#[derive(Default)]
+pub(super) struct Watcher {
+    notifier: Option<RecommendedWatcher>,
+    shared: Arc<Shared>,
+}
+
+#[derive(Default)]
+struct Shared {
+    changed: Notify,
+    has_failed: AtomicBool,
+}
+
+impl Shared {
+    fn fail(&self, error: &notify::Error) {
+        if !self.has_failed.swap(true, Ordering::Relaxed) {
+            complain(format_args!(
+                "warning: cannot watch the folder ({error}); scanning it regularly instead"
+            ));
+        }
+    }
+}
+
+impl Watcher {
+    /// Subscribes to notifications. The default value polls instead.
+    pub(super) fn start(root: &Path) -> Self {
+        let shared = Arc::new(Shared::default());
+        let (inner, folder) = (Arc::clone(&shared), root.to_owned());
+        let on_event = move |event: notify::Result<Event>| {
+            match event {
+                Ok(event) if !is_relevant(&folder, &event) => return,
+                Ok(_) => {}
+                Err(error) => inner.fail(&error),
+            }
+            inner.changed.notify_one();
+        };
+        let config = notify::Config::default().with_follow_symlinks(false);
+        let notifier = RecommendedWatcher::new(on_event, config)
+            .and_then(|mut it| it.watch(root, RecursiveMode::Recursive).map(|()| it));
+        Self {
+            notifier: notifier.map_err(|error| shared.fail(&error)).ok(),
+            shared,
+        }
+    }
+
+    /// Waits for a notification. This method is cancel safe.
+    pub(super) async fn changed(&self) {
+        self.shared.changed.notified().await;
+    }
+
+    /// Returns the longest pause after a scan that took this long.
+    pub(super) fn pause_after(&self, scan: Duration) -> Duration {
+        if self.notifier.is_some() && !self.shared.has_failed.load(Ordering::Relaxed) {
+            (scan * BACKUP_FACTOR).clamp(BACKUP_PAUSE_MIN, BACKUP_PAUSE_MAX)
+        } else {
+            (scan * POLL_FACTOR).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)
+        }
+    }
+}
+
+/// Returns `false` for reads, which the mirror itself causes, and for changes to hidden paths.
+fn is_relevant(root: &Path, event: &Event) -> bool {
+    let is_visible = |path: &Path| {
+        let mut names = path.strip_prefix(root).into_iter().flatten();
+        names.all(|name| name == IGNORE_FILE || !name.as_encoded_bytes().starts_with(b"."))
+    };
+    event.need_rescan() || (!event.kind.is_access() && event.paths.iter().any(|it| is_visible(it)))
+}

@@ -1,0 +1,57 @@
+//! The paths that `import` and `mirror` leave out: hidden ones, temporary files, and those in the ignore file.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context as _, Result};
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
+
+/// A file in gitignore syntax, at the top of the folder.
+pub(crate) const IGNORE_FILE: &str = ".driftwoodignore";
+
+const TEMPORARY_SUFFIXES: [&str; 6] = ["~", "#", ".tmp", ".swp", ".part", ".crdownload"];
+
+#[derive(Default)]
+pub(crate) struct IgnoreRules(Option<Gitignore>);
+
+impl IgnoreRules {
+    pub(super) fn read(root: &Path) -> Result<Self> {
+        let path = root.join(IGNORE_FILE);
+        let context = || format!("cannot use {}", path.display());
+        let bytes = match std::fs::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
+            result => result.with_context(context)?,
+        };
+        let mut builder = GitignoreBuilder::new(".");
+        for line in driftwood_client::text::decode(&bytes)
+            .with_context(context)?
+            .lines()
+        {
+            builder.add_line(None, line).with_context(context)?;
+        }
+        Ok(Self(Some(builder.build().with_context(context)?)))
+    }
+
+    /// Returns whether a file is left out, by itself or with one of its folders.
+    pub(crate) fn excludes(&self, path: &str) -> bool {
+        let mut folders = path.match_indices('/').map(|(at, _)| &path[..at]);
+        folders.any(|folder| self.matches(folder, true)) || self.matches(path, false)
+    }
+
+    /// Returns whether a file or folder is left out, without regard to the folders above it.
+    pub(super) fn matches(&self, path: &str, is_folder: bool) -> bool {
+        let name = path.rsplit('/').next().unwrap_or(path);
+        let rule = self.0.as_ref().map(|it| it.matched(path, is_folder));
+        name.starts_with('.')
+            || match rule.filter(|it| !it.is_none()) {
+                Some(rule) => rule.is_ignore(),
+                None => !is_folder && is_temporary(name),
+            }
+    }
+}
+
+fn is_temporary(name: &str) -> bool {
+    TEMPORARY_SUFFIXES.iter().any(|it| name.ends_with(it))
+        || (name.starts_with("~$") && !super::paths::is_markdown(name))
+        || matches!(name, "Thumbs.db" | "desktop.ini")
+}

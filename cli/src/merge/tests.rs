@@ -1,0 +1,158 @@
+use std::fs;
+use std::process::Command;
+
+use fastrand::Rng;
+
+use super::{text, Kind};
+
+/// Merges texts in which `|` stands for a line break.
+fn merged(base: &str, ours: &str, theirs: &str) -> Option<String> {
+    let [base, ours, theirs] = [base, ours, theirs].map(|it| it.replace('|', "\n"));
+    text(&base, &ours, &theirs, Kind::Prose).map(|it| it.replace('\n', "|"))
+}
+
+#[test]
+fn changes_with_a_clear_place_are_combined() {
+    for [base, ours, theirs, expected] in [
+        ["a|b|", "a 1|b|", "a|b 2|", "a 1|b 2|"],
+        ["a|", "a|x|", "a|y|", "a|y|x|"],
+        ["a", "a|x", "a|y", "a|y|x"],
+        ["a|", "a||x|", "a||y|", "a||y||x|"],
+        ["a|b|c|", "a|b 1|", "a|b|c|d|", "a|b 1|d|"],
+        [
+            "[ ] buy milk|",
+            "[x] buy milk|",
+            "[ ] pay rent|[ ] buy oat milk|",
+            "[ ] pay rent|[x] buy oat milk|",
+        ],
+        [
+            "我明天去北京开会|",
+            "我后天去北京开会|",
+            "我明天去上海开会|",
+            "我后天去上海开会|",
+        ],
+    ] {
+        assert_eq!(merged(base, ours, theirs).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn change_that_both_sides_made_applies_once() {
+    for [base, ours, theirs, expected] in [
+        [
+            "[ ] milk|eggs|",
+            "[x] milk|eggs|",
+            "[x] milk|six eggs|",
+            "[x] milk|six eggs|",
+        ],
+        [
+            "[ ] milk|",
+            "[x] milk|",
+            "[x] milk today|",
+            "[x] milk today|",
+        ],
+        ["a|", "a|x|", "a|x|y|", "a|x|y|"],
+        ["a|", "a|# Log|x|", "a|# Log|y|", "a|# Log|y|x|"],
+    ] {
+        assert_eq!(merged(base, ours, theirs).as_deref(), Some(expected));
+    }
+}
+
+#[test]
+fn unclear_changes_are_a_conflict_whichever_side_made_them() {
+    for (what, [base, one, other]) in [
+        (
+            "one word",
+            ["meet at six|", "meet at five|", "meet at nine|"],
+        ),
+        ("one line", ["a|Monday|", "a|Friday|", "a|Sunday|"]),
+        ("edit of a deleted line", ["a|b c|", "a|", "a|b c d|"]),
+        (
+            "tick of a replaced task",
+            ["a|[ ] buy milk|", "a|[ ] buy eggs|", "a|[x] buy milk|"],
+        ),
+        (
+            "addition to a deleted section",
+            ["a|b|c|d|", "a|d|", "a|b|x|c|d|"],
+        ),
+        (
+            "addition to a moved section",
+            ["a|b|c|d|e|", "c|d|e|a|b|", "a|b|x|c|d|e|"],
+        ),
+        ("addition to a rewritten text", ["a|b|", "x|y|", "a|b|c|"]),
+        ("two moves", ["a|b|c|d|e|", "b|c|a|d|e|", "b|c|d|e|a|"]),
+        (
+            "shared line in different additions",
+            ["a|", "a|x|s|", "a|y|s|"],
+        ),
+    ] {
+        assert_eq!(merged(base, one, other), None, "{what}");
+        assert_eq!(merged(base, other, one), None, "{what}");
+    }
+}
+
+/// Returns a base and two edited versions. Each section is edited by one side at most, and untouched headings separate them.
+fn random_versions(random: &mut Rng) -> [String; 3] {
+    let mut versions = [const { String::new() }; 3];
+    let line = |random: &mut Rng| match random.u8(..8) {
+        0 => "\n".to_owned(),
+        1 => "- [ ] water the plants\n".to_owned(),
+        _ => format!("- [ ] task {} of {}\n", random.u32(..), random.u8(..3)),
+    };
+    for section in 0..random.usize(2..8) {
+        let original: Vec<String> = (0..random.usize(..6)).map(|_| line(random)).collect();
+        let mut edited = original.clone();
+        for _ in 0..random.usize(..4) {
+            let at = random.usize(..=edited.len());
+            match random.u8(..5) {
+                0 if at < edited.len() => drop(edited.remove(at)),
+                1 if at < edited.len() => edited[at] = edited[at].replace("[ ]", "[x]"),
+                2 if at < edited.len() => edited[at] = line(random),
+                3 if at < edited.len() => edited.swap(0, at),
+                _ => edited.insert(at, line(random)),
+            }
+        }
+        let editor = random.usize(1..3);
+        for (side, version) in versions.iter_mut().enumerate() {
+            let lines = if side == editor { &edited } else { &original };
+            version.extend([
+                format!("# Section {section}\nAbout {section}\n"),
+                lines.concat(),
+            ]);
+        }
+    }
+    versions
+}
+
+#[test]
+fn edits_that_do_not_overlap_merge_as_in_git() -> anyhow::Result<()> {
+    let folder = tempfile::tempdir()?;
+    let pairs = std::env::var_os("DRIFTWOOD_FULL_SCALE").map_or(500, |_| 5_000);
+    let (mut seed, mut compared) = (0, 0);
+    while compared < pairs {
+        seed += 1;
+        let [base, ours, theirs] = random_versions(&mut Rng::with_seed(seed));
+        if ours == base || theirs == base {
+            continue;
+        }
+        for (name, text) in [("base", &base), ("ours", &ours), ("theirs", &theirs)] {
+            fs::write(folder.path().join(name), text)?;
+        }
+        let git = Command::new("git")
+            .args(["merge-file", "--stdout", "ours", "base", "theirs"])
+            .current_dir(&folder)
+            .output()?;
+        assert!(
+            git.status.success(),
+            "git reports a conflict for seed {seed}"
+        );
+        let expected = String::from_utf8(git.stdout)?;
+        assert_eq!(
+            text(&base, &ours, &theirs, Kind::Prose),
+            Some(expected),
+            "seed {seed}"
+        );
+        compared += 1;
+    }
+    Ok(())
+}

@@ -1,0 +1,454 @@
+//! Random stories of three mirrors and a live client, with the real mirror on folders and stores in memory.
+//!
+//! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. Computers go offline, and mirrors
+//! are killed at any write. In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
+//!
+//! In every third story, stored changes reach the relay late, so the CRDT has to merge them. Two edits within one line would
+//! then interleave as they do for two typists, so the users of those stories only add and delete lines.
+//!
+//! `DRIFTWOOD_SEED=N` plays one story, and `DRIFTWOOD_STORIES=N` sets their number.
+
+mod computer;
+mod lines;
+mod memory;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{bail, ensure, Result};
+use driftwood_client::DocumentName;
+use fastrand::Rng;
+
+use self::computer::{Blobs, Computer};
+use self::lines::{facts, Lines};
+use self::memory::MemoryStore;
+use crate::batch::Batch;
+use crate::folder::paths::{is_conflict_copy, is_markdown, to_name};
+use crate::markdown::Markdown;
+
+const STEPS: usize = 150;
+/// There are few paths, so that users often choose the same one.
+const NOTE_PATHS: [&str; 7] = [
+    "a.md",
+    "b.md",
+    "c.md",
+    "Untitled.md",
+    "sub/a.md",
+    "sub/d.md",
+    "e.md",
+];
+const PICTURE_PATHS: [&str; 2] = ["p.png", "sub/q.png"];
+
+/// What a user's editor holds.
+#[derive(Default)]
+struct Editor {
+    /// The lineage of an open file, and its text when it was opened.
+    buffer: Option<(u64, String)>,
+    /// The inode of a file that a slow save has emptied, its new text, and when the save ends at the latest.
+    slow_save: Option<(u64, String, u64)>,
+    /// The facts that stale saves have removed, by lineage. Deleting the file deletes them too.
+    overwritten: BTreeMap<u64, BTreeSet<String>>,
+}
+
+struct Story {
+    random: Rng,
+    has_late_uploads: bool,
+    computers: [Computer; 3],
+    editors: [Editor; 3],
+    /// The relay's documents, which the live client edits directly.
+    relay: MemoryStore,
+    blobs: Blobs,
+    lines: Lines,
+    trace: Vec<String>,
+}
+
+impl Story {
+    fn new(seed: u64) -> Self {
+        Self {
+            random: Rng::with_seed(seed),
+            has_late_uploads: seed.is_multiple_of(3),
+            computers: [0, 1, 2].map(|it| Computer::new(it, it == 2 && seed.is_multiple_of(2))),
+            editors: Default::default(),
+            relay: MemoryStore {
+                replica: 1,
+                ..MemoryStore::default()
+            },
+            blobs: Blobs::new(),
+            lines: Lines::default(),
+            trace: Vec::new(),
+        }
+    }
+
+    fn play(&mut self) -> Result<()> {
+        for at in 0..3 {
+            self.create(at);
+        }
+        self.settle()?;
+        for _ in 0..STEPS {
+            let at = self.random.usize(..3);
+            match self.random.u8(..40) {
+                0 => {
+                    self.computers[at].is_online ^= true;
+                    self.trace
+                        .push(format!("{at} is online: {}", self.computers[at].is_online));
+                }
+                1 | 2 => {
+                    self.computers[at]
+                        .folder
+                        .lifetime
+                        .0
+                        .set(Some(self.random.u32(..8)));
+                    self.trace.push(format!("{at} will be killed"));
+                }
+                3..=5 => self.use_live_client()?,
+                6..=16 => self.use_files(at)?,
+                _ => _ = self.step(at, true)?,
+            }
+        }
+        self.settle()?;
+        self.check()
+    }
+
+    /// Lets a mirror scan and sync once. Returns whether it has more to do.
+    fn step(&mut self, at: usize, has_faults: bool) -> Result<bool> {
+        let is_late =
+            |story: &mut Self| has_faults && story.has_late_uploads && story.random.bool();
+        self.computers[at].now_ms += if has_faults {
+            self.random.u64(30..1_200)
+        } else {
+            1_000
+        };
+        if self.editors[at]
+            .slow_save
+            .as_ref()
+            .is_some_and(|it| it.2 <= self.computers[at].now_ms)
+        {
+            self.finish_slow_save(at);
+        }
+        let reported = self.computers[at].actions.len();
+        self.computers[at].scan()?;
+        if has_faults && self.random.u8(..12) == 0 {
+            self.use_files(at)?;
+        }
+        if !is_late(self) {
+            self.computers[at].upload(&mut self.relay.logs.borrow_mut());
+        }
+        let is_busy = self.computers[at].sync(&self.relay.logs.borrow(), &mut self.blobs)?;
+        if !is_late(self) {
+            self.computers[at].upload(&mut self.relay.logs.borrow_mut());
+        }
+        self.trace.push(format!(
+            "{at} syncs {:?}",
+            &self.computers[at].actions[reported..]
+        ));
+        Ok(is_busy)
+    }
+
+    fn settle(&mut self) -> Result<()> {
+        self.trace.push("all faults end".into());
+        for computer in &mut self.computers {
+            computer.is_online = true;
+            computer.folder.lifetime.0.set(None);
+        }
+        for _ in 0..60 {
+            let mut is_busy = false;
+            for at in 0..3 {
+                is_busy |= self.step(at, false)?;
+            }
+            if !is_busy {
+                return Ok(());
+            }
+        }
+        bail!("the mirrors never come to rest")
+    }
+
+    fn free_path(&mut self, at: usize, is_note: bool) -> Option<&'static str> {
+        let paths: &[&str] = if is_note { &NOTE_PATHS } else { &PICTURE_PATHS };
+        let path = *self.random.choice(paths)?;
+        (!self.computers[at]
+            .folder
+            .disk
+            .borrow()
+            .nodes
+            .contains_key(path))
+        .then_some(path)
+    }
+
+    fn existing_path(&mut self, at: usize) -> Option<String> {
+        let disk = self.computers[at].folder.disk.borrow();
+        let paths: Vec<_> = disk.visible().filter(|it| !is_conflict_copy(it)).collect();
+        self.random.choice(paths).cloned()
+    }
+
+    fn save(&mut self, at: usize, path: &str, text: &str) {
+        let in_place = self.random.bool();
+        self.computers[at]
+            .folder
+            .disk
+            .borrow_mut()
+            .write(path, text.as_bytes(), in_place);
+        self.trace
+            .push(format!("{at} saves {path}, in place: {in_place}, {text:?}"));
+    }
+
+    fn new_text(&mut self) -> String {
+        (0..self.random.usize(3..6))
+            .map(|_| self.lines.new_line())
+            .collect()
+    }
+
+    fn create(&mut self, at: usize) {
+        let is_note = self.random.u8(..5) > 0;
+        if let Some(path) = self.free_path(at, is_note) {
+            let text = self.new_text();
+            self.save(at, path, &text);
+        }
+    }
+
+    fn finish_slow_save(&mut self, at: usize) {
+        let Some((inode, text, _)) = self.editors[at].slow_save.take() else {
+            return;
+        };
+        let mut disk = self.computers[at].folder.disk.borrow_mut();
+        let path = disk
+            .nodes
+            .iter()
+            .find(|(_, it)| it.inode == inode)
+            .map(|(path, _)| path.clone());
+        if let Some(path) = path {
+            disk.write(&path, text.as_bytes(), true);
+            self.trace
+                .push(format!("{at} ends the slow save of {path}, {text:?}"));
+        }
+    }
+
+    fn use_files(&mut self, at: usize) -> Result<()> {
+        self.finish_slow_save(at);
+        let action = self.random.u8(..24);
+        let Some(path) = self.existing_path(at).filter(|_| action > 1) else {
+            self.create(at);
+            return Ok(());
+        };
+        let (disk, is_note) = (self.computers[at].folder.disk.clone(), is_markdown(&path));
+        let (text, node) = (
+            disk.borrow().text(&path),
+            disk.borrow().nodes[&path].clone(),
+        );
+        match action {
+            2..=4 => {
+                if let Some(target) = self.free_path(at, is_note) {
+                    self.trace.push(format!("{at} renames {path} to {target}"));
+                    disk.borrow_mut().rename(&path, target)?;
+                }
+            }
+            5 => {
+                if let Some(other) = self
+                    .existing_path(at)
+                    .filter(|it| *it != path && is_markdown(it) == is_note)
+                {
+                    self.trace.push(format!("{at} swaps {path} and {other}"));
+                    disk.borrow_mut().swap(&path, &other)?;
+                }
+            }
+            6 => {
+                if let Some(target) = self.free_path(at, is_note) {
+                    self.lines.copy(&text);
+                    self.save(at, target, &text);
+                }
+            }
+            7 => {
+                self.trace.push(format!("{at} deletes {path}"));
+                self.lines.delete(facts(&text));
+                self.lines.delete(
+                    self.editors[at]
+                        .overwritten
+                        .remove(&node.lineage)
+                        .unwrap_or_default(),
+                );
+                disk.borrow_mut().nodes.remove(&path);
+            }
+            8..=12 if !is_note && !self.has_late_uploads => {
+                self.lines.delete(facts(&text));
+                let text = self.new_text();
+                self.save(at, &path, &text);
+            }
+            _ if !is_note => {}
+            8..=11 if self.editors[at].buffer.is_none() => {
+                self.editors[at].buffer = Some((node.lineage, text))
+            }
+            8..=11 => self.save_buffer(at),
+            _ => {
+                self.editors[at].buffer.take_if(|it| it.0 == node.lineage);
+                let edited = self
+                    .lines
+                    .edit(&text, !self.has_late_uploads, &mut self.random);
+                if action < 14 {
+                    self.trace.push(format!("{at} empties {path}"));
+                    disk.borrow_mut().write(&path, b"", true);
+                    let end_ms = self.computers[at].now_ms + self.random.u64(..4_000);
+                    self.editors[at].slow_save = Some((node.inode, edited, end_ms));
+                } else {
+                    self.save(at, &path, &edited);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a line to an editor's buffer and saves it, whatever the mirror has written to the file meanwhile.
+    fn save_buffer(&mut self, at: usize) {
+        let Some((lineage, buffer)) = self.editors[at].buffer.take() else {
+            return;
+        };
+        let disk = self.computers[at].folder.disk.borrow();
+        let path = disk.visible().find(|it| disk.nodes[*it].lineage == lineage);
+        let file = path.map(|it| (it.clone(), disk.text(it)));
+        drop(disk);
+        let Some((path, text)) = file else { return };
+        let overwritten = &facts(&text) - &facts(&buffer);
+        self.lines.overwritten.extend(overwritten.iter().cloned());
+        self.editors[at]
+            .overwritten
+            .entry(lineage)
+            .or_default()
+            .extend(overwritten);
+        let edited = self.lines.add(&buffer, &mut self.random);
+        self.trace.push(format!("{at} uses an old buffer"));
+        self.save(at, &path, &edited);
+    }
+
+    fn use_live_client(&mut self) -> Result<()> {
+        let mut batch = Batch::on(Box::new(self.relay.clone()), self.computers[0].now_ms)?;
+        let notes = batch
+            .names
+            .listed
+            .iter()
+            .filter(|(_, name)| !is_conflict_copy(name));
+        let notes: Vec<_> = notes.map(|(document, _)| document.clone()).collect();
+        let (action, name) = (
+            self.random.u8(..10),
+            to_name(NOTE_PATHS[self.random.usize(..NOTE_PATHS.len())]),
+        );
+        let Some(document) = self.random.choice(notes).filter(|_| action > 0) else {
+            let (document, text) = (
+                DocumentName::new(&format!("live-{}", self.trace.len()))?,
+                self.new_text(),
+            );
+            self.trace
+                .push(format!("the client creates {name}, {text:?}"));
+            let file = Markdown::parse(text.as_bytes())?;
+            batch.seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            batch.list_as(&document, name)?;
+            return batch.store();
+        };
+        let current = Markdown::of(&batch.load(&document)?);
+        let text = String::from_utf8(current.render())?;
+        match action {
+            1 => {
+                self.trace
+                    .push(format!("the client renames {document} to {name}"));
+                batch.list_as(&document, name)?;
+            }
+            2 => {
+                self.trace.push(format!("the client deletes {document}"));
+                self.lines.delete(facts(&text));
+                batch.unlist(&document)?;
+            }
+            _ => {
+                let edited = self
+                    .lines
+                    .edit(&text, !self.has_late_uploads, &mut self.random);
+                self.trace
+                    .push(format!("the client edits {document}, {edited:?}"));
+                let file = Markdown::parse(edited.as_bytes())?;
+                batch.edit(&document, |doc, now_ms| {
+                    Ok(file.write(&mut doc.edit(now_ms), &current)?)
+                })?;
+                // An edit wins over a deletion that is still on its way only if it lists the note again.
+                if self.has_late_uploads {
+                    batch.list(&document)?;
+                }
+            }
+        }
+        batch.store()
+    }
+
+    fn check(&mut self) -> Result<()> {
+        let files = self.computers[0].files();
+        self.trace.extend(
+            files
+                .iter()
+                .map(|(path, text)| format!("result: {path} {text:?}")),
+        );
+        let (mut reported, mut kept) = (BTreeSet::new(), Vec::new());
+        for computer in &self.computers {
+            computer.check_problems()?;
+            ensure!(
+                computer.files() == files,
+                "the folders differ: {:#?}",
+                computer.files()
+            );
+            for (action, _, target) in &computer.actions {
+                match (*action, target) {
+                    ("conflict", Some(copy)) => _ = reported.insert(copy.as_str()),
+                    ("kept", Some(copy)) => kept.push(computer.folder.disk.borrow().text(copy)),
+                    _ => {}
+                }
+            }
+        }
+        let (mut notes, mut conflicts) = (Vec::new(), Vec::new());
+        for (path, text) in &files {
+            if is_conflict_copy(path) {
+                // A copy gets a further suffix if two computers chose the same name.
+                let start = path.split_inclusive(')').next().unwrap_or(path);
+                ensure!(
+                    reported.iter().any(|it| it.starts_with(start)),
+                    "{path} was not reported"
+                );
+                conflicts.push(text.clone());
+            } else {
+                notes.push(text.clone());
+            }
+        }
+        self.lines.check(&notes, &conflicts, &kept)
+    }
+}
+
+#[test]
+fn random_stories_end_with_equal_folders_and_every_line_intact() {
+    let setting = |name| {
+        std::env::var(name)
+            .ok()
+            .and_then(|it| it.parse::<u64>().ok())
+    };
+    let usual = setting("DRIFTWOOD_FULL_SCALE").map_or(100, |_| 2_000);
+    let first = setting("DRIFTWOOD_SEED");
+    let count = setting("DRIFTWOOD_STORIES").unwrap_or(first.map_or(usual, |_| 1));
+    let (mut failures, mut actions) = (Vec::new(), BTreeSet::<&str>::new());
+    for seed in (first.unwrap_or(0)..).take(count as usize) {
+        let mut story = Story::new(seed);
+        if let Err(error) = story.play() {
+            let trace = if count == 1 {
+                story.trace.join("\n")
+            } else {
+                String::new()
+            };
+            failures.push(format!("DRIFTWOOD_SEED={seed}: {error:#}\n{trace}"));
+        }
+        actions.extend(
+            story
+                .computers
+                .iter()
+                .flat_map(|it| &it.actions)
+                .map(|it| it.0),
+        );
+    }
+    assert!(failures.is_empty(), "{}", failures.concat());
+    let all = [
+        "conflict", "imported", "kept", "merged", "moved", "renamed", "trashed", "unlisted",
+        "wrote",
+    ];
+    assert!(
+        count < 100 || actions == all.into(),
+        "the stories cause only {actions:?}"
+    );
+}
