@@ -33,6 +33,8 @@ enum What {
     Relay(relay::Args),
     /// Compare the first sync of a workspace with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
     Workspace,
+    /// Mirror a folder of 10,000 notes and 500 pictures between two command-line clients; needs Linux
+    Mirror,
 }
 
 /// Runs a benchmark and prints its tables. A complete run also updates `bench/RESULTS.md`.
@@ -42,6 +44,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Js(args) => js::run(workspace, args),
         What::Relay(args) => relay::run(workspace, args),
         What::Workspace => js::first_sync(workspace),
+        What::Mirror => js::mirror(workspace),
     }
 }
 

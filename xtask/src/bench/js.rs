@@ -1,4 +1,4 @@
-//! `cargo xtask bench js` and `bench workspace`: build the npm package and run `bench/js` in Node and in Chromium.
+//! `cargo xtask bench js`, `bench workspace` and `bench mirror`: build what they need and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -50,16 +50,36 @@ pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
-/// Runs both benchmarks briefly with the debug relay, and records no results.
+/// Measures the folder mirror with release builds of the CLI and the relay.
+pub(super) fn mirror(workspace: &Workspace) -> Result<()> {
+    let mut node = script_with_results(workspace, "bench/js/mirror.mjs")?;
+    build_relay(workspace, &mut node)?;
+    process::run(&mut workspace.cargo("build", &["-p", "driftwood-cli", "--release"]))?;
+    node.env_remove("DRIFTWOOD_CLI_BIN");
+    measure(workspace, node)
+}
+
+/// Runs the benchmarks briefly with the debug relay, and records no results.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     install(workspace)?;
     native::binaries(workspace)?;
     for args in [
         &["bench/js/run.mjs", "--quick"][..],
         &["bench/js/first-sync.mjs", "--notes=100", "--rounds=1"],
+        &[
+            "bench/js/mirror.mjs",
+            "--notes=300",
+            "--pictures=10",
+            "--saves=2",
+            "--idle-seconds=1",
+        ],
     ] {
+        if args[0].ends_with("mirror.mjs") && !cfg!(target_os = "linux") {
+            continue;
+        }
         let mut node = workspace.command("node");
         node.env("CHROMIUM_PATH", browser::CHROMIUM.find()?)
+            .env("DRIFTWOOD_CLI_BIN", workspace.bin("driftwood"))
             .env("DRIFTWOOD_RELAY_BIN", workspace.bin("driftwood-relay"));
         process::run(node.args(args))?;
     }
@@ -84,15 +104,20 @@ fn install(workspace: &Workspace) -> Result<()> {
 /// Builds and installs what `script` needs, and returns the command that runs it.
 fn prepare(workspace: &Workspace, script: &str) -> Result<Command> {
     install(workspace)?;
+    let mut node = script_with_results(workspace, script)?;
+    node.env("CHROMIUM_PATH", browser::CHROMIUM.find()?);
+    Ok(node)
+}
+
+/// Returns the command that runs `script` and has it write its results for [`measure`].
+fn script_with_results(workspace: &Workspace, script: &str) -> Result<Command> {
     let results = workspace.path(RESULTS);
     fs::create_dir_all(workspace.path("target/bench"))
         .context("cannot create xtask's cache folder")?;
     // Remove the results of an earlier run, so that they are not taken for new ones.
     let _ = fs::remove_file(&results);
-    let found = browser::CHROMIUM.find()?;
     let mut node = workspace.command("node");
-    node.arg(script).env("CHROMIUM_PATH", &found);
-    node.arg("--results").arg(&results);
+    node.arg(script).arg("--results").arg(&results);
     Ok(node)
 }
 
