@@ -187,6 +187,17 @@ impl<'a> Line<'a> {
     }
 }
 
+/// Returns whether a line of one list has all the words of a line of the other, as two versions of one line would.
+pub(crate) fn have_line_in_two_versions(a: &[&str], b: &[&str]) -> bool {
+    let [a, b] = [a, b].map(|lines| {
+        let lines = lines.iter().take(PAIRING_DISTANCE_MAX);
+        let words = lines.map(|line| Line::of(line).words);
+        words.filter(|it| it.len() > 1).collect::<Vec<_>>()
+    });
+    a.iter()
+        .any(|a| b.iter().any(|b| a.is_subset(b) || b.is_subset(a)))
+}
+
 /// Returns whether `whole` contains the items of `part` in the same order.
 pub(crate) fn is_subsequence<T: PartialEq>(
     part: impl IntoIterator<Item = T>,

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 use unicode_segmentation::UnicodeSegmentation as _;
 
-use crate::diff::{has_words, hunks, is_subsequence, Alignment, Fate};
+use crate::diff::{has_words, have_line_in_two_versions, hunks, is_subsequence, Alignment, Fate};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -159,10 +159,10 @@ impl Merge<'_> {
                 &self.theirs.alignment.fates[line],
             ) {
                 (Fate::Kept(_), _) | (Fate::Deleted, Fate::Replaced(_)) => {
-                    merged.extend(owned(theirs))
+                    merged.extend(owned(theirs));
                 }
                 (_, Fate::Kept(_)) | (Fate::Replaced(_), Fate::Deleted) => {
-                    merged.extend(owned(ours))
+                    merged.extend(owned(ours));
                 }
                 _ if ours == theirs => merged.extend(owned(ours)),
                 (Fate::Edited(_), Fate::Edited(_)) if self.kind == Kind::Prose => {
@@ -194,6 +194,10 @@ impl Merge<'_> {
         // A common beginning, such as a heading, appears once. Blank lines alone belong to each side's own paragraph.
         let common = ours.iter().zip(theirs).take_while(|(a, b)| a == b).count();
         let is_shared = ours[..common].iter().any(|line| has_words(line));
+        if self.kind == Kind::Prose && have_line_in_two_versions(&ours[common..], &theirs[common..])
+        {
+            return None;
+        }
         let rest = if is_shared { &ours[common..] } else { ours };
         Some(owned(theirs).chain(owned(rest)).collect())
     }

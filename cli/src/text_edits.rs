@@ -89,7 +89,7 @@ pub(crate) fn replacements_by_line(old: &str, new: &str) -> Vec<Replacement> {
             None | Some(Fate::Kept(_)) => {}
             Some(Fate::Deleted) => found.push(whole(start..starts[line + 1], 0..0)),
             Some(Fate::Replaced(lines)) => {
-                found.push(whole(start..starts[line + 1], lines.clone()))
+                found.push(whole(start..starts[line + 1], lines.clone()));
             }
             Some(Fate::Edited(to)) => {
                 found.extend(

@@ -363,7 +363,7 @@ impl Session<'_> {
                             self.options.json,
                             &format!("{action} {path}{target}"),
                             &facts,
-                        )
+                        );
                     };
                     match &self.bar {
                         Some(bar) => bar.suspend(print),

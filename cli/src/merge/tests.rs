@@ -80,6 +80,10 @@ fn unclear_changes_are_a_conflict_whichever_side_made_them() {
             ["a|b|c|d|e|", "c|d|e|a|b|", "a|b|x|c|d|e|"],
         ),
         ("addition to a rewritten text", ["a|b|", "x|y|", "a|b|c|"]),
+        (
+            "one addition in two versions",
+            ["a|", "a|[ ] buy milk|", "a|[x] buy milk|"],
+        ),
         ("two moves", ["a|b|c|d|e|", "b|c|a|d|e|", "b|c|d|e|a|"]),
         (
             "shared line in different additions",

@@ -253,8 +253,11 @@ mod tests {
     }
 
     fn found(old: &[Sample<'_>], current: &[Sample<'_>], others: &[&str]) -> Vec<Option<usize>> {
-        let hashes =
-            [old, current].map(|it| Vec::from_iter(it.iter().map(|it| hash(it.2.as_bytes()))));
+        let hashes = [old, current].map(|it| {
+            it.iter()
+                .map(|it| hash(it.2.as_bytes()))
+                .collect::<Vec<_>>()
+        });
         let [before, after] =
             [(old, &hashes[0]), (current, &hashes[1])].map(|(samples, hashes)| {
                 let files = samples
@@ -345,8 +348,12 @@ mod tests {
             (0..1_000).map(file).collect::<Vec<_>>()
         };
         let files = [files("rocks"), files("minerals")];
-        let [old, current] = [0, 1]
-            .map(|at| Vec::from_iter(files[at].iter().map(|(path, text)| (&**path, 0, &**text))));
+        let [old, current] = [0, 1].map(|at| {
+            files[at]
+                .iter()
+                .map(|(path, text)| (&**path, 0, &**text))
+                .collect::<Vec<_>>()
+        });
         assert!(found(&old, &current, &[])
             .into_iter()
             .eq((0..1_000).map(Some)));

@@ -176,10 +176,10 @@ impl Inbound<'_, '_> {
         };
         if self.layout.paths.get(document) != Some(&entry.path) {
             self.batch.list_as(document, to_name(&entry.path))?;
-            self.actions
-                .push(("renamed", entry.name, Some(entry.path.clone())));
+            let (from, to) = (entry.name.clone(), entry.path.clone());
+            self.actions.push(("renamed", from, Some(to)));
         }
-        entry.name = entry.path.clone();
+        entry.name.clone_from(&entry.path);
         self.updates.insert(document.clone(), Some(entry));
         Ok(())
     }

@@ -13,8 +13,8 @@ use super::scanner::Scanner;
 use super::state::{incoming_path, staged_path, Entry, State};
 use super::{trash, Pass, Transfer};
 use crate::batch::{Batch, BATCH_NOTES};
-use crate::folder::paths::{self, is_markdown, Layout};
-use crate::folder::FILE_BYTES_MAX;
+use crate::folder::paths::{self, is_markdown, FileSystem, Layout};
+use crate::folder::{Listing, FILE_BYTES_MAX};
 use crate::markdown::Markdown;
 use crate::note;
 
@@ -46,6 +46,34 @@ struct Write {
     bytes: Option<Vec<u8>>,
 }
 
+/// The paths that have a file, or had one at the last sync.
+struct Occupied {
+    file_system: FileSystem,
+    tracked: BTreeSet<String>,
+    /// The new files, in Unicode's composed form. Each may turn out to be a note whose name differs only in normalization.
+    new: BTreeSet<String>,
+}
+
+impl Occupied {
+    fn of(state: &State, listing: &Listing) -> Self {
+        let file_system = state.file_system;
+        let entries = state.entries().values();
+        let tracked: BTreeSet<_> = entries.map(|it| file_system.key(&it.path)).collect();
+        let listed = listing.files.keys().map(|it| file_system.key(it));
+        let new = listed.filter(|it| !tracked.contains(it));
+        Self {
+            file_system,
+            new: new.map(|it| it.nfc().collect()).collect(),
+            tracked,
+        }
+    }
+
+    fn is_free(&self, path: &str) -> bool {
+        let key = self.file_system.key(path);
+        !self.tracked.contains(&key) && !self.new.contains(&key.nfc().collect::<String>())
+    }
+}
+
 impl Outbound {
     pub(super) fn plan(
         &mut self,
@@ -60,22 +88,7 @@ impl Outbound {
             Layout::with_attachments(&batch.names, file_system),
             Plan::default(),
         );
-        let tracked: BTreeMap<_, _> = state
-            .entries()
-            .iter()
-            .map(|(document, entry)| (file_system.key(&entry.path), document))
-            .collect();
-        // A new file may turn out to be the note whose name differs from its own only in Unicode normalization.
-        let new = listing
-            .files
-            .keys()
-            .map(|it| file_system.key(it))
-            .filter(|it| !tracked.contains_key(it));
-        let new: BTreeSet<String> = new.map(|it| it.nfc().collect()).collect();
-        let is_free = |path: &str| {
-            let key = file_system.key(path);
-            !tracked.contains_key(&key) && !new.contains(&key.nfc().collect::<String>())
-        };
+        let occupied = Occupied::of(state, listing);
         let has_notebook = pass.relay.is_current(&note::notebook());
         let (mut waiting, mut versions) = (Vec::new(), BTreeMap::new());
         self.is_blocked = false;
@@ -103,7 +116,7 @@ impl Outbound {
                     continue;
                 }
                 Some(path) if listing.rules.excludes(path) => {}
-                Some(path) if is_free(path) => {
+                Some(path) if occupied.is_free(path) => {
                     plan.moves.push((document.clone(), path.clone()));
                     continue;
                 }
@@ -121,7 +134,7 @@ impl Outbound {
             self.is_blocked = true;
             if wanted.contains(&file_system.key(&entry.path)) {
                 let aside = paths::sibling(&entry.path, " (moving)", |it| {
-                    is_free(it) && layout.owner(it).is_none()
+                    occupied.is_free(it) && layout.owner(it).is_none()
                 });
                 plan.moves.push((document.clone(), aside));
                 versions.remove(document);
@@ -133,7 +146,7 @@ impl Outbound {
             let version = match entry {
                 Some(_) => versions.remove(document),
                 None if listing.rules.excludes(path) => None,
-                None if is_free(path) => log.check(path, batch.version(document)),
+                None if occupied.is_free(path) => log.check(path, batch.version(document)),
                 None => {
                     self.is_blocked = true;
                     None

@@ -228,7 +228,7 @@ impl Scanner {
             entry.found_at(path, file.metadata.id);
             match &file.content {
                 Content::Read { hash, .. } if *hash == entry.base => {
-                    entry.metadata = Some(file.metadata)
+                    entry.metadata = Some(file.metadata);
                 }
                 Content::Read {
                     hash,

@@ -273,7 +273,7 @@ impl Story {
             }
             _ if !is_note => {}
             8..=11 if self.editors[at].buffer.is_none() => {
-                self.editors[at].buffer = Some((node.lineage, text))
+                self.editors[at].buffer = Some((node.lineage, text));
             }
             8..=11 => self.save_buffer(at),
             _ => {
@@ -411,6 +411,12 @@ impl Story {
         }
         self.lines.check(&notes, &conflicts, &kept)
     }
+}
+
+/// In this story, a mirror is killed after it has stored an edit to a deleted note, and before it lists the note again.
+#[test]
+fn edit_that_restores_a_deleted_note_is_not_repeated_after_a_crash() -> Result<()> {
+    Story::new(169).play()
 }
 
 #[test]

@@ -176,7 +176,9 @@ impl State {
             let was_stored = batch
                 .version(&document)
                 .is_ok_and(|it| entry.is_included_in(&it));
-            if was_stored && batch.names.contains(&document) {
+            // A new note exists only if the notebook was stored too. Otherwise its file is imported again.
+            let exists = batch.names.contains(&document) || state.entries.contains_key(&document);
+            if was_stored && exists {
                 // The crash may have come before the notebook was stored, so the note is listed again, which wins over a
                 // concurrent deletion, and a rename is repeated.
                 batch.list(&document)?;

@@ -73,7 +73,7 @@ impl Lines {
         match random.u8(..6) {
             0 if lines.len() > 1 => self.delete(facts(&lines.remove(at))),
             1 | 2 if within_lines && !lines.is_empty() => {
-                lines[at] = lines[at].replace("[ ]", "[x]")
+                lines[at] = lines[at].replace("[ ]", "[x]");
             }
             3 if within_lines && !lines.is_empty() => {
                 self.counter += 1;
