@@ -328,8 +328,11 @@ struct StoredTexts<'a> {
 
 impl Texts for StoredTexts<'_> {
     fn old(&self, index: usize) -> Option<String> {
-        self.state
-            .base_text(&self.state.entries()[&self.changed[index]].base)
+        let entry = &self.state.entries()[&self.changed[index]];
+        // An editor may have saved one of the earlier versions, so their text is evidence too.
+        let bases = entry.earlier.iter().chain([&entry.base]);
+        let texts: Vec<_> = bases.filter_map(|it| self.state.base_text(it)).collect();
+        (!texts.is_empty()).then(|| texts.join("\n"))
     }
 
     fn current(&self, index: usize) -> Option<String> {

@@ -419,6 +419,12 @@ fn edit_that_restores_a_deleted_note_is_not_repeated_after_a_crash() -> Result<(
     Story::new(169).play()
 }
 
+/// In this story, a user renames a file and then replaces it with an editor's outdated buffer.
+#[test]
+fn renamed_file_is_recognised_by_the_text_of_an_earlier_version() -> Result<()> {
+    Story::new(328).play()
+}
+
 #[test]
 fn random_stories_end_with_equal_folders_and_every_line_intact() {
     let setting = |name| {
