@@ -10,7 +10,7 @@ import { seed } from "./prosemirror/seed.js";
 import { sharedUndo } from "./prosemirror/undo.js";
 import type { Doc, DocText } from "./types.js";
 
-export { isFromText } from "./prosemirror/binding.js";
+export { isFromText, trackPosition } from "./prosemirror/binding.js";
 export { pictureRef, pictureSource } from "./prosemirror/picture-source.js";
 export { insertPictures, type PictureOptions, pictures } from "./prosemirror/pictures.js";
 export { redo, undo } from "./prosemirror/undo.js";

@@ -68,7 +68,9 @@ export class Whereabouts {
     this.timer = undefined;
     last.set(this.text, this);
     const { anchor, head } = this.where();
-    this.say({ in: (this.told = this.text.path()) as Value, anchor: this.text.cursor(anchor), head: this.text.cursor(head) });
+    // The start of a selection holds on to its first character, so that the selection does not grow over what is typed before it.
+    const cursor = (at: number): string => this.text.cursor(at, at < Math.max(anchor, head) ? "right" : "left");
+    this.say({ in: (this.told = this.text.path()) as Value, anchor: cursor(anchor), head: cursor(head) });
   }
 
   private say(cursor: Value): void {

@@ -22,24 +22,6 @@ export function changedRange(a: Node, b: Node, from = 0, same = (x: Node, y: Nod
   return { fromA: from, toA, fromB: from, toB };
 }
 
-/** The ranges that a series of steps replaced. */
-export function replacedBy(maps: readonly StepMap[]): Hunk[] {
-  const hunks: Hunk[] = [];
-  for (const map of maps) {
-    map.forEach((oldFrom, oldTo, from, newTo) => {
-      const to = from + oldTo - oldFrom;
-      const growth = newTo - to;
-      if (from === to && growth === 0) return;
-      const [first, next] = [bisect(hunks, ({ toB }) => toB >= from), bisect(hunks, ({ fromB }) => fromB > to)];
-      const shiftAfter = (index: number): number => (index < 0 ? 0 : hunks[index]!.toA - hunks[index]!.toB);
-      const [fromB, toB] = first < next ? [Math.min(from, hunks[first]!.fromB), Math.max(to, hunks[next - 1]!.toB)] : [from, to];
-      hunks.splice(first, next - first, { fromA: fromB + shiftAfter(first - 1), toA: toB + shiftAfter(next - 1), fromB, toB: toB + growth });
-      for (const later of hunks.slice(first + 1)) [later.fromB, later.toB] = [later.fromB + growth, later.toB + growth];
-    });
-  }
-  return hunks;
-}
-
 /** Narrows replaced ranges to what differs. Nodes are paired by type and attributes first, and the rest by type alone. */
 export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = false): Hunk[] {
   // Nodes are spelled with private-use characters. A collision only makes the pairing worse, because its users check each pair.
@@ -52,10 +34,34 @@ export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = f
     const { fromA, toA, fromB, toB } = hunk;
     if (fromA === toA || fromB === toB) return [hunk];
     const open = (node: Node): string => symbol(key(node));
-    const found = diffText(spell(a, fromA, toA, open), spell(b, fromB, toB, open), withinWords);
+    const [x, y] = [spell(a, fromA, toA, open), spell(b, fromB, toB, open)];
+    const found = withinWords ? diffText(x, y, true) : wholeWords(x, y, diffText(x, y));
     return found.map((part) => ({ fromA: fromA + part.fromA, toA: fromA + part.toA, fromB: fromB + part.fromB, toB: fromB + part.toB }));
   };
   return hunks.flatMap(by(({ type, attrs }) => type.name + attrsKey(attrs))).flatMap(by(({ type }) => type.name));
+}
+
+const WORD = /[\p{Lu}\p{Ll}\p{N}]/u;
+
+/** Widens each change that replaces letters with letters to whole words. Two concurrent replacements then do not mix their letters. */
+export function wholeWords(a: string, b: string, hunks: readonly Hunk[]): Hunk[] {
+  let end = 0;
+  return hunks.map((hunk, i) => {
+    let { fromA, toA, fromB, toB } = hunk;
+    if (WORD.test(a.slice(fromA, toA)) && WORD.test(b.slice(fromB, toB))) {
+      const isWord = (inA: number, inB: number): boolean => WORD.test(a[inA]! + b[inB]!);
+      for (; fromA > end && isWord(fromA, fromB) && isWord(fromA - 1, fromB - 1); fromB -= 1) fromA -= 1;
+      for (; toA < (hunks[i + 1]?.fromA ?? a.length) && isWord(toA - 1, toB - 1) && isWord(toA, toB); toB += 1) toA += 1;
+    }
+    end = toA;
+    return { fromA, toA, fromB, toB };
+  });
+}
+
+/** The offset in `b` that corresponds to an offset in `a`. It stays before text that is inserted at it. */
+export function mapOffset(a: string, b: string, offset: number): number {
+  const hunk = diffText(a, b, true).filter(({ fromA }) => fromA < offset).at(-1);
+  return hunk ? hunk.toB + Math.max(0, offset - hunk.toA) : offset;
 }
 
 function attrsKey(attrs: Node["attrs"]): string {
@@ -68,7 +74,7 @@ function attrsKey(attrs: Node["attrs"]): string {
 }
 
 /** A range of a document as a string with one code unit for each position. */
-function spell(parent: Node, from: number, to: number, open: (node: Node) => string): string {
+export function spell(parent: Node, from: number, to: number, open: (node: Node) => string): string {
   let text = "";
   parent.nodesBetween(Math.max(from, 0), Math.min(to, parent.content.size), (node, pos) => {
     if (node.isText) text += node.text!.slice(Math.max(0, from - pos), to - pos);

@@ -5,22 +5,25 @@
  * which is never written back. The editor lags behind the page only just after it is created and during an IME composition;
  * edits made then are rebased.
  */
-import type { Node } from "prosemirror-model";
+import type { Node, ResolvedPos } from "prosemirror-model";
 import { Plugin, PluginKey, TextSelection } from "prosemirror-state";
-import type { PluginView, Transaction } from "prosemirror-state";
-import type { Transform } from "prosemirror-transform";
+import type { EditorState, PluginView, Selection, Transaction } from "prosemirror-state";
+import type { Mapping, Transform } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
 
 import { report } from "../editors/report.js";
 import { DriftwoodError, asDriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
-import type { Doc, DocText, TextPatch, Unsubscribe } from "../types.js";
-import { mapBetween, narrow, replacedBy } from "./align.js";
+import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
+import { mapBetween } from "./align.js";
+import { anchorAt, positionOf, wasMoved } from "./anchors.js";
+import type { Anchor } from "./anchors.js";
+import { followMoves } from "./follow-moves.js";
 import { Page } from "./page.js";
-import { sanitize } from "./sanitize.js";
 import { rebase, showIn } from "./show.js";
+import { store } from "./store.js";
 import { keepSurvivors } from "./survivors.js";
-import { write } from "./write.js";
+import { renewRepeatedIds } from "./unique-ids.js";
 
 /** The local transactions that changed the document since the last view update. */
 type Own = readonly Transaction[];
@@ -30,6 +33,9 @@ const POLL_MS = 50;
 
 /** How often in one task plugins may edit in response to a displayed change. A plugin that always does would loop forever. */
 const RESPONSES_MAX = 8;
+
+/** The meta by which BlockNote and Tiptap recognise a change that the user did not make. It has the name that y-prosemirror gives it. */
+const REMOTE_META = "y-sync$";
 
 const key = new PluginKey<Own>("driftwood");
 const written = new WeakSet<Transaction>();
@@ -75,6 +81,19 @@ export function positionIn(view: EditorView, offset: number): number {
   return page.doc === view.state.doc ? page.positionAt(offset) : mapBetween(page.doc, view.state.doc).map(page.positionAt(offset), -1);
 }
 
+/**
+ * Returns a function that gives the current place of `position`, whatever is edited meanwhile. The position stays beside the character on
+ * its `side`. While a remote change is being applied, the function already answers for the changed document.
+ */
+export function trackPosition(view: EditorView, position: number, side: Side = "left"): () => number {
+  const anchor = bindings.get(view)?.anchor(position, side);
+  const { doc } = view.state;
+  return () => {
+    const current = bindings.get(view);
+    return anchor && current ? current.resolve(anchor) : mapBetween(doc, current?.displayed() ?? view.state.doc).map(position, side === "left" ? -1 : 1);
+  };
+}
+
 /** Runs an undo or a redo. */
 export function revertIn(view: EditorView | undefined, revert: () => boolean): boolean {
   return (view && bindings.get(view))?.revert(revert) ?? revert();
@@ -88,6 +107,15 @@ class Binding implements PluginView {
   /** Whether the editor still has the document that it was created with, rather than the page. */
   private isNew = true;
   private isDue = false;
+  private isReverting = false;
+  /** Whether the page has remote changes that the editor does not display yet. */
+  private hasRemote = true;
+  /** The page's revision when its IDs were last checked. */
+  private checked = 0;
+  /** The document that a transaction in progress is about to display. */
+  private incoming: Node | undefined;
+  /** The selection, and the anchors of its start and its end. */
+  private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[] } | undefined;
   private responses = 0;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -101,15 +129,22 @@ class Binding implements PluginView {
     this.page = new Page(view.state.schema, text, view.state.doc.attrs);
     this.stops = [
       (text as TextNode).observe((patches) => this.page.invalidate(patches)),
-      text.subscribe((_, { origin }) => this.isWriting || this.show(origin === "remote")),
+      text.subscribe((_, { origin }) => {
+        this.hasRemote ||= origin === "remote";
+        if (!this.isWriting) this.show(origin === "remote");
+      }),
     ];
     // A view cannot dispatch while it is being constructed.
     if (!this.matches(view.state.doc) || unwritten(view).length > 0) this.showSoon();
+    else this.hasRemote = false;
+    this.trackSelection();
   }
 
-  update(view: EditorView): void {
+  update(view: EditorView, before?: EditorState): void {
     this.write();
-    if (!this.isShowing && !this.matches(view.state.doc)) this.showSoon();
+    if (this.isShowing) return;
+    if (!this.matches(view.state.doc)) this.showSoon();
+    if (view.state.doc !== before?.doc || !this.tracked?.selection.eq(view.state.selection)) this.trackSelection();
   }
 
   destroy(): void {
@@ -123,13 +158,37 @@ class Binding implements PluginView {
     return this.page;
   }
 
+  displayed(): Node {
+    return this.incoming ?? this.view.state.doc;
+  }
+
+  anchor(position: number, side: Side): Anchor | undefined {
+    const [page, doc] = [this.current(), this.displayed()];
+    return anchorAt(page, page.doc === doc ? position : mapBetween(doc, page.doc).map(position, -1), side);
+  }
+
+  resolve(anchor: Anchor): number {
+    const [page, doc] = [this.current(), this.displayed()];
+    return page.doc === doc ? positionOf(page, anchor) : mapBetween(page.doc, doc).map(positionOf(page, anchor), -1);
+  }
+
   revert(revert: () => boolean): boolean {
     const { lines } = this.current().blocks;
-    return this.doc.transact(() => {
-      const isDone = revert();
-      this.doc.transact(() => keepSurvivors(this.current(), lines), { undo: false });
-      return isDone;
-    });
+    this.isReverting = true;
+    try {
+      return this.doc.transact(() => {
+        const isDone = revert();
+        this.doc.transact(() => keepSurvivors(this.current(), lines), { undo: false });
+        return isDone;
+      });
+    } finally {
+      this.isReverting = false;
+    }
+  }
+
+  /** Whether the binding may write what the user did not ask for. */
+  private get mayRepair(): boolean {
+    return this.view.editable !== false && this.doc.status.access !== "read";
   }
 
   /** Whether a document equals the page. If so, the page shares its nodes from now on. */
@@ -145,12 +204,18 @@ class Binding implements PluginView {
     if (own.length === 0) return;
     for (const transaction of own) written.add(transaction);
     if (this.isShowing && (this.responses += 1) === 1) setTimeout(() => (this.responses = 0));
+    const allowed = own.filter((transaction) => !isUnasked(transaction) || this.mayRepair);
+    this.writing(() => {
+      for (const batch of this.batches(allowed)) this.doc.transact(() => this.writeBatch(batch), { undo: isUndoable(batch[0]!) });
+    });
+  }
+
+  /** Runs writes whose result the editor does not need to be told of. */
+  private writing(write: () => void): void {
     const wasWriting = this.isWriting;
     this.isWriting = true;
     try {
-      this.doc.transact(() => {
-        for (const transaction of own) this.doc.transact(() => this.writeOne(transaction), { undo: isUndoable(transaction) });
-      });
+      this.doc.transact(write);
     } catch (error) {
       if (!this.isShowing) this.showSoon();
       this.report(error);
@@ -159,7 +224,21 @@ class Binding implements PluginView {
     }
   }
 
-  private writeOne(transaction: Transaction): void {
+  /** Groups each transaction with the corrections that plugins append. A table, for example, may be malformed without them. */
+  private batches(own: Own): Transaction[][] {
+    const canGroup = own.length > 1 && !this.isNew && this.text.length > 0 && this.matches(own[0]!.before);
+    const batches: Transaction[][] = [];
+    for (const transaction of own) {
+      const last = batches.at(-1)?.at(-1);
+      const isCorrection = last?.doc === transaction.before && transaction.getMeta("appendedTransaction") && isUndoable(last) === isUndoable(transaction);
+      if (canGroup && isCorrection) batches.at(-1)!.push(transaction);
+      else batches.push([transaction]);
+    }
+    return batches;
+  }
+
+  private writeBatch(batch: Own): void {
+    const transaction = batch[0]!;
     const { page } = this;
     const isCurrent = this.matches(transaction.before);
     if ((!isCurrent || this.text.length === 0) && !isUndoable(transaction) && onlyLabelsPlaceholder(transaction)) {
@@ -169,14 +248,13 @@ class Binding implements PluginView {
     // What plugins add to the placeholder, such as IDs and a trailing paragraph, is not meant for the page.
     if (this.isNew && transaction.getMeta("appendedTransaction")) return;
     const failed = (): void => this.report(new DriftwoodError("EDIT_CONFLICT", "part of an edit was not stored because the content it applied to has changed; repeat the edit"));
-    const edit: Transform = isCurrent ? transaction : rebase(transaction, page.doc, failed);
-    if (!edit.docChanged) return;
-    const hunks = narrow(page.doc, edit.doc, replacedBy(edit.mapping.maps));
-    const { doc, docChanged, mapping } = sanitize(page.doc, edit.doc, hunks, (error) => {
+    if (!isCurrent && batch.length > 1) return batch.forEach((one) => this.writeBatch([one]));
+    const edits: readonly Transform[] = isCurrent ? batch : [rebase(transaction, page.doc, failed)];
+    if (!edits[0]!.docChanged) return;
+    store(page, edits.at(-1)!.doc, edits.flatMap(({ mapping }) => mapping.maps), (error) => {
       if (!this.isShowing) this.showSoon();
       this.report(error);
     });
-    write(page, doc, docChanged ? narrow(page.doc, doc, replacedBy([...edit.mapping.maps, ...mapping.maps])) : hunks);
   }
 
   private showSoon(): void {
@@ -195,53 +273,92 @@ class Binding implements PluginView {
     clearTimeout(this.timer);
     const { view, page } = this;
     if (this.responses > RESPONSES_MAX) return;
+    const { leftBehind } = this.current();
+    if (leftBehind && this.hasRemote && this.mayRepair) {
+      page.leftBehind = undefined;
+      this.writing(() => this.doc.transact(() => followMoves(page, leftBehind.former, leftBehind.patches, this.doc.replica), { undo: false }));
+    }
     const { state } = view;
-    const carets = this.trackSelection();
     const transaction = showIn(state.tr, this.current().doc);
     page.adopt(transaction.doc);
-    if (!transaction.docChanged) return;
-    const { doc, mapping } = transaction;
-    const { $head } = state.selection;
-    if (canWait && view.composing && !doc.resolve(mapping.map($head.pos, -1)).parent.eq($head.parent)) {
+    const { hasRemote } = this;
+    if (transaction.docChanged && canWait && view.composing && !keepsElement(state.selection.$head, transaction.doc, transaction.mapping)) {
       this.timer = setTimeout(() => this.show(true), POLL_MS);
       return;
     }
-    if (carets) {
-      const [anchor, head] = carets.map((caret, i) => doc.resolve(caret() ?? mapping.map(i === 0 ? state.selection.anchor : $head.pos, -1)));
-      transaction.setSelection(TextSelection.between(anchor!, head!));
-    }
+    this.hasRemote = false;
+    if (!transaction.docChanged) return;
+    const ends = this.keepSelection(transaction);
     unasked(transaction.setStoredMarks(state.storedMarks).setMeta(key, true));
+    if (hasRemote || this.isReverting) transaction.setMeta(REMOTE_META, { isChangeOrigin: true, isUndoRedoOperation: this.isReverting });
     // No plugin may filter out a change that is already in the text. ProseMirror has no option for that.
     const unfiltered = Object.assign(state, { filterTransaction: () => true }) as { filterTransaction?: unknown };
-    [this.isShowing, this.isNew] = [true, false];
+    [this.isShowing, this.isNew, this.incoming] = [true, false, transaction.doc];
     try {
       view.dispatch(transaction);
+      this.incoming = undefined;
+      if (this.checked !== page.revision && this.mayRepair) {
+        this.checked = page.revision;
+        const renewal = renewRepeatedIds(view.state, () => unasked(view.state.tr));
+        if (renewal) view.dispatch(renewal);
+      }
     } finally {
-      this.isShowing = false;
+      [this.isShowing, this.incoming] = [false, undefined];
       delete unfiltered.filterTransaction;
     }
+    // The old anchors are kept, so that a caret in deleted text returns to it when the deletion is undone.
+    const { selection } = transaction;
+    if (ends?.every((end) => end && !wasMoved(page, end)) && selection.eq(view.state.selection)) this.tracked = { selection, ends };
+    else this.trackSelection();
   }
 
-  /** For both ends of a text selection, a function that finds it once the page is refreshed. That is exact where a diff is ambiguous. */
-  private trackSelection(): (() => number | undefined)[] | undefined {
-    const { page } = this;
-    const { pending } = page;
+  /** Anchors a text selection. Each end of a range holds on to the selected text, so the range never grows over what others type beside it. */
+  private trackSelection(): void {
     const { selection, doc } = this.view.state;
-    if (!(selection instanceof TextSelection)) return undefined;
-    const start = TextSelection.atStart(doc).from;
-    return [selection.$anchor, selection.$head].map(({ pos, parent, parentOffset }) => {
-      const line = page.lineAt(pos);
-      // The caret of a new editor stays at the top when the page arrives.
-      if (pos === start && parent.content.size === 0 && (page.doc !== doc || !line?.extent)) return () => page.positionAt(0);
-      if (!pending || page.doc !== doc || parent.isInline || !line?.extent) return () => undefined;
-      const offset = carry(page.offsetAt(pos), pending);
-      return () => {
-        // The offset of a line's start is also where lines are inserted before it.
-        const same = parentOffset === 0 ? page.blocks.lines.find(({ id }) => id === line.id) : undefined;
-        return same ? same.pos + 1 : page.positionAt(offset);
-      };
-    });
+    this.tracked = undefined;
+    if (!(selection instanceof TextSelection) || !this.matches(doc)) return;
+    const anchor = (pos: number): Anchor | undefined => anchorAt(this.page, pos, pos < selection.to ? "right" : "left");
+    const to = anchor(selection.to);
+    this.tracked = { selection, ends: [selection.empty ? to : anchor(selection.from), to] };
   }
+
+  /** Sets the selection of a transaction that displays the page. Returns the anchors that it used. */
+  private keepSelection(transaction: Transaction): readonly (Anchor | undefined)[] | undefined {
+    const { page, tracked } = this;
+    const { selection } = this.view.state;
+    if (!(selection instanceof TextSelection)) return undefined;
+    const ends = tracked?.selection.eq(selection) ? tracked.ends : undefined;
+    const place = ({ pos, parent, doc }: ResolvedPos, end: Anchor | undefined): number => {
+      if (end) return positionOf(page, end);
+      // The caret of a new editor stays at the top when the page arrives.
+      if (parent.content.size === 0 && pos === TextSelection.atStart(doc).from) return page.positionAt(0);
+      return transaction.mapping.map(pos, pos < selection.to ? 1 : -1);
+    };
+    const [from, to] = [place(selection.$from, ends?.[0]), place(selection.$to, ends?.[1])];
+    // The ends of a range cross if its text was replaced.
+    const range = [from, Math.max(from, to)].map((pos) => transaction.doc.resolve(pos));
+    const [$anchor, $head] = selection.anchor > selection.head ? range.reverse() : range;
+    transaction.setSelection(TextSelection.between($anchor!, $head!));
+    return ends;
+  }
+}
+
+/** Whether the textblock around a position is drawn by the same DOM element after a change: it is unchanged, and so is its nesting. */
+function keepsElement($old: ResolvedPos, doc: Node, mapping: Mapping): boolean {
+  const $new = doc.resolve(mapping.map($old.pos, -1));
+  if ($new.depth !== $old.depth || !$new.parent.eq($old.parent)) return false;
+  for (let depth = 1; depth < $old.depth; depth += 1) {
+    if (!$new.node(depth).sameMarkup($old.node(depth)) || mapping.map($old.before(depth), 1) !== $new.before(depth)) return false;
+  }
+  return true;
+}
+
+/** Whether a plugin made an edit by itself: in response to a click or a remote change, or to assign IDs. */
+function isUnasked(transaction: Transaction): boolean {
+  const first = transaction.getMeta("appendedTransaction") as Transaction | undefined;
+  if (first) return !first.docChanged || isFromText(first) || isUnasked(first);
+  const { before, doc } = transaction;
+  return !isUndoable(transaction) && before.content.size === doc.content.size && before.textContent === doc.textContent;
 }
 
 /** As in prosemirror-history, a transaction that a plugin appends follows the one that it answers. */
@@ -254,12 +371,4 @@ function isUndoable(transaction: Transaction): boolean {
 function onlyLabelsPlaceholder({ before, doc }: Transform): boolean {
   const isBlank = (a: Node, b: Node): boolean => a.type === b.type && !a.isLeaf && a.childCount === b.childCount && a.children.every((child, i) => isBlank(child, b.child(i)));
   return before.sameMarkup(doc) && isBlank(before, doc);
-}
-
-/** An offset after some changes. It stays before text that is inserted at it. */
-function carry(offset: number, patches: readonly TextPatch[]): number {
-  return patches.reduce((now, { at, deleted, inserted }) => {
-    if (now <= at) return now;
-    return now <= at + deleted ? at : now - deleted + inserted.length;
-  }, offset);
 }

@@ -106,13 +106,15 @@ export function decodeInline(schema: Schema, { insert, attributes = {} }: DeltaI
   return schema.text(OBJECT, marks);
 }
 
+const isLineBreak = ({ spec, name }: NodeType): boolean => spec.linebreakReplacement ?? /^hard_?break$/i.test(name);
+
 /** Inline nodes as the content of `type`. Each stored character stays one character or node. */
 export function fitInline(type: NodeType, content: readonly Node[]): Fragment {
   let match = type.contentMatch;
   const nodes = content.map((node) => {
     const next = match.matchType(node.type);
     match = next ?? match;
-    return (next || node.isText ? node : type.schema.text(OBJECT, node.marks)).mark(type.allowedMarks(node.marks));
+    return (next || node.isText ? node : type.schema.text(isLineBreak(node.type) ? "\n" : OBJECT, node.marks)).mark(type.allowedMarks(node.marks));
   });
   return Fragment.fromArray(nodes);
 }

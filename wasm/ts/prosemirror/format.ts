@@ -18,12 +18,15 @@ export const DELETED = "block:deleted:";
 export const VERBATIM = "verbatim";
 const REGISTER = "block:~";
 
+/** The property that holds a node's latest {@link Move}. */
+export const MOVE = "move";
+
 /** The ID of the page's top node. */
 export const ROOT = "";
 /** Deeper ancestors are ignored, because rendering recurses. */
 export const DEPTH_MAX = 64;
 
-/** A node's properties are `type` (absent for a plain paragraph), `slot` (in tables), `@attribute` and `#mark`. */
+/** A node's properties are `type` (absent for a plain paragraph), `slot` (in tables), `move`, `@attribute` and `#mark`. */
 export interface NodeRecord {
   readonly id: string;
   readonly props: Attributes;
@@ -50,7 +53,18 @@ export type Deletion = {
   readonly ids: readonly string[];
   /** The innermost ancestor that was not deleted. */
   readonly parent: string;
+  /** The ID of the line before the deleted ones. */
+  readonly after?: string;
+  /** Whether the content was written anew elsewhere. */
+  readonly isMove?: boolean;
 };
+
+/** How often a node has been moved, a random name for the last move, and the digest of the text that it copied. */
+export type Move = readonly [clock: number, token: string, digest: number];
+
+export function moveOf({ [MOVE]: move }: Attributes): Move | undefined {
+  return isRegister(move) && typeof move[1] === "string" ? (move as unknown as Move) : undefined;
+}
 
 export const idOf = ({ path }: Descriptor): string => path.at(-1)!.id;
 

@@ -3,14 +3,15 @@
  *
  * A segment normally belongs to the line in which it is stored. There are two exceptions. A *stray* segment was typed at the start of a
  * block while lines were inserted at the same offset; it returns to its block. An *orphan* was typed in a block that was deleted
- * concurrently; it becomes a block of its own.
+ * or moved concurrently; it becomes a block of its own.
  */
 import type { Schema } from "prosemirror-model";
 
 import type { DocText } from "../types.js";
-import { DELETED, idOf, isDeletion } from "./format.js";
+import { divideCopy, leftoverOf, rankCopies } from "./copies.js";
+import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId, moveOf } from "./format.js";
 import type { Deletion, Descriptor } from "./format.js";
-import { withIds } from "./legacy.js";
+import { inContainerOf, withIds } from "./legacy.js";
 import { characterId, startOf } from "./lines.js";
 import type { Segment, StoredLine } from "./lines.js";
 
@@ -25,73 +26,108 @@ export interface Leaf extends Extent {
   readonly descriptor: Descriptor;
   /** For an orphan, the ID of its container. */
   readonly parent?: string | undefined;
+  /** Whether it is an orphan, or the rest of a copy that lost to another move. */
+  readonly isLeftover?: boolean;
+}
+
+export interface Hidden extends Extent {
+  /** The mark to delete it under, if someone may still be typing in it. */
+  readonly deletion?: Deletion | undefined;
 }
 
 export interface Leaves {
   readonly leaves: Leaf[];
   /** Stored content that is not displayed. The next structural edit deletes it. */
-  readonly hidden: Extent[];
+  readonly hidden: Hidden[];
+  /** The lines that lost to another copy of their block. */
+  readonly losers: ReadonlySet<StoredLine | undefined>;
   readonly deleted: ReadonlyMap<string, Deletion>;
 }
 
 export function resolveLeaves(schema: Schema, text: DocText, lines: readonly StoredLine[]): Leaves {
   const deleted = new Map<string, Deletion>();
   for (const { deletions } of lines) for (const deletion of deletions) for (const id of deletion.ids) deleted.set(id, deletion);
-  const [leaves, hidden]: [Leaf[], Extent[]] = [[], []];
-  const used = new Set<string>();
+  const [leaves, hidden]: [Leaf[], Hidden[]] = [[], []];
+  const losers = new Set<StoredLine | undefined>();
+  const used = new Map<string, Leaf>();
   const unique = (id: string): string => (used.has(id) ? unique(`${id}'${used.size}`) : id);
   const ownId = (line: StoredLine): string => {
     if (!line.descriptor.isLegacy) return idOf(line.descriptor);
     return (line.derivedId ??= characterId(text, line.terminator ? line.at + line.length - 1 : line.at));
   };
+  const addCopy = (leaf: Leaf, [winner, loser]: readonly [Leaf, Leaf]): void => {
+    const id = idOf(leaf.descriptor);
+    const { repeated, extra } = divideCopy(winner, loser, id);
+    const rest = extra.length > 0 ? [leftoverOf(loser, extra, unique(characterId(text, startOf(extra[0]!))))] : [];
+    if (loser === leaf) leaves.push(...rest);
+    else leaves.splice(leaves.indexOf(loser), 1, ...rest);
+    if (winner === leaf) leaves.push(leaf);
+    for (const shown of [winner, ...rest]) used.set(idOf(shown.descriptor), shown);
+    hidden.push(rest[0] ? { segments: repeated, end: undefined } : { segments: repeated, end: loser.end, deletion: { ids: [id], parent: ROOT, isMove: true } });
+    losers.add(loser.end);
+  };
   const add = (leaf: Leaf, index = leaves.length): void => {
     const { descriptor, segments } = leaf;
-    const id = unique(idOf(descriptor));
-    if (id === idOf(descriptor)) leaves.splice(index, 0, leaf);
-    // Two replicas wrote the same terminator, for example by splitting at the same place.
-    else if (segments.every(({ length }) => length === 0)) hidden.push(leaf);
-    else leaves.push({ ...leaf, descriptor: { ...descriptor, path: [...descriptor.path.slice(0, -1), { ...descriptor.path.at(-1)!, id }] } });
-    used.add(id);
+    const own = descriptor.path.at(-1)!;
+    const first = used.get(own.id);
+    const isEmpty = segments.every(({ length }) => length === 0);
+    const copies = first && rankCopies(first, leaf);
+    if (copies) return addCopy(leaf, copies);
+    // Two replicas wrote the same terminator, for example by splitting at the same place. Or one ended a line whose text another moved.
+    if (isEmpty && (first || (deleted.get(own.id)?.isMove && !moveOf(own.props)))) return void hidden.push(leaf);
+    const shown = first ? { ...leaf, descriptor: { ...descriptor, path: [...descriptor.path.slice(0, -1), { ...own, id: unique(own.id) }] } } : leaf;
+    if (first || index >= leaves.length) leaves.push(shown);
+    else leaves.splice(index, 0, shown);
+    used.set(idOf(shown.descriptor), shown);
   };
   let lastLines: Map<string, StoredLine> | undefined;
-  const endsLater = (id: string, line: StoredLine): boolean => {
-    lastLines ??= new Map(lines.map((other) => [ownId(other), other]));
-    return id !== ownId(line) && (lastLines.get(id)?.at ?? -1) > line.at;
-  };
+  const lastLineOf = (id: string): StoredLine | undefined => (lastLines ??= new Map(lines.map((other) => [ownId(other), other]))).get(id);
+  const endsLater = (id: string, line: StoredLine): boolean => id !== ownId(line) && (lastLineOf(id)?.at ?? -1) > line.at;
+  /** The index of the next line that has a descriptor. */
+  let described = 0;
   /** By block ID. A joined block stays at the `index` of its first half. */
   const strays = new Map<string, { segments: Segment[]; index: number | undefined }>();
 
-  for (const line of lines) {
+  for (const [number, line] of lines.entries()) {
     const { segments = [], index } = strays.get(ownId(line)) ?? {};
     strays.delete(ownId(line));
     for (const segment of line.segments) {
       const { id, descriptor } = segment;
       const isTerminated = line.terminator && (segment === line.segments.at(-1) || id === ownId(line));
-      const deletion = isTerminated ? undefined : deletionOf(segment, deleted);
+      const deletion = isTerminated ? undefined : deletionOf(segment, deleted, lastLineOf);
       if (!isTerminated && id !== undefined && endsLater(id, line)) {
         if (!strays.has(id)) strays.set(id, { segments: [], index: descriptor?.joined ? leaves.length : undefined });
         strays.get(id)!.segments.push(segment);
       } else if (deletion) {
-        const plain = { path: [{ id: characterId(text, startOf(segment)), props: {} }], shared: 0 };
-        add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion.parent });
+        const previous = leaves.at(-1);
+        const after = isId(deletion.after) ? deletion.after : previous && idOf(previous.descriptor);
+        const plain = { path: [{ id: characterId(text, startOf(segment)), props: {} }], shared: 0, after };
+        add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion.parent, isLeftover: true });
       } else segments.push(segment);
     }
     if (segments.length === 0) continue;
 
     let { descriptor } = line;
     const marker = segments.find(({ id }) => id !== undefined)?.descriptor;
-    if (descriptor.isLegacy) descriptor = withIds(schema, descriptor, unique(ownId(line)), line.terminator, leaves.at(-1));
+    if (descriptor.isLegacy) {
+      for (described = Math.max(described, number); described < lines.length && !lines[described]!.terminator?.[BLOCK]; ) described += 1;
+      const id = unique(ownId(line));
+      const inside = described > number ? inContainerOf(schema, lines[described]?.descriptor, id, segments, leaves.at(-1)) : undefined;
+      descriptor = inside ?? withIds(schema, descriptor, id, line.terminator, leaves.at(-1));
+    }
     // Concurrent splits and joins compete for one terminator, but each block has its own start.
     else if (marker && idOf(marker) !== idOf(descriptor) && !used.has(idOf(marker))) descriptor = marker;
     add({ segments, end: line.terminator && line, descriptor }, index);
   }
-  return { leaves, hidden, deleted };
+  return { leaves, hidden, losers, deleted };
 }
 
 /** The deletion that removed a segment's terminator. Without one, another kind of editor joined the lines on purpose. */
-function deletionOf({ id, descriptor, pieces }: Segment, deleted: ReadonlyMap<string, Deletion>): Deletion | undefined {
+function deletionOf({ id, descriptor, pieces }: Segment, deleted: ReadonlyMap<string, Deletion>, lastLineOf: (id: string) => StoredLine | undefined): Deletion | undefined {
   const named = deleted.get(id ?? "") ?? deleted.get(descriptor?.joined ?? "");
-  if (named || (id !== undefined && !descriptor)) return named;
+  // A moved block without a terminator has lost it since the move. Only the segment's own marks then say whether it is an orphan.
+  const isOutdated = named?.isMove && deleted.has(id!) && !lastLineOf(id!);
+  if (!isOutdated && (named || (id !== undefined && !descriptor))) return named;
   const marks = Object.entries(pieces[0]?.attributes ?? {});
   return marks.flatMap(([name, value]) => (name.startsWith(DELETED) && isDeletion(value) ? value : []))[0];
 }

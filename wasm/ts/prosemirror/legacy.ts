@@ -4,13 +4,14 @@
  * IDs are derived from the terminator's CRDT identity. Opening a page therefore writes nothing, and replicas that upgrade the same
  * line independently store the same IDs.
  */
-import type { Schema } from "prosemirror-model";
+import type { NodeType, Schema } from "prosemirror-model";
 
 import type { Attributes } from "../types.js";
-import { typeOf } from "./codec.js";
-import { isId } from "./format.js";
+import { plainType, typeOf } from "./codec.js";
+import { BLOCK, idOf, isId } from "./format.js";
 import type { Descriptor, NodeRecord } from "./format.js";
 import type { Leaf } from "./leaves.js";
+import type { Segment } from "./lines.js";
 
 /** In format 1, the names of the tables and rows around a line. */
 const TABLE_NAMES = "block:table";
@@ -27,6 +28,28 @@ export function withIds(schema: Schema, descriptor: Descriptor, id: string, term
     return { id: depth < shared ? open[depth]!.id : (names.get(depth) ?? `${id}.${depth}`), props };
   });
   return { path: [...path, { id, props: descriptor.path.at(-1)!.props }], shared, isLegacy: true };
+}
+
+/**
+ * Places a line that a plain-text editor inserted inside a container, such as between two list items. `next` is the first descriptor
+ * after the line. Returns `undefined` if the line is in no container.
+ */
+export function inContainerOf(schema: Schema, next: Descriptor | undefined, id: string, segments: readonly Segment[], previous: Leaf | undefined): Descriptor | undefined {
+  if (!next || next.isLegacy) return undefined;
+  const ancestors = next.path.slice(0, -1);
+  const typeAt = (depth: number): NodeType | undefined => ancestors[depth] && typeOf(schema, ancestors[depth].props);
+  let depth = next.shared;
+  if (segments.some((segment) => segment.id === idOf(next))) {
+    // The line was split off the next one. It becomes a sibling of that block or, in a list, of its item.
+    const outer = typeAt(ancestors.length - 2);
+    depth = Math.max(depth, ancestors.length - Number(outer !== undefined && !outer.contentMatch.matchType(plainType(schema))));
+  } else if (previous && !previous.end?.terminator?.[BLOCK] && !previous.descriptor.isLegacy && previous.end) {
+    depth = Math.max(depth, previous.descriptor.path.length - 1);
+  }
+  // A line between two cells or rows goes into the next cell.
+  while (["table", "row"].includes(typeAt(depth - 1)?.spec["tableRole"] as string) && depth < ancestors.length) depth += 1;
+  if (depth === 0) return undefined;
+  return { path: [...ancestors.slice(0, depth), { id, props: {} }], shared: Math.min(depth, next.shared), after: previous && idOf(previous.descriptor) };
 }
 
 /** A container continues under another type with compatible content, as when a bullet list is numbered concurrently. */

@@ -37,6 +37,20 @@ const PLAIN = decodeDescriptor(undefined);
 export const lengthOf = ({ insert }: DeltaInsert): number => (typeof insert === "string" ? insert.length : 1);
 export const startOf = ({ line, from }: Segment): number => line.at + from;
 
+/** The part of a delta between two offsets. */
+export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: number): DeltaInsert[] {
+  let start = 0;
+  return pieces.flatMap((piece) => {
+    const [first, last] = [Math.max(0, from - start), Math.min(lengthOf(piece), to - start)];
+    start += lengthOf(piece);
+    return first >= last ? [] : typeof piece.insert === "string" ? { ...piece, insert: piece.insert.slice(first, last) } : piece;
+  });
+}
+
+export function sliceSegment({ line, from: start, pieces }: Segment, from: number, to: number): Segment {
+  return { line, from: start + from, length: to - from, pieces: slicePieces(pieces, from, to) };
+}
+
 /** Parses a part of a text that begins at offset `at`, the start of a line. */
 export function parseLines(delta: readonly DeltaInsert[], at: number): StoredLine[] {
   const lines: StoredLine[] = [];

@@ -4,84 +4,29 @@
  * A block's identity follows its first surviving character, and its terminator follows the last. Enter at either end of a block therefore
  * inserts a whole line and leaves the block untouched.
  */
-import type { Node } from "prosemirror-model";
-
 import type { Hunk } from "../text-diff.js";
-import type { Attributes } from "../types.js";
 import { oldPosition } from "./align.js";
 import { endOffset, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
-import { lengthOf, startOf } from "./lines.js";
+import { matchRuns, storedRuns } from "./runs.js";
+import type { Run, StoredRun } from "./runs.js";
 import { roleOf } from "./tables.js";
-
-/** One code point or inline node of a line. */
-export interface Character {
-  readonly pos: number;
-  readonly node: Node;
-  /** Empty for an inline node. */
-  readonly text: string;
-  /** The stored character that it keeps. */
-  kept?: StoredCharacter | undefined;
-}
-
-export interface StoredCharacter extends Character {
-  readonly line: Block;
-  readonly at: number;
-  readonly length: number;
-  readonly attributes: Attributes;
-}
 
 export interface Matching {
   /** For each new block, the old one whose identity it keeps. */
   readonly old: Map<Block, Block>;
   /** For each new line, the old one whose terminator it keeps. */
   readonly terminators: Map<Block, Block>;
-  /** The characters of the new and the old lines whose content changed. */
-  readonly edited: Map<Block, Character[]>;
-  readonly replaced: Map<Block, StoredCharacter[]>;
-}
-
-function charactersOf(line: Pick<Block, "node" | "pos">): Character[] {
-  const characters: Character[] = [];
-  line.node.forEach((node, offset) => {
-    let pos = line.pos + 1 + offset;
-    for (const text of node.text ?? [""]) {
-      characters.push({ pos, node, text, kept: undefined });
-      pos += text.length;
-    }
-  });
-  return characters;
-}
-
-export function storedCharacters(line: Block): StoredCharacter[] {
-  const characters = charactersOf(line);
-  const stored: StoredCharacter[] = [];
-  for (const segment of line.extent?.segments ?? []) {
-    let at = startOf(segment);
-    for (const piece of segment.pieces) {
-      const { attributes = {} } = piece;
-      for (const end = at + lengthOf(piece); at < end; at += stored.at(-1)!.length) {
-        const { pos, node, text } = characters[stored.length]!;
-        stored.push({ pos, node, text, line, at, length: text.length || 1, attributes });
-      }
-    }
-  }
-  return stored;
-}
-
-/** The characters of a new line, each linked to the stored character that it keeps. */
-export function matchCharacters(line: Pick<Block, "node" | "pos">, hunks: readonly Hunk[], stored: ReadonlyMap<number | undefined, StoredCharacter>): Character[] {
-  const characters = charactersOf(line);
-  for (const character of characters) {
-    const old = stored.get(oldPosition(hunks, character.pos));
-    if (old?.text === character.text && old.node.type === character.node.type) character.kept = old;
-  }
-  return characters;
+  /** For each new block that is a copy of a deleted one, that block. */
+  readonly moved: Map<Block, Block>;
+  /** The content of the new and the old lines that changed. */
+  readonly edited: Map<Block, Run[]>;
+  readonly replaced: Map<Block, StoredRun[]>;
 }
 
 /** `discarded` lines are written anew instead of being kept. */
 export function match(before: Blocks, after: Blocks, hunks: readonly Hunk[], discarded: ReadonlySet<Block>): Matching {
-  const matching: Matching = { old: new Map([[after.root, before.root]]), terminators: new Map(), edited: new Map(), replaced: new Map() };
+  const matching: Matching = { old: new Map([[after.root, before.root]]), terminators: new Map(), moved: new Map(), edited: new Map(), replaced: new Map() };
   const { old, terminators, edited, replaced } = matching;
   const lastToken = ({ pos, node }: Block): number => pos + node.nodeSize - 1;
   const byToken = new Map<number | undefined, Block>();
@@ -102,10 +47,9 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Hunk[], dis
     const other = opened(line);
     return !(other === closed(line) && other?.node.content.eq(line.node.content) && keep(line, other));
   });
-  const stored = new Map<number, StoredCharacter>();
-  for (const line of before.lines) if (!taken.has(line)) replaced.set(line, storedCharacters(line));
-  for (const [line, characters] of replaced) if (!discarded.has(line)) for (const character of characters) stored.set(character.pos, character);
-  for (const line of changed) edited.set(line, matchCharacters(line, hunks, stored));
+  for (const line of before.lines) if (!taken.has(line)) replaced.set(line, storedRuns(line));
+  const stored = [...replaced].flatMap(([line, runs]) => (discarded.has(line) ? [] : runs));
+  for (const line of changed) edited.set(line, matchRuns(line, hunks, stored));
   releaseScattered(before, edited);
 
   const { sources, users } = contributions(edited);
@@ -117,15 +61,16 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Hunk[], dis
     if (!first && !keep(line, opened(line))) keep(line, closed(line));
   }
   matchContainers(after, old, opened);
+  matchMoves(before, after, matching, new Set([...taken, ...sources.keys()].filter((line) => taken.has(line) || sources.get(line)!.length > 0)));
   return matching;
 }
 
 /** The old lines from which each new line keeps characters, and the reverse. */
 function contributions(edited: Matching["edited"]): { sources: Map<Block, Block[]>; users: Map<Block, Block[]> } {
   const [sources, users] = [new Map<Block, Block[]>(), new Map<Block, Block[]>()];
-  for (const [line, characters] of edited) {
+  for (const [line, runs] of edited) {
     const from: Block[] = [];
-    for (const { kept } of characters) if (kept && kept.line !== from.at(-1)) from.push(kept.line);
+    for (const { kept } of runs) if (kept && kept.source.line !== from.at(-1)) from.push(kept.source.line);
     sources.set(line, from);
     for (const source of from) if (!users.get(source)?.push(line)) users.set(source, [line]);
   }
@@ -137,18 +82,46 @@ function releaseScattered(before: Blocks, edited: Matching["edited"]): void {
   const { sources, users } = contributions(edited);
   const restructured = [...sources].filter(([, from]) => from.length > 1 || (from[0] && users.get(from[0])!.length > 1));
   if (restructured.length === 0) return;
-  const runs = new Map<Block, number>();
-  let [run, end] = [0, 0];
+  const stretches = new Map<Block, number>();
+  let [stretch, end] = [0, 0];
   for (const line of before.lines) {
     if (!line.extent) continue;
-    runs.set(line, startOffset(line.extent) === end ? run : (run += 1));
+    stretches.set(line, startOffset(line.extent) === end ? stretch : (stretch += 1));
     end = endOffset(line.extent);
   }
   for (const [line, [first]] of restructured) {
-    for (const character of edited.get(line)!) {
-      const { kept } = character;
-      if (kept && (runs.get(kept.line) !== runs.get(first!) || kept.at < startOffset(kept.line.extent!))) character.kept = undefined;
+    for (const run of edited.get(line)!) {
+      const { kept } = run;
+      if (kept && (stretches.get(kept.source.line) !== stretches.get(first!) || kept.at < startOffset(kept.source.line.extent!))) run.kept = undefined;
     }
+  }
+}
+
+/** Pairs each wholly new block with an equal block that was wholly deleted. `keeping` are the lines, old and new, that share characters. */
+function matchMoves(before: Blocks, after: Blocks, { old, moved, replaced }: Matching, keeping: ReadonlySet<Block>): void {
+  if ([...replaced.keys()].every((line) => keeping.has(line))) return;
+  const busy = new Set<Block>();
+  const occupy = (block: Block | undefined): void => {
+    for (; block && !busy.has(block); block = block.parent) busy.add(block);
+  };
+  for (const block of [...keeping, ...old.keys(), ...old.values()]) occupy(block);
+  const keyOf = ({ node }: Block): string => `${node.type.name} ${node.nodeSize} ${node.textContent}`;
+  // A cell and its content move only with their row.
+  const isInRow = ({ parent }: Block): boolean => parent !== undefined && (roleOf(parent.node.type) === "row" || isInRow(parent));
+  const isCandidate = (block: Block): boolean => !busy.has(block) && !isInRow(block);
+  const deleted = new Map<string, Block[]>();
+  for (const block of before.all) if (isCandidate(block) && block.source?.stored && !deleted.get(keyOf(block))?.push(block)) deleted.set(keyOf(block), [block]);
+  const pair = (block: Block, other: Block): void => {
+    moved.set(block, other);
+    occupy(other);
+    busy.add(block);
+    block.children.forEach((child, i) => pair(child, other.children[i]!));
+  };
+  for (const block of after.all) {
+    // One empty paragraph is like any other.
+    if (!isCandidate(block) || (block.node.inlineContent && block.node.childCount === 0)) continue;
+    const other = deleted.get(keyOf(block))?.find((one) => !busy.has(one) && one.node.eq(block.node));
+    if (other) pair(block, other);
   }
 }
 

@@ -6,9 +6,11 @@ import type { DocText, TextPatch } from "../types.js";
 import { bisect, endOffset, indexBlocks } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { decodeBlock, fitInline } from "./codec.js";
-import { ROOT, withPrefix } from "./format.js";
+import { formerBlock, tokenOf } from "./follow-moves.js";
+import type { FormerBlock } from "./follow-moves.js";
+import { ROOT, moveOf, withPrefix } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
-import type { Extent } from "./leaves.js";
+import type { Hidden } from "./leaves.js";
 import { parseLines, startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import { Renderer, inlineOf } from "./render.js";
@@ -19,9 +21,16 @@ import { isSame } from "./values.js";
 export class Page {
   blocks!: Blocks;
   registers!: Registers;
-  hidden!: readonly Extent[];
+  hidden!: readonly Hidden[];
+  byId = new Map<string, Block>();
+  /** Whether the text holds a block that lost to a concurrent move. */
+  hasCopies = false;
+  /** Counts the refreshes that changed more than inline content. */
+  revision = 0;
+  /** If the last refresh left text behind a moved or deleted block: the blocks that it replaced, and the changes that it read. */
+  leftBehind: { readonly former: readonly FormerBlock[]; readonly patches: readonly TextPatch[] } | undefined;
   /** The changes to the text since the last {@link refresh}, or `undefined` if they are unknown. */
-  pending: TextPatch[] | undefined;
+  private pending: TextPatch[] | undefined;
   private lines: StoredLine[] = [];
   /** The lines that are exactly one block, displayed with its stored type. */
   private simple = new Map<StoredLine | undefined, Block>();
@@ -50,24 +59,42 @@ export class Page {
     const { pending, lines, text } = this;
     if (pending?.length === 0) return;
     this.pending = [];
+    this.leftBehind = undefined;
     const { length } = text;
     const growth = length - (lines.at(-1)?.at ?? 0) - (lines.at(-1)?.length ?? 0);
     const { start, end } = pending ? covering(pending) : { start: 0, end: length };
     const lineAt = (offset: number): number => Math.max(0, bisect(lines, ({ at }) => at > offset) - 1);
     const [first, next] = [lineAt(start), lineAt(end - growth) + 1];
     const from = lines[first]?.at ?? 0;
-    for (let i = next; i < lines.length; i += 1) lines[i]!.at += growth;
     // The text caches its whole delta, which `nodeOf` and a new editor both need.
-    const fresh = parseLines(pending ? text.toDelta(from, lines[next]?.at ?? length) : text.toDelta(), from);
-    if (fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return;
+    const fresh = parseLines(pending ? text.toDelta(from, lines[next] ? lines[next].at + growth : length) : text.toDelta(), from);
+    const shift = (): void => {
+      for (let i = next; i < lines.length; i += 1) lines[i]!.at += growth;
+    };
+    if (fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return shift();
+    this.revision += 1;
+    const former = pending && this.movedBlocks(fresh);
+    shift();
     this.lines = lines.slice(0, first).concat(fresh, lines.slice(next));
     this.rebuild();
+    if (pending && former?.length && this.blocks.lines.some(({ source }) => source?.leaf?.isLeftover)) this.leftBehind = { former, patches: pending };
+  }
+
+  /** The displayed blocks of which the `fresh` lines hold another copy. */
+  private movedBlocks(fresh: readonly StoredLine[]): FormerBlock[] {
+    const blocks = new Set<Block>();
+    for (const { descriptor } of fresh) {
+      const { id, props } = descriptor.path.at(-1)!;
+      const block = this.byId.get(id);
+      if (block?.extent && tokenOf(block) !== moveOf(props)?.[1]) blocks.add(block);
+    }
+    return [...blocks].map((block) => formerBlock(block, block.extent!));
   }
 
   /** The fast path for typing. Returns `false` if more than a block's inline content may have changed. */
   private updateLine(line: StoredLine | undefined, fresh: StoredLine): boolean {
     const block = this.simple.get(line);
-    if (!line || !block || !fresh.terminator || !isSame(structureOf(line), structureOf(fresh))) return false;
+    if (!line || !block || this.hasCopies || !fresh.terminator || !isSame(structureOf(line), structureOf(fresh))) return false;
     const content = fitInline(block.node.type, inlineOf(this.schema, fresh));
     if (!block.node.type.validContent(content)) return false;
     Object.assign(line.segments[0]!, fresh.segments[0], { line });
@@ -85,7 +112,8 @@ export class Page {
   private rebuild(): void {
     const { schema, lines } = this;
     const leaves = resolveLeaves(schema, this.text, lines);
-    this.registers = mergeRegisters(lines);
+    this.hasCopies = leaves.losers.size > 0;
+    this.registers = mergeRegisters(this.hasCopies ? lines.filter((line) => !leaves.losers.has(line)) : lines);
     this.hidden = leaves.hidden;
     const renderer = new Renderer(schema, leaves, ({ leaf, props }: TreeNode) => {
       const block = leaf!.segments.length === 1 ? this.simple.get(leaf!.end) : undefined;
@@ -94,10 +122,12 @@ export class Page {
     const props = { ...applyRegisters(withPrefix("@", this.defaults), this.registers.get(ROOT)), type: schema.topNodeType.name };
     const top = decodeBlock(schema, props) ?? schema.topNodeType.create(this.defaults);
     this.blocks = indexBlocks(renderer.render(top, buildTree(schema, leaves, this.registers)), renderer.origins);
+    this.byId = new Map();
+    for (const block of this.blocks.all) if (block.id) this.byId.set(block.id, block);
     this.simple = new Map();
     for (const block of this.blocks.lines) {
       const { extent, source, node } = block;
-      if (extent?.segments.length === 1 && extent.end?.segments.length === 1 && source?.stored?.type === node.type) this.simple.set(extent.end, block);
+      if (extent?.segments.length === 1 && extent.end?.segments.length === 1 && extent.segments[0] === extent.end.segments[0] && source?.stored?.type === node.type) this.simple.set(extent.end, block);
     }
   }
 

@@ -16,6 +16,13 @@ import type { TreeNode } from "./tree.js";
 export const inlineOf = (schema: Schema, { segments }: Pick<Extent, "segments">): Node[] =>
   segments.flatMap(({ pieces }) => pieces.map((piece) => decodeInline(schema, piece)));
 
+/** Whether a container lacks the line that must come before its nested containers. */
+function isHeadless({ stored, children }: TreeNode): boolean {
+  const [type, first] = [stored?.type, children[0]?.stored?.type];
+  if (!type || !first || roleOf(type) || type.contentMatch.matchType(first)) return false;
+  return children.every((child) => !child.leaf && child.stored?.type?.contentMatch.matchType(type));
+}
+
 export class Renderer {
   readonly origins = new Map<Node, Origin>();
   private readonly plain: NodeType;
@@ -31,7 +38,7 @@ export class Renderer {
 
   /** Fills the empty node `top` with the page. */
   render(top: Node, children: readonly TreeNode[]): Node {
-    const nodes = children.flatMap((child) => this.node(child));
+    const nodes = this.nodes(children);
     return top.inlineContent ? nodes.reduce((doc, node) => this.join(doc, node), top) : top.copy(this.fit(top.type, nodes));
   }
 
@@ -46,6 +53,19 @@ export class Renderer {
     return decodeBlock(this.schema, { ...props, "@colspan": 1 });
   }
 
+  /** Renders siblings. A list item that has only sub-items left passes them to the previous item, instead of getting an empty paragraph. */
+  nodes(sources: readonly TreeNode[]): Node[] {
+    const siblings: TreeNode[] = [];
+    const add = (source: TreeNode): void => {
+      const previous = siblings.at(-1);
+      if (!isHeadless(source)) siblings.push(source);
+      else if (previous && !previous.leaf && previous.stored?.type === source.stored!.type) previous.children = previous.children.concat(source.children);
+      else for (const { children } of source.children) children.forEach(add);
+    };
+    sources.forEach(add);
+    return siblings.flatMap((source) => this.node(source));
+  }
+
   private node(source: TreeNode): Node | Node[] {
     if (source.leaf) return this.line(source, source.leaf);
     const node = this.empty(source);
@@ -53,7 +73,7 @@ export class Renderer {
       layOut(source, this.leaves);
       if (source.children.length === 0) return [];
     }
-    const children = source.children.flatMap((child) => this.node(child));
+    const children = this.nodes(source.children);
     if (!node || node.isLeaf || (node.inlineContent && children.length > 0)) return children;
     return this.track(node.copy(this.fit(node.type, children)), { source });
   }

@@ -83,9 +83,12 @@ export function assignSlots(table: Block, oldSlot: (block: Block) => string[] | 
   const { columns, width } = place<Block>(rows, ({ node }, name) => node.attrs[name]);
   const known = Array<string | undefined>(width).fill(undefined);
   const taken = new Set<string>();
+  // A row in which every cell has a slot has not been shifted by a new cell.
+  const isShifted = new Map<Block | undefined, number>(rows.map((row) => [row, Number(!row.children.every(oldSlot))]));
+  const cells = [...columns].sort(([a], [b]) => isShifted.get(a.parent)! - isShifted.get(b.parent)!);
   // A cell that kept its width is the better witness of its columns.
   for (const mustKeepWidth of [true, false]) {
-    for (const [cell, [from, to]] of columns) {
+    for (const [cell, [from, to]] of cells) {
       const slot = oldSlot(cell) ?? [];
       if (mustKeepWidth && slot.length !== to - from) continue;
       slot.slice(0, to - from).forEach((key, i) => taken.has(key) || taken.add((known[from + i] ??= key)));

@@ -31,6 +31,7 @@ export interface TreeNode {
   props: Attributes;
   /** Absent for a cell that only fills a gap. */
   stored?: StoredNode;
+  readonly parent?: TreeNode;
   children: TreeNode[];
   leaf?: Leaf | undefined;
 }
@@ -88,7 +89,7 @@ function mergeNodes(schema: Schema, leaves: readonly Leaf[], registers: Register
 }
 
 /** Returns the page's top-level nodes, and adds the content of deleted cells to `hidden`. */
-export function buildTree(schema: Schema, { leaves, hidden, deleted }: Leaves, registers: Registers): TreeNode[] {
+export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers">, registers: Registers): TreeNode[] {
   const nodes = mergeNodes(schema, leaves, registers);
   const builder = new TreeBuilder();
   for (const leaf of leaves) {
@@ -149,6 +150,8 @@ class TreeBuilder {
     const index = siblings.lastIndexOf(container);
     const next = siblings[index + 1];
     if (!next) return true;
+    // A line of plain text has no neighbour to follow, so it keeps its place in the text.
+    if (next.first!.descriptor.isLegacy && !role) return false;
     const anchor = next.first!.descriptor.after;
     const isSplitOff = ({ first }: Branch): boolean => !role && first!.segments[0]?.descriptor !== undefined;
     if (!isSplitOff(container) && (anchor === undefined || (this.byId.has(anchor) && !this.contains(container, anchor)))) {

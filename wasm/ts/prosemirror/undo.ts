@@ -1,5 +1,6 @@
 /** Undo and redo of a Driftwood text in a ProseMirror editor: one's own changes, and no one else's. */
 import { keydownHandler } from "prosemirror-keymap";
+import type { ResolvedPos } from "prosemirror-model";
 import { Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { Command, EditorState } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
@@ -18,7 +19,7 @@ const key = new PluginKey<Steps>("driftwood-undo");
 /** Takes back what was written here last; for a menu, say. The keys are bound already. */
 export const undo: Command = (state, dispatch, view) => {
   const steps = key.getState(state);
-  if (!steps?.manager.canUndo) return false;
+  if (!steps?.manager.canUndo || view?.editable === false) return false;
   if (dispatch) go(steps, () => steps.manager.undo(), state, view);
   return true;
 };
@@ -26,7 +27,7 @@ export const undo: Command = (state, dispatch, view) => {
 /** Does again what was undone last. */
 export const redo: Command = (state, dispatch, view) => {
   const steps = key.getState(state);
-  if (!steps?.manager.canRedo) return false;
+  if (!steps?.manager.canRedo || view?.editable === false) return false;
   if (dispatch) go(steps, () => steps.manager.redo(), state, view);
   return true;
 };
@@ -71,8 +72,18 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, manager: UndoManag
 function go({ text }: Steps, take: () => boolean, state: EditorState, view: EditorView | undefined): void {
   // In a command of Tiptap this is the transaction that it dispatches afterwards, though it was meant for the document of before.
   state.tr.setMeta("preventDispatch", true);
+  const before = view?.state;
   const caret = step(text, () => revertIn(view, take));
-  if (caret === undefined || !view) return;
-  const selection = TextSelection.near(view.state.doc.resolve(positionIn(view, caret)), -1);
-  view.dispatch(view.state.tr.setSelection(selection).scrollIntoView());
+  if (caret === undefined || !view || !before) return;
+  const $caret = view.state.doc.resolve(positionIn(view, caret));
+  const previous = caret < text.length && isAfterChangedBlocks($caret, before) ? TextSelection.findFrom($caret.doc.resolve($caret.before()), -1, true) : undefined;
+  view.dispatch(view.state.tr.setSelection(previous ?? TextSelection.near($caret, -1)).scrollIntoView());
+}
+
+/** Whether a position is the start of a block that an undo left untouched, and that the caret was not in. The change then ends in the block before it. */
+function isAfterChangedBlocks($caret: ResolvedPos, { doc, selection }: EditorState): boolean {
+  const old = $caret.pos + doc.content.size - $caret.doc.content.size;
+  if ($caret.depth === 0 || $caret.parentOffset > 0 || old < 0 || old === selection.head) return false;
+  const $old = doc.resolve(old);
+  return $old.parentOffset === 0 && $old.parent.eq($caret.parent);
 }

@@ -7,12 +7,13 @@ import { encodeEmbed, encodeMarks, inlineChanges } from "./codec.js";
 import type { Edits } from "./edits.js";
 import { BLOCK, ROOT, START, VERBATIM, parseRegisterName } from "./format.js";
 import type { StoredLine } from "./lines.js";
-import type { Character } from "./match.js";
+import { storedLength } from "./runs.js";
+import type { Run } from "./runs.js";
 import { isSame } from "./values.js";
 
 export interface LineContent {
   readonly node: Node;
-  readonly characters: readonly Character[];
+  readonly runs: readonly Run[];
   /** The offset for new characters that precede all kept ones. */
   readonly start: number;
   /** The line whose terminator is kept. Without one, a terminator is inserted. */
@@ -32,8 +33,17 @@ export function markerOf({ id, extent }: Block): Value {
   return marks?.map((attributes) => attributes?.[START]).find((marker) => typeof marker === "object") ?? (id || null);
 }
 
+/** The first character carries the start marker, so it needs a run of its own. */
+function withFirstCharacterApart(runs: readonly Run[]): readonly Run[] {
+  const [first, ...others] = runs;
+  const [head = ""] = first?.text ?? "";
+  if (!first || head === first.text) return runs;
+  const { text, kept } = first;
+  return [{ ...first, text: head }, { ...first, text: text.slice(head.length), kept: kept && { ...kept, at: kept.at + head.length } }, ...others];
+}
+
 /** Returns the offset after the line. The caller deletes the characters that are not kept. */
-export function writeLine(edits: Edits, { node, characters, start, end, marker, structure, inherited }: LineContent): number {
+export function writeLine(edits: Edits, { node, runs, start, end, marker, structure, inherited }: LineContent): number {
   const isVerbatim = node.type.whitespace === "pre" || node.textContent.includes("\n");
   /** The structural marks that a kept character must change. */
   const restructure = (stored: Attributes, own: Attributes): Attributes => {
@@ -44,21 +54,19 @@ export function writeLine(edits: Edits, { node, characters, start, end, marker, 
   const fresh = (own: Attributes): Attributes => ({ ...inherited, ...structure?.registers, ...own });
 
   let at = start;
-  let marks: Attributes = {};
-  characters.forEach(({ node: inline, text, kept }, i) => {
-    const previous = characters[i - 1];
-    if (i < 2 || inline !== previous!.node || kept?.node !== previous!.kept?.node || kept?.attributes !== previous!.kept?.attributes) {
-      if (kept) {
-        const own = { [START]: i === 0 ? marker : null, ...(structure && { [VERBATIM]: isVerbatim || null }) };
-        marks = { ...inlineChanges(kept.node, inline, kept.attributes), ...restructure(kept.attributes, own) };
-      } else marks = fresh({ ...encodeMarks(inline.marks), ...(i === 0 && marker !== null && { [START]: marker }), ...(isVerbatim && { [VERBATIM]: true }) });
+  withFirstCharacterApart(runs).forEach((run, i) => {
+    const { node: inline, text, kept } = run;
+    if (!kept) {
+      const own = { ...encodeMarks(inline.marks), ...(i === 0 && marker !== null && { [START]: marker }), ...(isVerbatim && { [VERBATIM]: true }) };
+      return edits.insert(at, text || encodeEmbed(inline), fresh(own));
     }
-    if (!kept) return edits.insert(at, text || encodeEmbed(inline), marks);
-    edits.mark(kept.at, kept.length, marks);
-    at = kept.at + kept.length;
+    const { node: old, attributes } = kept.source;
+    const own = { [START]: i === 0 ? marker : null, ...(structure && { [VERBATIM]: isVerbatim || null }) };
+    edits.mark(kept.at, storedLength(run), { ...inlineChanges(old, inline, attributes), ...restructure(attributes, own) });
+    at = kept.at + storedLength(run);
   });
 
-  const own = { [START]: characters.length === 0 ? marker : null, ...(structure && { [BLOCK]: structure.descriptor }) };
+  const own = { [START]: runs.length === 0 ? marker : null, ...(structure && { [BLOCK]: structure.descriptor }) };
   if (end) edits.mark(end.at + end.length - 1, 1, restructure(end.terminator!, own));
   else edits.insert(at, "\n", fresh(own));
   return end ? end.at + end.length : at;

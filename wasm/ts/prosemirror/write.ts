@@ -8,16 +8,20 @@ import { changedRange, narrow } from "./align.js";
 import { endOffset, indexBlocks, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { encodeBlock } from "./codec.js";
+import { storedText } from "./copies.js";
 import { Edits } from "./edits.js";
-import { ROOT, decodeDescriptor, encodeDescriptor, idOf, parseRegisterName, registerName } from "./format.js";
+import { MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
 import type { Deletion, NodeRecord } from "./format.js";
 import type { Extent } from "./leaves.js";
 import { startOf } from "./lines.js";
-import { match, matchCharacters, storedCharacters } from "./match.js";
-import type { Character, Matching } from "./match.js";
+import { match } from "./match.js";
+import type { Matching } from "./match.js";
 import type { Page } from "./page.js";
+import { droppedParts, matchRuns, storedRuns, unchangedRuns } from "./runs.js";
+import type { Run } from "./runs.js";
 import { assignSlots, roleOf, slotOf } from "./tables.js";
-import { asValue, changedKeys, checkSize, isSame } from "./values.js";
+import { unknownContainers } from "./unknown-containers.js";
+import { asValue, changedKeys, checkSize, digest, isSame } from "./values.js";
 import { markerOf, writeLine } from "./write-line.js";
 
 /** How many IDs one deletion mark lists. */
@@ -27,7 +31,8 @@ const randomId = (): string => Math.random().toString(36).slice(2, 11).padEnd(9,
 
 /** Stores `doc`, which differs from the page in the ranges `hunks`, and in marks and attributes anywhere. The page must observe its text. */
 export function write(page: Page, doc: Node, hunks: readonly Hunk[]): void {
-  if (!writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks);
+  // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
+  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks);
   page.refresh();
   // After a merge, the reader may display lines otherwise than they are stored, and an edit nearby can change how it does.
   // Such lines are then stored as displayed: first around the difference, and if that is not enough, in the whole page.
@@ -60,20 +65,22 @@ function writeInline(page: Page, doc: Node, hunks: readonly Hunk[]): boolean {
   const line = page.lineAt(fromA);
   if (!line?.extent?.end || !line.node.inlineContent || fromA <= line.pos || toA >= line.pos + line.node.nodeSize || !doc.sameMarkup(page.doc)) return false;
   const node = line.parent ? doc.nodeAt(line.pos)! : doc;
-  const stored = storedCharacters(line);
-  const characters = matchCharacters({ node, pos: line.pos }, hunks, new Map(stored.map((character) => [character.pos, character])));
+  const stored = storedRuns(line);
+  const runs = matchRuns({ node, pos: line.pos }, hunks, stored);
   const edits = new Edits(page.schema, page.text);
   // A legacy line needs no marker until its first character changes.
-  const isUnmarked = stored[0] === characters[0]?.kept && line.extent.segments.every(({ id }) => id === undefined);
-  writeLine(edits, { node, characters, start: startOfLine(line.extent, characters), end: line.extent.end, marker: isUnmarked ? null : markerOf(line) });
-  const kept = new Set(characters.map((character) => character.kept));
-  for (const character of stored) if (!kept.has(character)) edits.delete(character.at, character.length);
+  const isUnmarked = stored[0]?.at === runs[0]?.kept?.at && line.extent.segments.every(({ id }) => id === undefined);
+  writeLine(edits, { node, runs, start: startOfLine(line.extent, runs), end: line.extent.end, marker: isUnmarked ? null : markerOf(line) });
+  for (const [at, length] of stored.flatMap(droppedParts(runs))) edits.delete(at, length);
   edits.apply();
   return true;
 }
 
-const firstKept = (characters: readonly Character[]): number => characters.find(({ kept }) => kept)?.kept!.at ?? Infinity;
-const startOfLine = (extent: Extent | undefined, characters: readonly Character[]): number => Math.min(extent ? startOffset(extent) : Infinity, firstKept(characters));
+const firstKept = (runs: readonly Run[]): number => runs.find(({ kept }) => kept)?.kept!.at ?? Infinity;
+const startOfLine = (extent: Extent | undefined, runs: readonly Run[]): number => Math.min(extent ? startOffset(extent) : Infinity, firstKept(runs));
+
+/** A node of a line's path, with the registers to write for it. */
+type PathNode = NodeRecord & { readonly registers?: Attributes };
 
 class Writer {
   private readonly blocks: Blocks;
@@ -82,7 +89,9 @@ class Writer {
   private readonly slots = new Map<Block, string[]>();
   /** The blocks whose lines need a new descriptor. */
   private readonly changed = new Set<Block>();
-  private readonly records = new Map<Block, NodeRecord & { registers: Attributes }>();
+  private readonly records = new Map<Block, PathNode>();
+  private readonly unknown: ReadonlyMap<Block, readonly NodeRecord[]>;
+  private moveToken: string | undefined;
 
   constructor(
     private readonly page: Page,
@@ -94,6 +103,7 @@ class Writer {
   ) {
     this.blocks = indexBlocks(doc);
     this.matching = match(page.blocks, this.blocks, hunks, this.misplacedLines());
+    this.unknown = unknownContainers(page.blocks, this.blocks, this.matching);
     this.edits = new Edits(page.schema, page.text);
   }
 
@@ -128,26 +138,40 @@ class Writer {
 
   /** Gives every block its ID and slot, and finds those whose properties or parent changed. */
   private identify(): void {
-    const { old } = this.matching;
-    let used: Set<string> | undefined;
+    const { old, moved } = this.matching;
     for (const block of this.blocks.all) {
       const [before, parent] = [old.get(block), block.parent!];
-      block.id = before?.id ?? "";
+      block.id = this.origin(block)?.id ?? "";
       if (block.id === "" && before?.parent!.source) {
         // Replicas that store the same filler node give it the same ID, so it is not doubled.
         const derived = `${before.parent!.id}.${before.index}`;
-        used ??= new Set(this.page.blocks.all.map(({ id }) => id));
-        if (!used.has(derived)) block.id = derived;
+        if (!this.page.byId.has(derived)) block.id = derived;
       }
       block.id ||= this.newId();
       if (roleOf(block.node.type) === "table" && (block.node !== before?.node || this.isNormalized(block) || this.changed.has(parent) || before.parent !== old.get(parent))) {
-        const oldSlot = (part: Block): string[] | undefined => (old.has(part) && pathOf(old.get(part)!).slice(-3).includes(before!) ? slotOf(old.get(part)!.source) : undefined);
+        const oldSlot = (part: Block): string[] | undefined => {
+          const origin = this.origin(part);
+          // A row that is moved within its table needs a new key.
+          if (!origin || (moved.has(part) && !moved.has(block) && part.parent === block)) return undefined;
+          return pathOf(origin).slice(-3).includes(this.origin(block)!) ? slotOf(origin.source) : undefined;
+        };
         for (const [part, slot] of assignSlots(block, oldSlot, this.newId)) this.slots.set(part, slot);
       }
-      const isKept = before && before.parent === old.get(parent) && before.node.sameMarkup(block.node) && !this.isNormalized(block);
+      const isKept = before && before.parent === old.get(parent) && before.node.sameMarkup(block.node) && !this.isNormalized(block) && !before.source?.leaf?.isLeftover;
       const keepsSlot = !this.slots.has(block) || isSame(this.slots.get(block), slotOf(before?.source?.stored ?? before?.source));
       if (!isKept || !keepsSlot || this.changed.has(parent)) this.changed.add(block);
     }
+  }
+
+  /** The old block that a new one keeps or copies. */
+  private origin(block: Block): Block | undefined {
+    return this.matching.old.get(block) ?? this.matching.moved.get(block);
+  }
+
+  /** The stored nodes around a block, outermost first. */
+  private ancestors(block: Block): PathNode[] {
+    const { parent } = block;
+    return [...(parent?.parent ? [...this.ancestors(parent), this.record(parent)] : []), ...(this.unknown.get(block) ?? [])];
   }
 
   private register(id: string, prop: string, value: Value | undefined): [name: string, register: Value] {
@@ -156,11 +180,11 @@ class Writer {
   }
 
   /** A block's properties and the registers to write for it. Stored properties that the schema does not know are kept. */
-  private record(block: Block): NodeRecord & { registers: Attributes } {
+  private record(block: Block): PathNode {
     const known = this.records.get(block);
     if (known) return known;
     const { id } = block;
-    const before = this.matching.old.get(block);
+    const before = this.origin(block);
     const stored = before?.source?.stored;
     const shown = encodeBlock(block.node);
     const edited = before && (stored || before.source) ? changedKeys(encodeBlock(before.node), shown) : [];
@@ -172,17 +196,20 @@ class Writer {
     const slot = this.slots.get(block);
     if (slot) props["slot"] = slot;
     if (slot && slotOf(stored) && !isSame(slot, slotOf(stored))) edited.push("slot");
+    if (this.matching.moved.has(block)) {
+      const text = before!.extent ? storedText(before!.extent) : "";
+      props[MOVE] = [(moveOf(props)?.[0] ?? 0) + 1, (this.moveToken ??= this.newId()), digest(text)];
+    }
 
-    let hasMoved = stored !== undefined && stored.parent !== block.parent!.id;
+    const path = this.ancestors(block);
+    const parent = path.at(-1)?.id ?? ROOT;
+    let hasMoved = stored !== undefined && stored.parent !== parent;
     for (const [prop, [, value]] of this.page.registers.get(id) ?? []) {
-      if (prop === "parent") hasMoved ||= idOf(decodeDescriptor(value)) !== block.parent!.id;
+      if (prop === "parent") hasMoved ||= idOf(decodeDescriptor(value)) !== parent;
       else if (!isSame(value, props[prop])) edited.push(prop);
     }
     const registers = edited.map((prop) => this.register(id, prop, props[prop]));
-    if (hasMoved) {
-      const path = pathOf(block.parent!).map((ancestor) => this.record(ancestor));
-      registers.push(this.register(id, "parent", path.length > 0 ? encodeDescriptor({ path, shared: 0 }) : undefined));
-    }
+    if (hasMoved) registers.push(this.register(id, "parent", path.length > 0 ? encodeDescriptor({ path, shared: 0 }) : undefined));
     const record = { id, props, registers: Object.fromEntries(registers) };
     this.records.set(block, record);
     return record;
@@ -211,24 +238,27 @@ class Writer {
         for (next = i; starts[next] === Infinity; ) next += 1;
         if (next < lines.length && lines[next]!.shared >= line.shared) offset = Math.min(offset, starts[next]!);
       }
-      const characters = edited.get(line) ?? storedCharacters(before!).map((kept) => ({ ...kept, kept }));
+      const runs = edited.get(line) ?? unchangedRuns(before!);
       const structure = line.parent && (isChanged || !end) ? this.structure(line, lines[i - 1]) : undefined;
       const oldMarker = before?.id ? markerOf(before) : line.id || null;
       const isRewritten = (ending && ending !== before) || typeof oldMarker === "object";
       const marker = structure && isRewritten ? structure.descriptor : oldMarker;
-      offset = writeLine(this.edits, { node: line.node, characters, start: starts[i] === Infinity ? offset : starts[i]!, end, marker, structure, inherited });
+      offset = writeLine(this.edits, { node: line.node, runs, start: starts[i] === Infinity ? offset : starts[i]!, end, marker, structure, inherited });
     });
   }
 
   private structure(line: Block, previous: Block | undefined): { descriptor: Value; registers: Attributes } {
     const [before, ending] = [this.matching.old.get(line), this.matching.terminators.get(line)];
-    const path = pathOf(line).map((block) => this.record(block));
-    const descriptor = encodeDescriptor({ path, shared: line.shared, after: previous?.id, joined: before && ending !== before ? ending?.id : undefined });
+    const path = [...this.ancestors(line), this.record(line)];
+    const open = previous && this.unknown.size > 0 ? this.ancestors(previous) : undefined;
+    const shared = open ? path.findIndex(({ id }, depth) => id !== open[depth]?.id) : line.shared;
+    const descriptor = encodeDescriptor({ path, shared, after: previous?.id, joined: before && ending !== before ? ending?.id : undefined });
     checkSize(descriptor);
     const registers: Record<string, Value> = {};
-    for (const name in { ...ending?.extent?.end?.registers, ...before?.extent?.end?.registers }) {
+    for (const name in { ...ending?.extent?.end?.registers, ...this.origin(line)?.extent?.end?.registers }) {
       const [id, prop] = parseRegisterName(name)!;
-      if (path.some((node) => node.id === id)) registers[name] = this.page.registers.get(id)!.get(prop) as Value;
+      const register = this.page.registers.get(id)?.get(prop);
+      if (register && path.some((node) => node.id === id)) registers[name] = register as Value;
     }
     for (const node of path) Object.assign(registers, node.registers);
     return { descriptor, registers };
@@ -236,28 +266,34 @@ class Writer {
 
   /** Deletes the characters and terminators that are not kept, and hidden content. */
   private deleteRest(): void {
-    const { old, terminators, edited, replaced } = this.matching;
-    const kept = new Set([...edited.values()].flatMap((characters) => characters.map((character) => character.kept)));
-    const [survivors, terminated, keys] = [new Set(old.values()), new Set(terminators.values()), new Set([...this.slots.values()].flat())];
-    let run: { end: number; deletion: { ids: string[]; parent: string } } | undefined;
-    for (const [line, characters] of replaced) {
-      const { extent } = line;
-      if (!extent) continue;
-      if (survivors.has(line) || characters.some((character) => kept.has(character))) {
-        for (const character of characters) if (!kept.has(character)) this.edits.delete(character.at, character.length);
+    const { old, terminators, moved, edited, replaced } = this.matching;
+    const runs = [...edited.values()].flat();
+    const [dropped, keeping] = [droppedParts(runs), new Set(runs.map(({ kept }) => kept?.source.line))];
+    const [survivors, terminated, copied] = [new Set(old.values()), new Set(terminators.values()), new Set(moved.values())];
+    const keys = new Set([...this.slots.values()].flat());
+    let run: { end: number; deletion: Deletion & { ids: string[] } } | undefined;
+    const { lines } = this.page.blocks;
+    for (const [i, line] of lines.entries()) {
+      const [{ extent }, stored] = [line, replaced.get(line)];
+      if (!extent || !stored) continue;
+      if (survivors.has(line) || keeping.has(line)) {
+        for (const [at, length] of stored.flatMap(dropped)) this.edits.delete(at, length);
         if (!terminated.has(line)) this.deleteExtent({ segments: [], end: extent.end });
         continue;
       }
       const path = pathOf(line);
       const parent = path.filter((block) => survivors.has(block)).at(-1)?.id ?? ROOT;
-      if (run?.end !== startOffset(extent) || run.deletion.parent !== parent) run = { end: 0, deletion: { ids: [], parent } };
+      const [after, isMove] = [lines[i - 1]?.id, copied.has(line)];
+      if (run?.end !== startOffset(extent) || run.deletion.parent !== parent || !run.deletion.isMove === isMove) {
+        run = { end: 0, deletion: { ids: [], parent, ...(after && { after }), ...(isMove && { isMove }) } };
+      }
       run.end = endOffset(extent);
       const { ids } = run.deletion;
       const slots = path.flatMap((block) => (survivors.has(block) ? [] : (slotOf(block.source) ?? [])));
       for (const id of [...slots, line.id]) if (id && !keys.has(id) && ids.length < DELETED_IDS_MAX && !ids.includes(id)) ids.push(id);
       this.deleteExtent(extent, run.deletion);
     }
-    for (const extent of this.page.hidden) this.deleteExtent(extent);
+    for (const hidden of this.page.hidden) this.deleteExtent(hidden, hidden.deletion);
   }
 
   private deleteExtent({ segments, end }: Extent, deletion?: Deletion): void {

@@ -1,0 +1,232 @@
+// @vitest-environment happy-dom
+/** Single edits with the commands and key bindings of Tiptap and BlockNote, and how they merge. */
+import { SuggestionMenu } from "@blocknote/core/extensions";
+import { Node } from "@tiptap/core";
+import { describe, expect, test } from "vitest";
+
+import { nodeOf } from "driftwood-sync/prosemirror";
+import { after, before, blockNotes, dragToEnd, linesOf, press, select, sync, tiptap, tiptaps, type } from "./real-editors/node.js";
+import type { BlockNoteUser, TiptapUser, User } from "./real-editors/node.js";
+import { seedRandomness } from "./seeded.js";
+
+type Edit<U = TiptapUser> = (user: U) => unknown;
+
+const typeAfter = (words: string, typed: string): Edit<User> => (user) => {
+  select(user, after(user, words));
+  type(user, typed);
+};
+const pressBefore = (words: string, key: string): Edit<User> => (user) => {
+  select(user, before(user, words));
+  press(user, key);
+};
+const caretBefore = (words: string): Edit<User> => (user) => select(user, before(user, words));
+const pasteOver = (words: string, pasted: string): Edit<User> => (user) => {
+  select(user, before(user, words), after(user, words));
+  user.view.pasteText(pasted, {} as ClipboardEvent);
+};
+const drag = (words: string): Edit<User> => (user) => dragToEnd(user, before(user, words));
+const dragToStart = (words: string): Edit<User> => (user) => {
+  const { tr, doc } = user.view.state;
+  const $pos = doc.resolve(before(user, words));
+  user.view.dispatch(tr.delete($pos.before(1), $pos.after(1)).insert(0, $pos.node(1)));
+};
+const all = <U>(...edits: Edit<U>[]): Edit<U> => (user) => edits.forEach((edit) => edit(user));
+const newItem = (words: string, typed: string): Edit<User> => all(typeAfter(words, ""), (user) => press(user, "Enter"), (user) => type(user, typed));
+
+/** Syncs, checks that all editors display the stored page, and returns its lines. */
+async function merged(...users: User[]): Promise<string[]> {
+  await sync(...users);
+  for (const { view, text, errors } of users) {
+    expect(errors).toEqual([]);
+    expect(view.state.doc.toJSON()).toEqual(nodeOf(view.state.schema, text).toJSON());
+  }
+  return linesOf(users[0]!);
+}
+
+const ROPE = "<ul><li>rope:</li></ul><p>ten metres</p><p>end</p>";
+const THREE = "<p>one</p><p>two words</p><p>three</p>";
+/** Replica IDs order concurrent insertions, and these seeds give both orders. */
+const SEEDS = [1, 2, 3];
+
+test.each<[string, string, Edit, Edit, string[] | RegExp]>([
+  ["two joins into a list item", ROPE, pressBefore("ten", "Backspace"), pressBefore("ten", "Backspace"), ["rope:ten metres", "end"]],
+  ["a join into a list item, and typing", ROPE, pressBefore("ten", "Backspace"), typeAfter("ten", " long"), ["rope:ten long metres", "end"]],
+  ["two numbers pasted over one", "<p>pay 1500 now</p>", pasteOver("1500", "1200"), pasteOver("1500", "1800"), /^pay (12001800|18001200) now$/],
+  ["two numbers changed by setContent", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (12001800|18001200) now$/],
+  ["a line break, and a change to code", "<p>a;b</p>", all(typeAfter("a;", ""), ({ editor }) => editor.commands.setHardBreak()), ({ editor }) => editor.commands.toggleCodeBlock(), ["a;", "b"]],
+  [
+    "two indented items, and a new item between them", "<ul><li>Europe</li><li>France</li><li>Lyon</li><li>Asia</li></ul>",
+    all(pressBefore("Lyon", "Tab"), pressBefore("France", "Tab")), newItem("France", "Spain"), ["Europe", "France", "Spain", "Lyon", "Asia"],
+  ],
+  [
+    "typing in a deleted paragraph, and a new item above it", "<ul><li>pears</li></ul><p>maybe</p><p>end</p>", typeAfter("maybe", " ask"),
+    all((user) => user.editor.commands.deleteRange({ from: before(user, "maybe") - 1, to: after(user, "maybe") + 1 }), newItem("pears", "plums")), ["pears", "plums", " ask", "end"],
+  ],
+  ["a move, and typing at the end of the block", THREE, drag("one"), typeAfter("one", " more"), ["two words", "three", "one more"]],
+  ["a move, and typing in three places", THREE, dragToStart("two"), all(caretBefore("two"), (user) => type(user, "A "), typeAfter("two", " long"), typeAfter("words", "!")), ["A two long words!", "one", "three"]],
+  ["two moves to one place", THREE, drag("two"), drag("two"), ["one", "three", "two words"]],
+  ["two moves to different places", THREE, drag("two"), dragToStart("two"), ["two words", "one", "three"]],
+  ["two moves, with typing before and after the losing one", THREE, all(typeAfter("two", " long"), drag("two"), typeAfter("words", " here")), dragToStart("two"), ["two long words here", "one", "three"]],
+  ["two moves, and a deletion in the winner", THREE, drag("two"), all(dragToStart("two"), pasteOver("words", "things")), ["two things", "one", "three"]],
+  ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
+  ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
+])("Tiptap merges %s", async (_, html, first, second, lines) => {
+  for (const seed of SEEDS) {
+    seedRandomness(seed);
+    const [ada, bob] = await tiptaps(html);
+    first(ada!);
+    second(bob!);
+    const result = await merged(ada!, bob!);
+    if (Array.isArray(lines)) expect(result, `seed ${seed}`).toEqual(lines);
+    else expect(result.join("\n")).toMatch(lines);
+  }
+});
+
+test("the next edit removes the copy that lost a concurrent move from the text", async () => {
+  const [ada, bob] = await tiptaps(THREE);
+  drag("two")(ada!);
+  dragToStart("two")(bob!);
+  await sync(ada!, bob!);
+  typeAfter("one", "!")(ada!);
+  expect(ada!.text.toString()).toBe("two words\none!\nthree\n");
+});
+
+test("a block stays once when one of two concurrent moves is undone", async () => {
+  const [ada, bob] = await tiptaps(THREE);
+  drag("two")(ada!);
+  dragToStart("two")(bob!);
+  await sync(ada!, bob!);
+  press(bob!, "Mod-z");
+  expect(await merged(ada!, bob!)).toEqual(["one", "three", "two words"]);
+});
+
+test("deleting from a paragraph into a table adds no column", async () => {
+  const [ada] = await tiptaps("<p>Prices today</p><table><tr><td>Item</td><td>Cost</td></tr><tr><td>Tea</td><td>3</td></tr></table><p>end</p>", 1);
+  select(ada!, after(ada!, "Prices"), after(ada!, "Item"));
+  press(ada!, "Backspace");
+  await merged(ada!);
+  expect(ada!.view.state.doc.child(1).children.map(({ childCount }) => childCount)).toEqual([2, 2]);
+});
+
+test.each(["Wear", "Open", "Keep"])("Enter after %s keeps every block in a container that the schema lacks", async (word) => {
+  const box = Node.create({ name: "warning", group: "block", content: "block+", parseHTML: () => [{ tag: "aside" }], renderHTML: () => ["aside", 0] });
+  const [newer, older] = [await tiptap({ extensions: [box] }), await tiptap()];
+  newer.editor.commands.setContent("<aside><p>Wear</p><p>Open</p><p>Keep dry</p></aside><p>end</p>");
+  await sync(newer, older);
+  newItem(word, "new")(older);
+  await merged(newer, older);
+  expect(newer.view.state.doc.children.map((node) => [node.type.name, node.childCount])).toEqual([["warning", 4], ["paragraph", 1]]);
+});
+
+describe("a selection", () => {
+  test.each<[string, string, string, Edit, string[]]>([
+    ["stays at the end of a word that is replaced", "", "teh", pasteOver("teh", "the"), ["a theX door", "end"]],
+    ["does not grow over what is typed before it", "teh", "teh", typeAfter("a ", "big "), ["a big X door", "end"]],
+    ["does not grow over what is typed after it", "teh", "teh", typeAfter("teh", " big"), ["a X big door", "end"]],
+    ["does not grow over what is typed before it at the start of a block", "a teh", "a teh", all(caretBefore("a teh"), (user) => type(user, "See ")), ["See X door", "end"]],
+    ["follows a block that is moved", "teh", "teh", drag("teh"), ["end", "a X door"]],
+  ])("%s", async (_, from, to, edit, lines) => {
+    const [ada, bob] = await tiptaps("<p>a teh door</p><p>end</p>");
+    select(ada!, from ? before(ada!, from) : after(ada!, to), after(ada!, to));
+    edit(bob!);
+    await sync(ada!, bob!);
+    type(ada!, "X");
+    expect(linesOf(ada!)).toEqual(lines);
+  });
+
+  test("and a comment's cursors return to their words when another replica undoes their deletion", async () => {
+    const [ada, bob] = await tiptaps("<p>a big red door</p>");
+    select(ada!, before(ada!, "red"), after(ada!, "red"));
+    const comment = [ada!.text.cursor(2, "right"), ada!.text.cursor(5)];
+    bob!.editor.commands.deleteRange({ from: 2, to: after(bob!, "doo") });
+    await sync(ada!, bob!);
+    press(bob!, "Mod-z");
+    await sync(ada!, bob!);
+    const { doc, selection } = ada!.view.state;
+    expect([doc.textBetween(selection.from, selection.to), comment.map((cursor) => ada!.text.resolve(cursor))]).toEqual(["red", [2, 5]]);
+  });
+
+  test("follows typing that is carried into a moved block", async () => {
+    const [ada, bob] = await tiptaps(THREE);
+    drag("two")(ada!);
+    typeAfter("two", " lo")(bob!);
+    await sync(ada!, bob!);
+    type(bob!, "ng");
+    expect(await merged(ada!, bob!)).toEqual(["one", "three", "two long words"]);
+  });
+
+  test.each<[string, Edit, string[], string[]]>([
+    ["an undo of Enter at the end of a block", typeAfter("all", ""), ["Mod-z"], ["Dear allX", "Thanks"]],
+    ["an undo of Enter at the start of a block", caretBefore("Thanks"), ["Mod-z"], ["Dear all", "XThanks"]],
+    ["a redo of Enter at the end of a block", typeAfter("all", ""), ["Mod-z", "Mod-y"], ["Dear all", "X", "Thanks"]],
+    ["a redo of a split", typeAfter("Dear", ""), ["Mod-z", "Mod-y"], ["Dear", "X all", "Thanks"]],
+  ])("is where the user expects it after %s", async (_, place, keys, lines) => {
+    const [ada] = await tiptaps("<p>Dear all</p><p>Thanks</p>", 1);
+    place(ada!);
+    for (const key of ["Enter", ...keys]) press(ada!, key);
+    type(ada!, "X");
+    expect(linesOf(ada!)).toEqual(lines);
+  });
+});
+
+test("a read-only editor writes nothing when it is clicked, although a plugin adds a paragraph", async () => {
+  const [writer, reader] = [await tiptap(), await tiptap({ trailingNode: true })];
+  reader.editor.setEditable(false);
+  writer.editor.commands.setContent("<h1>Notes</h1>");
+  await sync(writer, reader);
+  select(reader, 2);
+  await Promise.resolve();
+  expect([reader.doc.version(), linesOf(reader), reader.errors]).toEqual([writer.doc.version(), ["Notes"], []]);
+});
+
+describe("BlockNote", () => {
+  const compass = ["north", "east", "south", "west"].map((word) => ({ id: word, content: word }));
+  const ids = ({ editor }: BlockNoteUser): string[] => editor.document.map(({ id }) => id);
+
+  test("keeps typing in a child that is joined to its parent", async () => {
+    const [ada, bob] = await blockNotes([{ content: "Pack:", children: [{ content: "socks" }, { content: "more" }] }]);
+    pressBefore("socks", "Backspace")(ada!);
+    all(typeAfter("socks", " and boots"), typeAfter("more", "!"))(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["Pack:socks and boots", "more!"]);
+  });
+
+  test("has a block once, with its ID and all typing, after three users moved it or typed in it", async () => {
+    const users = await blockNotes(compass, 3);
+    for (const user of users) typeAfter("south", "")(user);
+    users[0]!.editor.moveBlocksUp();
+    users[1]!.editor.moveBlocksDown();
+    type(users[2]!, " pole");
+    expect(await merged(...users)).toEqual(["north", "south pole", "east", "west"]);
+    expect(ids(users[0]!)).toEqual(["north", "south", "east", "west"]);
+  });
+
+  test("has unique IDs after two users pressed Enter at the start of one block", async () => {
+    const users = await blockNotes(compass);
+    for (const user of users) pressBefore("south", "Enter")(user);
+    await merged(...users);
+    expect(new Set(ids(users[0]!)).size).toBe(6);
+  });
+
+  test("keeps the slash menu open while someone types above it", async () => {
+    const [ada, bob] = await blockNotes(compass);
+    const menu = ada!.editor.getExtension(SuggestionMenu)!;
+    typeAfter("south", " ")(ada!);
+    menu.openSuggestionMenu("/", { deleteTriggerCharacter: true });
+    type(ada!, "he");
+    typeAfter("north", " by northwest")(bob!);
+    await sync(ada!, bob!);
+    type(ada!, "ad");
+    expect(menu.store.state).toMatchObject({ show: true, query: "head" });
+  });
+
+  test("tells onChange which changes are remote, and which are undone", async () => {
+    const [ada, bob] = await blockNotes(compass);
+    const sources: string[] = [];
+    ada!.editor.onChange((_, { getChanges }) => void sources.push(...getChanges().map(({ source }) => source.type)));
+    typeAfter("north", "!")(bob!);
+    await sync(ada!, bob!);
+    typeAfter("west", "!")(ada!);
+    ada!.editor.undo();
+    expect(sources).toEqual(["yjs-remote", "local", "undo-redo"]);
+  });
+});

@@ -1,0 +1,65 @@
+/**
+ * Reads the copies of a block that several users moved at once.
+ *
+ * A move deletes a block's lines and writes them elsewhere under the same IDs, with a {@link Move} among their properties. Of the lines
+ * that share an ID, the latest move is displayed. Another copy is hidden, except for the words that only it contains.
+ */
+import { diffText } from "../text-diff.js";
+import { wholeWords } from "./align.js";
+import { MOVE, moveOf } from "./format.js";
+import type { Move } from "./format.js";
+import type { Extent, Leaf } from "./leaves.js";
+import { sliceSegment } from "./lines.js";
+import type { Segment } from "./lines.js";
+import { digest } from "./values.js";
+
+const moveOfLeaf = ({ descriptor }: Leaf): Move | undefined => moveOf(descriptor.path.at(-1)!.props);
+
+/** The stored text of a block, with U+FFFC for an inline node. */
+export const storedText = ({ segments }: Pick<Extent, "segments">): string =>
+  segments.map(({ pieces }) => pieces.map(({ insert }) => (typeof insert === "string" ? insert : "\ufffc")).join("")).join("");
+
+/** Of two leaves with one ID in text order, the one to display and then the other. Returns `undefined` unless a move made the copy. */
+export function rankCopies(first: Leaf, second: Leaf): [winner: Leaf, loser: Leaf] | undefined {
+  const [a, b] = [moveOfLeaf(first), moveOfLeaf(second)];
+  if (a?.[1] === b?.[1]) return undefined;
+  return (b?.[0] ?? 0) > (a?.[0] ?? 0) ? [second, first] : [first, second];
+}
+
+/** Divides the losing copy into what the winner also displays, and the rest. */
+export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: Segment[]; extra: Segment[] } {
+  const [shown, text] = [storedText(winner), storedText(loser)];
+  // A line without its own start marker or terminator is text that was typed in the block, and not a copy of it.
+  if (!loser.end || !loser.segments.some((segment) => segment.id === id)) return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
+  const move = moveOfLeaf(winner);
+  if (move?.[2] === digest(text)) return { repeated: [...loser.segments], extra: [] };
+  let hunks = wholeWords(shown, text, diffText(shown, text)).map(({ fromB, toB }) => [fromB, toB] as const);
+  const common = hunks.reduce((length, [from, to]) => length - (to - from), text.length);
+  // The same goes for an older line that has little in common with the winner.
+  if (move?.[0] !== moveOfLeaf(loser)?.[0] && common * 2 < shown.length) hunks = [[0, text.length]];
+  const [repeated, extra]: [Segment[], Segment[]] = [[], []];
+  let end = 0;
+  for (const [from, to] of [...hunks, [text.length, text.length] as const]) {
+    repeated.push(...slice(loser.segments, end, from));
+    extra.push(...slice(loser.segments, from, (end = to)));
+  }
+  return { repeated, extra };
+}
+
+function slice(segments: readonly Segment[], from: number, to: number): Segment[] {
+  let start = 0;
+  return segments.flatMap((segment) => {
+    const [first, last] = [Math.max(0, from - start), Math.min(segment.length, to - start)];
+    start += segment.length;
+    return first < last ? sliceSegment(segment, first, last) : [];
+  });
+}
+
+/** The `extra` words of a losing copy as a block with a new ID, outside the containers that were moved with it. */
+export function leftoverOf(loser: Leaf, extra: readonly Segment[], id: string): Leaf {
+  const { descriptor } = loser;
+  const token = moveOfLeaf(loser)?.[1];
+  const ancestors = descriptor.path.slice(0, -1).filter(({ props }) => token === undefined || moveOf(props)?.[1] !== token);
+  const props = Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
+  return { ...loser, segments: extra, descriptor: { ...descriptor, path: [...ancestors, { id, props }] }, isLeftover: true };
+}
