@@ -2,7 +2,7 @@
 /** Single edits with the commands and key bindings of Tiptap and BlockNote, and how they merge. */
 import { SuggestionMenu } from "@blocknote/core/extensions";
 import { Node } from "@tiptap/core";
-import { describe, expect, test } from "vitest";
+import { describe, expect, test, vi } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
 import { after, before, blockNotes, dragToEnd, linesOf, press, select, sync, tiptap, tiptaps, type } from "./real-editors/node.js";
@@ -100,6 +100,27 @@ test("a block stays once when one of two concurrent moves is undone", async () =
   expect(await merged(ada!, bob!)).toEqual(["one", "three", "two words"]);
 });
 
+test("undoing a move takes along what someone else has typed in the block since", async () => {
+  const [ada, bob] = await tiptaps(THREE);
+  dragToStart("two")(ada!);
+  await sync(ada!, bob!);
+  typeAfter("two", " long")(bob!);
+  await sync(ada!, bob!);
+  press(ada!, "Mod-z");
+  expect(await merged(ada!, bob!)).toEqual(["one", "two long words", "three"]);
+});
+
+test("a rule that two users moved is still there after the winning move is undone", async () => {
+  const [ada, bob] = await tiptaps("<p>a</p><hr><p>b</p>");
+  for (const [{ view }, target] of [[ada!, 6], [bob!, 0]] as const) view.dispatch(view.state.tr.delete(3, 4).insert(target, view.state.doc.child(1)));
+  await sync(ada!, bob!);
+  typeAfter("a", "!")(ada!);
+  await sync(ada!, bob!);
+  press(bob!, "Mod-z");
+  await merged(ada!, bob!);
+  expect(ada!.view.state.doc.toString()).toBe('doc(paragraph("a!"), horizontalRule, paragraph("b"))');
+});
+
 test("deleting from a paragraph into a table adds no column", async () => {
   const [ada] = await tiptaps("<p>Prices today</p><table><tr><td>Item</td><td>Cost</td></tr><tr><td>Tea</td><td>3</td></tr></table><p>end</p>", 1);
   select(ada!, after(ada!, "Prices"), after(ada!, "Item"));
@@ -167,6 +188,19 @@ describe("a selection", () => {
     type(ada!, "X");
     expect(linesOf(ada!)).toEqual(lines);
   });
+});
+
+test("a remote change to the nesting of a block waits until a composition in it has ended", async () => {
+  const [ada, bob] = await tiptaps("<p>Tea:</p><p>end</p>");
+  const composing = vi.spyOn(ada!.view, "composing", "get").mockReturnValue(true);
+  typeAfter("Tea:", "ch")(ada!);
+  all<TiptapUser>(caretBefore("Tea"), ({ editor }) => editor.commands.toggleBulletList())(bob!);
+  await sync(ada!, bob!);
+  expect(ada!.view.state.doc.firstChild!.type.name).toBe("paragraph");
+  ada!.view.dispatch(ada!.view.state.tr.insertText("茶", 5, 7));
+  composing.mockReturnValue(false);
+  await expect.poll(() => ada!.view.state.doc.firstChild!.type.name).toBe("bulletList");
+  expect(await merged(ada!, bob!)).toEqual(["Tea:茶", "end"]);
 });
 
 test("a read-only editor writes nothing when it is clicked, although a plugin adds a paragraph", async () => {

@@ -60,7 +60,7 @@ export function wholeWords(a: string, b: string, hunks: readonly Hunk[]): Hunk[]
 
 /** The offset in `b` that corresponds to an offset in `a`. It stays before text that is inserted at it. */
 export function mapOffset(a: string, b: string, offset: number): number {
-  const hunk = diffText(a, b, true).filter(({ fromA }) => fromA < offset).at(-1);
+  const hunk = wholeWords(a, b, diffText(a, b)).filter(({ fromA }) => fromA < offset).at(-1);
   return hunk ? hunk.toB + Math.max(0, offset - hunk.toA) : offset;
 }
 

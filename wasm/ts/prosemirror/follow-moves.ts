@@ -64,7 +64,7 @@ export function followMoves(page: Page, former: readonly FormerBlock[], patches:
   }
   for (const [{ at, length }, line] of deletions.sort(([a], [b]) => a.at - b.at)) {
     // Another replica may be giving the leftover text a terminator. The mark hides the empty line that would remain.
-    edits.delete(at, length, line.extent!.end ? undefined : { ids: [line.id], parent: line.source!.stored?.parent ?? ROOT, isMove: true });
+    edits.delete(at, length, line.extent!.end ? undefined : { ids: [line.id], parent: line.source!.stored?.parent ?? ROOT, isCarried: true });
   }
   edits.apply();
 }

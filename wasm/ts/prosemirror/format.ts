@@ -55,8 +55,10 @@ export type Deletion = {
   readonly parent: string;
   /** The ID of the line before the deleted ones. */
   readonly after?: string;
-  /** Whether the content was written anew elsewhere. */
+  /** Whether the blocks were written anew elsewhere. */
   readonly isMove?: boolean;
+  /** Whether this was leftover text that its author carried into a moved block. */
+  readonly isCarried?: boolean;
 };
 
 /** How often a node has been moved, a random name for the last move, and the digest of the text that it copied. */

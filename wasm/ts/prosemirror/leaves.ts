@@ -9,7 +9,7 @@ import type { Schema } from "prosemirror-model";
 
 import type { DocText } from "../types.js";
 import { divideCopy, leftoverOf, rankCopies } from "./copies.js";
-import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId, moveOf } from "./format.js";
+import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId } from "./format.js";
 import type { Deletion, Descriptor } from "./format.js";
 import { inContainerOf, withIds } from "./legacy.js";
 import { characterId, startOf } from "./lines.js";
@@ -73,8 +73,8 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
     const isEmpty = segments.every(({ length }) => length === 0);
     const copies = first && rankCopies(first, leaf);
     if (copies) return addCopy(leaf, copies);
-    // Two replicas wrote the same terminator, for example by splitting at the same place. Or one ended a line whose text another moved.
-    if (isEmpty && (first || (deleted.get(own.id)?.isMove && !moveOf(own.props)))) return void hidden.push(leaf);
+    // Two replicas wrote the same terminator, for example by splitting at the same place. Or one ended a line whose text another carried away.
+    if (isEmpty && (first || deleted.get(own.id)?.isCarried)) return void hidden.push(leaf);
     const shown = first ? { ...leaf, descriptor: { ...descriptor, path: [...descriptor.path.slice(0, -1), { ...own, id: unique(own.id) }] } } : leaf;
     if (first || index >= leaves.length) leaves.push(shown);
     else leaves.splice(index, 0, shown);
