@@ -126,7 +126,7 @@ class Binding implements PluginView {
     private readonly report: (error: unknown) => void,
   ) {
     bindings.set(view, this);
-    this.page = new Page(view.state.schema, text, view.state.doc.attrs);
+    this.page = Page.forEditor(view.state.doc, text);
     this.stops = [
       (text as TextNode).observe((patches) => this.page.invalidate(patches)),
       text.subscribe((_, { origin }) => {

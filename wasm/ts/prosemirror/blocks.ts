@@ -19,10 +19,10 @@ export interface Block extends Origin {
   /** The position before the node. */
   pos: number;
   readonly parent: Block | undefined;
-  readonly index: number;
-  readonly children: Block[];
+  index: number;
+  children: Block[];
   /** How many ancestors it shares with the previous line. */
-  readonly shared: number;
+  shared: number;
 }
 
 export interface Blocks {
@@ -32,14 +32,17 @@ export interface Blocks {
   readonly lines: readonly Block[];
 }
 
-export function indexBlocks(doc: Node, origins?: ReadonlyMap<Node, Origin>): Blocks {
+/** Indexes the blocks that overlap the range `from..to`. */
+export function indexBlocks(doc: Node, origins?: ReadonlyMap<Node, Origin>, from = 0, to = Infinity): Blocks {
   const root: Block = { id: ROOT, node: doc, pos: -1, parent: undefined, index: 0, children: [], shared: 0, source: undefined, extent: undefined };
   const [all, lines]: [Block[], Block[]] = [[], []];
   const visit = (parent: Block, depth: number): void => {
     parent.node.forEach((node, offset, index) => {
+      const pos = parent.pos + 1 + offset;
+      if (pos >= to || pos + node.nodeSize <= from) return;
       const { source, extent } = origins?.get(node) ?? {};
       const shared = index > 0 ? depth : parent.shared;
-      const block = { id: source?.id ?? "", node, pos: parent.pos + 1 + offset, parent, index, children: [], shared, source, extent };
+      const block = { id: source?.id ?? "", node, pos, parent, index, children: [], shared, source, extent };
       parent.children.push(block);
       all.push(block);
       if (isLine(node)) lines.push(block);
@@ -49,6 +52,30 @@ export function indexBlocks(doc: Node, origins?: ReadonlyMap<Node, Origin>): Blo
   if (doc.inlineContent) lines.push(Object.assign(root, origins?.get(doc)));
   else visit(root, 0);
   return { root, all, lines };
+}
+
+/** Brings the positions of all blocks up to date after their `children` have changed. */
+export function reindex(root: Block): Blocks {
+  const [all, lines]: [Block[], Block[]] = [[], []];
+  const visit = (parent: Block, depth: number): void => {
+    let pos = parent.pos + 1;
+    parent.children.forEach((block, index) => {
+      block.pos = pos;
+      block.index = index;
+      block.shared = index > 0 ? depth : parent.shared;
+      pos += block.node.nodeSize;
+      all.push(block);
+      if (block.children.length === 0) lines.push(block);
+      else visit(block, depth + 1);
+    });
+  };
+  visit(root, 0);
+  return { root, all, lines };
+}
+
+/** Whether a block is exactly one stored line, displayed with its stored type. */
+export function isSimple({ extent, source, node }: Block): boolean {
+  return extent?.segments.length === 1 && extent.end?.segments.length === 1 && extent.segments[0] === extent.end.segments[0] && source?.stored?.type === node.type;
 }
 
 /** A block's ancestors without the root, outermost first, and then the block. */

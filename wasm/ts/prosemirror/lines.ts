@@ -2,7 +2,7 @@
 import type { Attributes, DeltaInsert, DocText } from "../types.js";
 import { BLOCK, DELETED, START, VERBATIM, decodeDescriptor, idOf, isDeletion, isId, isRegister, parseRegisterName } from "./format.js";
 import type { Deletion, Descriptor, Register } from "./format.js";
-import { isObject, keyOf } from "./values.js";
+import { isObject, isSame, keyOf } from "./values.js";
 
 export interface StoredLine {
   /** The offset in the text. */
@@ -45,6 +45,15 @@ export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: nu
     start += lengthOf(piece);
     return first >= last ? [] : typeof piece.insert === "string" ? { ...piece, insert: piece.insert.slice(first, last) } : piece;
   });
+}
+
+/** Concatenates deltas, and merges the text on both sides of a seam if its marks are equal. */
+export function joinPieces(...deltas: (readonly DeltaInsert[])[]): DeltaInsert[] {
+  return deltas.reduce<DeltaInsert[]>((joined, delta) => {
+    const [last, first] = [joined.at(-1), delta[0]];
+    if (typeof last?.insert !== "string" || typeof first?.insert !== "string" || !isSame(last.attributes ?? {}, first.attributes ?? {})) return joined.concat(delta);
+    return joined.slice(0, -1).concat({ ...last, insert: last.insert + first.insert }, delta.slice(1));
+  }, []);
 }
 
 export function sliceSegment({ line, from: start, pieces }: Segment, from: number, to: number): Segment {

@@ -2,8 +2,8 @@
 import type { Node, Schema } from "prosemirror-model";
 
 import { covering } from "../covering.js";
-import type { DocText, TextPatch } from "../types.js";
-import { bisect, endOffset, indexBlocks } from "./blocks.js";
+import type { DeltaInsert, DocText, TextPatch } from "../types.js";
+import { bisect, endOffset, indexBlocks, isSimple } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { decodeBlock, fitInline } from "./codec.js";
 import { formerBlock, tokenOf } from "./follow-moves.js";
@@ -11,12 +11,21 @@ import type { FormerBlock } from "./follow-moves.js";
 import { ROOT, moveOf, withPrefix } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
 import type { Hidden } from "./leaves.js";
-import { parseLines, startOf } from "./lines.js";
+import { joinPieces, parseLines, slicePieces, startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import { Renderer, inlineOf } from "./render.js";
+import { Splicer } from "./splice.js";
 import { applyRegisters, buildTree, mergeRegisters } from "./tree.js";
-import type { Registers, TreeNode } from "./tree.js";
+import type { Interruption, Registers, TreeNode } from "./tree.js";
 import { isSame } from "./values.js";
+
+/** Of a longer line, only the part that changed is read again. */
+const LONG_LINE = 1_000;
+/** A page that nobody refreshes forgets its changes beyond this number, and is read in full next time. */
+const PENDING_MAX = 10_000;
+
+/** The pages behind the results of {@link Page.read}, each with the delta that it was read from. */
+const unclaimed = new WeakMap<Node, { readonly page: Page; readonly delta: readonly DeltaInsert[] }>();
 
 export class Page {
   blocks!: Blocks;
@@ -25,6 +34,8 @@ export class Page {
   byId = new Map<string, Block>();
   /** Whether the text holds a block that lost to a concurrent move. */
   hasCopies = false;
+  /** Whether every block has a terminator and nothing is hidden. */
+  isTidy = true;
   /** Counts the refreshes that changed more than inline content. */
   revision = 0;
   /** If the last refresh left text behind a moved or deleted block: the blocks that it replaced, and the changes that it read. */
@@ -33,15 +44,33 @@ export class Page {
   private pending: TextPatch[] | undefined;
   private lines: StoredLine[] = [];
   /** The lines that are exactly one block, displayed with its stored type. */
-  private simple = new Map<StoredLine | undefined, Block>();
+  simple = new Map<StoredLine | undefined, Block>();
+  private splicer: (() => Splicer) | undefined;
 
   constructor(
     readonly schema: Schema,
     readonly text: DocText,
     /** The page attributes to use where the text stores none. */
-    private readonly defaults: Node["attrs"] = {},
+    private defaults: Node["attrs"] = {},
   ) {
     this.refresh();
+  }
+
+  /** Reads a text in full. An editor that starts with the result takes the page over, instead of reading the text again. */
+  static read(schema: Schema, text: DocText): Node {
+    const page = new Page(schema, text);
+    unclaimed.set(page.doc, { page, delta: text.toDelta() });
+    return page.doc;
+  }
+
+  /** The page for an editor that starts with `doc`. */
+  static forEditor(doc: Node, text: DocText): Page {
+    const read = unclaimed.get(doc);
+    unclaimed.delete(doc);
+    // The text returns the same delta object for as long as it is unchanged.
+    if (read?.page.text !== text || read.delta !== text.toDelta()) return new Page(doc.type.schema, text, doc.attrs);
+    read.page.defaults = doc.attrs;
+    return read.page;
   }
 
   get doc(): Node {
@@ -50,7 +79,7 @@ export class Page {
 
   /** Records a change to the text. */
   invalidate(patches: readonly TextPatch[] | undefined): void {
-    if (!patches) this.pending = undefined;
+    if (!patches || (this.pending?.length ?? 0) > PENDING_MAX) this.pending = undefined;
     else for (const patch of patches) this.pending?.push(patch);
   }
 
@@ -67,17 +96,28 @@ export class Page {
     const [first, next] = [lineAt(start), lineAt(end - growth) + 1];
     const from = lines[first]?.at ?? 0;
     // The text caches its whole delta, which `nodeOf` and a new editor both need.
-    const fresh = parseLines(pending ? text.toDelta(from, lines[next] ? lines[next].at + growth : length) : text.toDelta(), from);
+    const edited = pending && next === first + 1 ? this.readWithin(lines[first], start, end, growth) : undefined;
+    const fresh = parseLines(edited ?? (pending ? text.toDelta(from, lines[next] ? lines[next].at + growth : length) : text.toDelta()), from);
     const shift = (): void => {
       for (let i = next; i < lines.length; i += 1) lines[i]!.at += growth;
     };
     if (fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return shift();
     this.revision += 1;
     const former = pending && this.movedBlocks(fresh);
+    const splicer = pending && !this.hasCopies && !former?.length ? this.splicer?.() : undefined;
     shift();
     this.lines = lines.slice(0, first).concat(fresh, lines.slice(next));
+    if (splicer?.splice({ previous: lines[first - 1], old: lines.slice(first, next), fresh, next: lines[next] }, this.lines)) return;
     this.rebuild();
     if (pending && former?.length && this.blocks.lines.some(({ source }) => source?.leaf?.isLeftover)) this.leftBehind = { former, patches: pending };
+  }
+
+  /** The delta of a long line in which only `start..end` has changed. */
+  private readWithin(line: StoredLine | undefined, start: number, end: number, growth: number): DeltaInsert[] | undefined {
+    if (!line?.terminator || line.length < LONG_LINE || line.segments.length > 1 || end - growth >= line.at + line.length) return undefined;
+    const { pieces } = line.segments[0]!;
+    const [head, tail] = [slicePieces(pieces, 0, start - line.at), slicePieces(pieces, end - growth - line.at, Infinity)];
+    return [...joinPieces(head, this.text.toDelta(start, end), tail), { insert: "\n", attributes: line.terminator }];
   }
 
   /** The displayed blocks of which the `fresh` lines hold another copy. */
@@ -121,14 +161,17 @@ export class Page {
     });
     const props = { ...applyRegisters(withPrefix("@", this.defaults), this.registers.get(ROOT)), type: schema.topNodeType.name };
     const top = decodeBlock(schema, props) ?? schema.topNodeType.create(this.defaults);
-    this.blocks = indexBlocks(renderer.render(top, buildTree(schema, leaves, this.registers)), renderer.origins);
+    const interruptions: Interruption[] = [];
+    this.blocks = indexBlocks(renderer.render(top, buildTree(schema, leaves, this.registers, (pair) => interruptions.push(pair))), renderer.origins);
+    this.isTidy = this.hidden.length === 0 && this.blocks.lines.every(({ extent }) => !extent || extent.end);
     this.byId = new Map();
     for (const block of this.blocks.all) if (block.id) this.byId.set(block.id, block);
     this.simple = new Map();
-    for (const block of this.blocks.lines) {
-      const { extent, source, node } = block;
-      if (extent?.segments.length === 1 && extent.end?.segments.length === 1 && extent.segments[0] === extent.end.segments[0] && source?.stored?.type === node.type) this.simple.set(extent.end, block);
-    }
+    for (const block of this.blocks.lines) if (isSimple(block)) this.simple.set(block.extent!.end, block);
+    // Opening a page should not pay for a splicer that it may never use.
+    let splicer: Splicer | undefined;
+    const { deleted } = leaves;
+    this.splicer = lines.length > 0 ? (): Splicer => (splicer ??= new Splicer(this, lines, interruptions, deleted)) : undefined;
   }
 
   /** Takes over the node objects of a document with the same shape, so that later comparisons succeed by identity. */

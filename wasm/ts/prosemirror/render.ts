@@ -29,7 +29,7 @@ export class Renderer {
 
   constructor(
     private readonly schema: Schema,
-    private readonly leaves: Leaves,
+    private readonly leaves: Pick<Leaves, "hidden" | "deleted">,
     /** The node that displayed a leaf last time, if the leaf is unchanged. */
     private readonly cached: (source: TreeNode) => Node | undefined,
   ) {

@@ -115,7 +115,7 @@ function deriveSlots(rows: readonly TreeNode[], deleted: Leaves["deleted"]): voi
 }
 
 /** Makes a table rectangular: sorts rows and cells, shortens overlapping spans and fills gaps with empty cells that are not stored. */
-export function layOut(table: TreeNode, { hidden, deleted }: Leaves): void {
+export function layOut(table: TreeNode, { hidden, deleted }: Pick<Leaves, "hidden" | "deleted">): void {
   const has = (role: string) => ({ stored }: TreeNode): boolean => roleOf(stored?.type) === role;
   const rows = table.children.filter(has("row"));
   if (!rows.every(({ children, leaf }) => children.every(has("cell")) && !leaf?.segments.some(({ length }) => length > 0))) return;

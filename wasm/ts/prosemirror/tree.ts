@@ -88,10 +88,13 @@ function mergeNodes(schema: Schema, leaves: readonly Leaf[], registers: Register
   return nodes;
 }
 
+/** The first line of a container, and a line that returns to it after lines that are outside it. */
+export type Interruption = readonly [first: Leaf, resumed: Leaf];
+
 /** Returns the page's top-level nodes, and adds the content of deleted cells to `hidden`. */
-export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers">, registers: Registers): TreeNode[] {
+export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers">, registers: Registers, onInterruption: (lines: Interruption) => void): TreeNode[] {
   const nodes = mergeNodes(schema, leaves, registers);
-  const builder = new TreeBuilder();
+  const builder = new TreeBuilder(onInterruption);
   for (const leaf of leaves) {
     const path: StoredNode[] = [];
     // Concurrent moves can form a cycle, which is cut where it closes.
@@ -106,10 +109,12 @@ class TreeBuilder {
   readonly root = { children: [] as Branch[] } as Branch;
   private readonly byId = new Map<string, Branch>();
 
+  constructor(private readonly onInterruption: (lines: Interruption) => void) {}
+
   add(path: readonly StoredNode[], leaf: Leaf): void {
     let parent = this.root;
     path.forEach((node, depth) => {
-      const existing = depth < path.length - 1 ? this.container(parent, path.slice(depth), leaf.descriptor) : undefined;
+      const existing = depth < path.length - 1 ? this.container(parent, path.slice(depth), leaf) : undefined;
       parent = parent.current = existing ?? this.create(parent, node, leaf);
     });
     parent.leaf = leaf;
@@ -125,11 +130,13 @@ class TreeBuilder {
   }
 
   /** The existing child of `parent` that takes a line with the remaining `path`. */
-  private container(parent: Branch, path: readonly StoredNode[], descriptor: Descriptor): Branch | undefined {
+  private container(parent: Branch, path: readonly StoredNode[], leaf: Leaf): Branch | undefined {
+    const { descriptor } = leaf;
     const node = path[0]!;
     const { current } = parent;
     if (current?.stored === node && !current.leaf) return current;
     const earlier = this.byId.get(node.id);
+    if (earlier) this.onInterruption([earlier.first!, leaf]);
     if (earlier?.parent === parent && !earlier.leaf && this.reopen(earlier, path, descriptor)) return earlier;
     if (!current || current.leaf || (roleOf(node.type) && !current.stored.isLegacy)) return undefined;
     if (current.stored.props["type"] !== node.props["type"] && !(node.type && current.stored.type?.spec.content === node.type.spec.content)) return undefined;

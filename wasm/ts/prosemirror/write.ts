@@ -5,7 +5,7 @@ import { DriftwoodError } from "../error.js";
 import type { Hunk } from "../text-diff.js";
 import type { Attributes, Value } from "../types.js";
 import { changedRange, narrow } from "./align.js";
-import { endOffset, indexBlocks, pathOf, startOffset } from "./blocks.js";
+import { endOffset, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { encodeBlock } from "./codec.js";
 import { storedText } from "./copies.js";
@@ -19,6 +19,8 @@ import type { Matching } from "./match.js";
 import type { Page } from "./page.js";
 import { droppedParts, matchRuns, storedRuns, unchangedRuns } from "./runs.js";
 import type { Run } from "./runs.js";
+import { scopeOf, wholePage } from "./scope.js";
+import type { Scope } from "./scope.js";
 import { assignSlots, roleOf, slotOf } from "./tables.js";
 import { unknownContainers } from "./unknown-containers.js";
 import { asValue, changedKeys, checkSize, digest, isSame } from "./values.js";
@@ -40,14 +42,14 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[]): void {
     if (hasSameBlocks(page.doc, doc)) return;
     const range = changedRange(page.doc, doc);
     const [first, last] = [doc.resolve(range.fromB).index(0) - margin, doc.resolve(range.toB).index(0) + margin];
-    new Writer(page, doc, narrow(page.doc, doc, [range]), randomId, [first, doc.childCount - last]).write();
+    new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), randomId, [first, doc.childCount - last]).write();
     page.refresh();
   }
   if (page.doc.textContent !== doc.textContent) throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
 }
 
 export function writeBlocks(page: Page, doc: Node, hunks: readonly Hunk[], newId = randomId): void {
-  new Writer(page, doc, hunks, newId).write();
+  new Writer(page, scopeOf(page, doc, hunks), hunks, newId).write();
 }
 
 /** Compares all but inline marks. Empty cells that complete a short row are no difference. */
@@ -95,15 +97,15 @@ class Writer {
 
   constructor(
     private readonly page: Page,
-    doc: Node,
+    private readonly scope: Scope,
     hunks: readonly Hunk[],
     private readonly newId: () => string,
     /** Stores all top-level blocks as displayed, but for so many at the start and at the end. */
     private readonly normalize: readonly [start: number, end: number] = [Infinity, 0],
   ) {
-    this.blocks = indexBlocks(doc);
-    this.matching = match(page.blocks, this.blocks, hunks, this.misplacedLines());
-    this.unknown = unknownContainers(page.blocks, this.blocks, this.matching);
+    this.blocks = scope.after;
+    this.matching = match(scope.before, this.blocks, hunks, this.misplacedLines());
+    this.unknown = unknownContainers(scope.before, this.blocks, this.matching);
     this.edits = new Edits(page.schema, page.text);
   }
 
@@ -128,7 +130,7 @@ class Writer {
   private misplacedLines(): Set<Block> {
     const misplaced = new Set<Block>();
     let end = 0;
-    for (const line of this.page.blocks.lines) {
+    for (const line of this.scope.before.lines) {
       if (!line.extent || !this.isNormalized(line)) continue;
       if (line.extent.segments.some((segment) => startOf(segment) < end)) misplaced.add(line);
       else end = endOffset(line.extent);
@@ -148,7 +150,8 @@ class Writer {
         if (!this.page.byId.has(derived)) block.id = derived;
       }
       block.id ||= this.newId();
-      if (roleOf(block.node.type) === "table" && (block.node !== before?.node || this.isNormalized(block) || this.changed.has(parent) || before.parent !== old.get(parent))) {
+      const isWholeTable = roleOf(block.node.type) === "table" && block.pos >= this.scope.from && block.pos + block.node.nodeSize <= this.scope.to;
+      if (isWholeTable && (block.node !== before?.node || this.isNormalized(block) || this.changed.has(parent) || before.parent !== old.get(parent))) {
         const oldSlot = (part: Block): string[] | undefined => {
           const origin = this.origin(part);
           // A row that is moved within its table needs a new key.
@@ -219,7 +222,7 @@ class Writer {
     const { old, terminators, edited, replaced } = this.matching;
     const { lines } = this.blocks;
     const starts = lines.map((line) => startOfLine(old.get(line)?.extent, edited.get(line) ?? []));
-    const afterChange = new Set(this.page.blocks.lines.filter((_, i, all) => replaced.has(all[i - 1]!)));
+    const afterChange = new Set(this.scope.before.lines.filter((_, i, all) => replaced.has(all[i - 1]!)));
     let [offset, next] = [0, 0];
     lines.forEach((line, i) => {
       const [before, ending] = [old.get(line), terminators.get(line)];
@@ -272,7 +275,7 @@ class Writer {
     const [survivors, terminated, copied] = [new Set(old.values()), new Set(terminators.values()), new Set(moved.values())];
     const keys = new Set([...this.slots.values()].flat());
     let run: { end: number; deletion: Deletion & { ids: string[] } } | undefined;
-    const { lines } = this.page.blocks;
+    const { lines } = this.scope.before;
     for (const [i, line] of lines.entries()) {
       const [{ extent }, stored] = [line, replaced.get(line)];
       if (!extent || !stored) continue;
