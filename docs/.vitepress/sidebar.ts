@@ -18,7 +18,7 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
   section("Getting started", "getting-started", "install javascript rust relay"),
   section("Concepts", "concepts", "data-model merge-rules replica-ids durability deletion"),
   section("Guides", "guides", "maps-sets-counters lists-and-trees text undo history presence many-documents accounts"),
-  section("Editors", "editors", "codemirror prosemirror tiptap blocknote page-model"),
+  section("Editors", "editors", "codemirror prosemirror tiptap blocknote servers page-model"),
   section("Frameworks", "frameworks", "react vue"),
   section("Operating a relay", "relay", "configuration authentication providers tls proxy hosting replication storage postgres cluster"),
   section("Reference", "reference", "limits errors cli glossary compatibility protocol"),

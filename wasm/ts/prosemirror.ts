@@ -1,10 +1,12 @@
 /** `driftwood-sync/prosemirror`: a text in a ProseMirror editor, with all that its schema has, for as many people as there are. */
 import type { Node, Schema } from "prosemirror-model";
 import type { Plugin } from "prosemirror-state";
+import type { Transform } from "prosemirror-transform";
 
 import type { EditorOptions } from "./editors/options.js";
 import { binding } from "./prosemirror/binding.js";
 import { sharedCursors } from "./prosemirror/cursors.js";
+import { applyTransform, update } from "./prosemirror/headless.js";
 import { Page } from "./prosemirror/page.js";
 import { seed } from "./prosemirror/seed.js";
 import { sharedUndo } from "./prosemirror/undo.js";
@@ -39,7 +41,33 @@ export function driftwood(doc: Doc<any, any>, text: DocText, options: EditorOpti
 
 /** What a text says, as a document of a schema: to begin with in an editor, or to be rendered without one. */
 export function nodeOf(schema: Schema, text: DocText): Node {
-  return new Page(schema, text).doc;
+  return Page.read(schema, text);
+}
+
+/**
+ * Stores a ProseMirror transaction or transform in a page, and returns the page. It needs no editor view and no DOM.
+ *
+ * ```js
+ * applyToPage(doc, text, new Transform(nodeOf(schema, text)).insert(1, schema.text("Draft: ")));
+ * ```
+ *
+ * If the page has changed since the transform began, its steps are rebased. Throws `EDIT_CONFLICT` if a step no longer applies or
+ * replaces text that has changed, and `INVALID_ARGUMENT`, `INVALID_VALUE` or a `LIMIT_*` error if the result cannot be stored.
+ * Nothing is written then.
+ */
+export function applyToPage(doc: Doc<any, any>, text: DocText, transform: Transform): Node {
+  return applyTransform(doc, text, transform);
+}
+
+/**
+ * Makes a page equal to a ProseMirror document or its JSON, and returns the page. It writes only the words and blocks that differ, so
+ * concurrent edits elsewhere are kept. It needs no editor view and no DOM.
+ *
+ * Edits that arrived after `content` was derived from the page are reverted; use {@link applyToPage} for slow work.
+ * Throws `INVALID_ARGUMENT` if the content does not fit the schema.
+ */
+export function updatePage(doc: Doc<any, any>, text: DocText, schema: Schema, content: Node | object): Node {
+  return update(doc, text, schema, content);
 }
 
 /**

@@ -12,7 +12,7 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
   for (let { outer } = text as unknown as AnyNode; outer; outer = outer.outer) {
     if (outer.kind !== "map") throw new DriftwoodError("INVALID_ARGUMENT", `cannot seed a page inside a ${outer.kind}; set its content on the device that creates it`);
   }
-  const node = parse(schema, content);
+  const node = parsePage(schema, content, "seed");
   if (text.length > 0) return;
   const path = text.path() as string[];
   doc.seed(`page:${keyOf(path)}`, (roots) => {
@@ -25,7 +25,8 @@ export function seed(doc: Doc, text: DocText, schema: Schema, content: Node | ob
   });
 }
 
-function parse(schema: Schema, content: Node | object): Node {
+/** Checks a page given as a node or as JSON. `what` names it in an error. */
+export function parsePage(schema: Schema, content: Node | object, what: string): Node {
   try {
     // Through JSON, because Tiptap creates a schema object for each editor.
     const node = schema.nodeFromJSON("toJSON" in content ? content.toJSON() : content);
@@ -33,6 +34,6 @@ function parse(schema: Schema, content: Node | object): Node {
     if (node.type !== schema.topNodeType) throw new RangeError(`expected a "${schema.topNodeType.name}" node`);
     return node;
   } catch (cause) {
-    throw new DriftwoodError("INVALID_ARGUMENT", `the seed is not a document of this schema: ${(cause as Error).message}`, { cause });
+    throw new DriftwoodError("INVALID_ARGUMENT", `the ${what} is not a document of this schema: ${(cause as Error).message}`, { cause });
   }
 }
