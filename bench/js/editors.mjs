@@ -51,8 +51,22 @@ const files = {
 };
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM_PATH || execFileSync("which", ["chromium"], { encoding: "utf8" }).trim() });
 
-/** @param {string} engine @returns {Promise<Record<string, number>>} */
-async function edit(engine) {
+/** @typedef {[name: string, count: number][]} Steps */
+
+/** @param {string} name @param {number} count @returns {Steps} */
+const onBothSides = (name, count) => [[`local ${name}`, count], [`remote ${name}`, count]];
+/** @type {Steps} */
+const TYPING = [["open", 1], ...onBothSides("keystroke", 300)];
+/** @type {[title: string, content: string, steps: Steps][]} */
+const PAGES = [
+  ["a page of 2,000 paragraphs", "paragraphs", [...TYPING, ...onBothSides("Enter", 30), ...onBothSides("bold on everything", 1), ...onBothSides("list around everything", 1)]],
+  ["a code block of 2,000 lines", "code", TYPING],
+  ["a list of 2,000 items", "list", [...TYPING, ...onBothSides("Enter", 30)]],
+  ["a table of 200 rows and 10 columns", "table", [...TYPING, ...onBothSides("Enter", 30)]],
+];
+
+/** @param {string} engine @param {string} content @param {Steps} steps @returns {Promise<Record<string, number>>} */
+async function edit(engine, content, steps) {
   const page = await browser.newPage();
   const html = { contentType: "text/html", body: '<meta charset="utf-8"><script type="module" src="/app.js"></script>' };
   await page.route("**", (route) => route.fulfill(files[new URL(route.request().url()).pathname] ?? html));
@@ -60,8 +74,8 @@ async function edit(engine) {
   const session = await page.context().newCDPSession(page);
   await session.send("Performance.enable");
   const cpuMs = async () => (await session.send("Performance.getMetrics")).metrics.find(({ name }) => name === "ThreadTime").value * 1000;
-  const row = { "saved page (bytes)": await page.evaluate((name) => globalThis.bench.prepare(name), engine) };
-  for (const [step, count] of [["open", 1], ["local keystroke", 300], ["remote keystroke", 300], ["local Enter", 30], ["remote Enter", 30]]) {
+  const row = { "saved page (bytes)": await page.evaluate((names) => globalThis.bench.prepare(...names), [engine, content]) };
+  for (const [step, count] of steps) {
     const start = await cpuMs();
     await page.evaluate(([name, times]) => globalThis.bench[name](times), [step, count]);
     row[`${step} (CPU ms)`] = ((await cpuMs()) - start) / count;
@@ -73,7 +87,9 @@ async function edit(engine) {
 
 try {
   const engines = ["driftwood", "y-prosemirror"];
-  console.log(table("a page of 2,000 paragraphs", engines, await inTurns(engines, ROUNDS, edit)).markdown);
+  for (const [title, content, steps] of PAGES) {
+    console.log(table(title, engines, await inTurns(engines, ROUNDS, (engine) => edit(engine, content, steps))).markdown);
+  }
   console.log(`Load average ${loadavg()[0].toFixed(1)}.`);
 } finally {
   await browser.close();
