@@ -121,6 +121,13 @@ test("a rule that two users moved is still there after the winning move is undon
   expect(ada!.view.state.doc.toString()).toBe('doc(paragraph("a!"), horizontalRule, paragraph("b"))');
 });
 
+test("text stays with the block that it was joined to when a new block comes between the halves of another join", async () => {
+  const [ada, bob] = await tiptaps("<p>one</p><p>two</p><p>three</p>");
+  all(pressBefore("two", "Backspace"), pressBefore("three", "Backspace"))(ada!);
+  all(caretBefore("two"), (user) => type(user, "X"), newItem("two", "new"))(bob!);
+  expect(await merged(ada!, bob!)).toEqual(["oneXtwothree", "new"]);
+});
+
 test("deleting from a paragraph into a table adds no column", async () => {
   const [ada] = await tiptaps("<p>Prices today</p><table><tr><td>Item</td><td>Cost</td></tr><tr><td>Tea</td><td>3</td></tr></table><p>end</p>", 1);
   select(ada!, after(ada!, "Prices"), after(ada!, "Item"));

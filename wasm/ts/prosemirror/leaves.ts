@@ -91,13 +91,17 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
   for (const [number, line] of lines.entries()) {
     const { segments = [], index } = strays.get(ownId(line)) ?? {};
     strays.delete(ownId(line));
+    let stray: Segment[] | undefined;
     for (const segment of line.segments) {
       const { id, descriptor } = segment;
       const isTerminated = line.terminator && (segment === line.segments.at(-1) || id === ownId(line));
       const deletion = isTerminated ? undefined : deletionOf(segment, deleted, lastLineOf);
       if (!isTerminated && id !== undefined && endsLater(id, line)) {
         if (!strays.has(id)) strays.set(id, { segments: [], index: descriptor?.joined ? leaves.length : undefined });
-        strays.get(id)!.segments.push(segment);
+        (stray = strays.get(id)!.segments).push(segment);
+      } else if (stray && !isTerminated && !deletion && !lastLineOf(id!)) {
+        // The segment's own block was joined to the stray one.
+        stray.push(segment);
       } else if (deletion) {
         const previous = leaves.at(-1);
         const after = isId(deletion.after) ? deletion.after : previous && idOf(previous.descriptor);
