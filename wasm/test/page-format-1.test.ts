@@ -1,5 +1,5 @@
 // @vitest-environment happy-dom
-/** Pages and clients of page format 1. The released binding is built from the repository's history. */
+/** Pages and clients of earlier page formats. The released bindings are built from the repository's history. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -16,9 +16,18 @@ import { violation } from "./intent/oracle.js";
 import { go, openPage, shown, write, type Editor } from "./pages.js";
 import { seedRandomness } from "./seeded.js";
 
-const RELEASE = "2cbfc452";
+const RELEASES = { "format 1": "2cbfc452", "format 2": "6e1fd041" };
 const root = join(import.meta.dirname, "../..");
-const hasHistory = spawnSync("git", ["cat-file", "-e", RELEASE], { cwd: root }).status === 0;
+const hasHistory = Object.values(RELEASES).every((commit) => spawnSync("git", ["cat-file", "-e", commit], { cwd: root }).status === 0);
+
+async function releasedBinding(commit: string): Promise<typeof current> {
+  const folder = join(root, "node_modules/.cache/driftwood-released", commit);
+  mkdirSync(folder, { recursive: true });
+  execFileSync("tar", ["x", "-C", folder], { input: execFileSync("git", ["archive", commit, "wasm/ts"], { cwd: root }) });
+  const file = join(folder, "binding.mjs");
+  await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, output: { file } });
+  return (await import(file)) as typeof current;
+}
 
 async function editor(binding: typeof current): Promise<Editor> {
   const doc = await openPage();
@@ -52,12 +61,7 @@ test("opening a page without IDs writes nothing, and two replicas upgrade it ali
 describe.skipIf(!hasHistory)("with the released binding (needs the git history: git fetch --unshallow)", () => {
   let released: typeof current;
   beforeAll(async () => {
-    const folder = join(root, "node_modules/.cache/driftwood-released");
-    mkdirSync(folder, { recursive: true });
-    execFileSync("tar", ["x", "-C", folder], { input: execFileSync("git", ["archive", RELEASE, "wasm/ts"], { cwd: root }) });
-    const file = join(folder, "binding.mjs");
-    await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, output: { file } });
-    released = (await import(file)) as typeof current;
+    released = await releasedBinding(RELEASES["format 1"]);
   });
 
   test("two replicas that edit its page offline keep their intent", async () => {
@@ -95,5 +99,49 @@ describe.skipIf(!hasHistory)("with the released binding (needs the git history: 
         expect(one.view.state.doc.toJSON(), context).toEqual(wanted.toJSON());
       });
     }
+  });
+});
+
+describe.skipIf(!hasHistory)("with the released binding of format 2 (needs the git history)", () => {
+  let released: typeof current;
+  beforeAll(async () => {
+    released = await releasedBinding(RELEASES["format 2"]);
+  });
+
+  const move = ({ view }: Editor, from: number, to: number): void => {
+    const { doc, tr } = view.state;
+    const [start, target] = [from, to].map((index) => doc.resolve(0).posAtIndex(index));
+    view.dispatch(tr.delete(start!, start! + doc.child(from).nodeSize).insert(tr.mapping.map(target!), doc.child(from)));
+  };
+
+  test.each(Array.from({ length: Number(process.env["PAGE_SEEDS"] ?? 20) }, (_, i) => i + 1))("it and the current binding take turns, also at moving blocks, and see the same page: seed %i", async (seed) => {
+    seedRandomness(seed);
+    const [random, fresh] = [dice(seed), letters()];
+    const all = [await editor(current), await editor(released)];
+    write(all[seed % 2]!, PAGE);
+    meet(...all);
+    for (let step = 0; step < 25; step += 1) {
+      const one = all[random(2)]!;
+      const { childCount } = one.view.state.doc;
+      if (random(3) === 0) move(one, random(childCount), random(childCount + 1));
+      else act(one.view, seed + random(3), random, fresh);
+      const wanted = one.view.state.doc;
+      await Promise.resolve();
+      meet(...all);
+      for (const { view } of all) expect(view.state.doc.toJSON(), `step ${step}`).toEqual(wanted.toJSON());
+    }
+  });
+
+  test("it sees both copies of a block that two users moved, until a current client edits the page", async () => {
+    const [one, two, old] = [await editor(current), await editor(current), await editor(released)];
+    write(one, node("doc", p("a"), p("b"), p("c")));
+    meet(one, two);
+    move(one, 1, 0);
+    move(two, 1, 3);
+    meet(one, two, old);
+    expect([one, old].map(({ view }) => view.state.doc.textContent)).toEqual(["bac", "bacb"]);
+    one.view.dispatch(one.view.state.tr.insertText("!", 2));
+    meet(one, two, old);
+    expect([one, two, old].map(({ view }) => view.state.doc.textContent)).toEqual(["b!ac", "b!ac", "b!ac"]);
   });
 });
