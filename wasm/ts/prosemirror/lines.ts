@@ -2,7 +2,7 @@
 import type { Attributes, DeltaInsert, DocText } from "../types.js";
 import { BLOCK, DELETED, START, VERBATIM, decodeDescriptor, idOf, isDeletion, isId, isRegister, parseRegisterName } from "./format.js";
 import type { Deletion, Descriptor, Register } from "./format.js";
-import { isObject, keyOf } from "./values.js";
+import { isObject, isSame, keyOf } from "./values.js";
 
 export interface StoredLine {
   /** The offset in the text. */
@@ -36,6 +36,29 @@ const PLAIN = decodeDescriptor(undefined);
 
 export const lengthOf = ({ insert }: DeltaInsert): number => (typeof insert === "string" ? insert.length : 1);
 export const startOf = ({ line, from }: Segment): number => line.at + from;
+
+/** The part of a delta between two offsets. */
+export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: number): DeltaInsert[] {
+  let start = 0;
+  return pieces.flatMap((piece) => {
+    const [first, last] = [Math.max(0, from - start), Math.min(lengthOf(piece), to - start)];
+    start += lengthOf(piece);
+    return first >= last ? [] : typeof piece.insert === "string" ? { ...piece, insert: piece.insert.slice(first, last) } : piece;
+  });
+}
+
+/** Concatenates deltas, and merges the text on both sides of a seam if its marks are equal. */
+export function joinPieces(...deltas: (readonly DeltaInsert[])[]): DeltaInsert[] {
+  return deltas.reduce<DeltaInsert[]>((joined, delta) => {
+    const [last, first] = [joined.at(-1), delta[0]];
+    if (typeof last?.insert !== "string" || typeof first?.insert !== "string" || !isSame(last.attributes ?? {}, first.attributes ?? {})) return joined.concat(delta);
+    return joined.slice(0, -1).concat({ ...last, insert: last.insert + first.insert }, delta.slice(1));
+  }, []);
+}
+
+export function sliceSegment({ line, from: start, pieces }: Segment, from: number, to: number): Segment {
+  return { line, from: start + from, length: to - from, pieces: slicePieces(pieces, from, to) };
+}
 
 /** Parses a part of a text that begins at offset `at`, the start of a line. */
 export function parseLines(delta: readonly DeltaInsert[], at: number): StoredLine[] {

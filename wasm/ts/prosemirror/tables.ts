@@ -83,9 +83,12 @@ export function assignSlots(table: Block, oldSlot: (block: Block) => string[] | 
   const { columns, width } = place<Block>(rows, ({ node }, name) => node.attrs[name]);
   const known = Array<string | undefined>(width).fill(undefined);
   const taken = new Set<string>();
+  // A row in which every cell has a slot has not been shifted by a new cell.
+  const isShifted = new Map<Block | undefined, number>(rows.map((row) => [row, Number(!row.children.every(oldSlot))]));
+  const cells = [...columns].sort(([a], [b]) => isShifted.get(a.parent)! - isShifted.get(b.parent)!);
   // A cell that kept its width is the better witness of its columns.
   for (const mustKeepWidth of [true, false]) {
-    for (const [cell, [from, to]] of columns) {
+    for (const [cell, [from, to]] of cells) {
       const slot = oldSlot(cell) ?? [];
       if (mustKeepWidth && slot.length !== to - from) continue;
       slot.slice(0, to - from).forEach((key, i) => taken.has(key) || taken.add((known[from + i] ??= key)));
@@ -112,7 +115,7 @@ function deriveSlots(rows: readonly TreeNode[], deleted: Leaves["deleted"]): voi
 }
 
 /** Makes a table rectangular: sorts rows and cells, shortens overlapping spans and fills gaps with empty cells that are not stored. */
-export function layOut(table: TreeNode, { hidden, deleted }: Leaves): void {
+export function layOut(table: TreeNode, { hidden, deleted }: Pick<Leaves, "hidden" | "deleted">): void {
   const has = (role: string) => ({ stored }: TreeNode): boolean => roleOf(stored?.type) === role;
   const rows = table.children.filter(has("row"));
   if (!rows.every(({ children, leaf }) => children.every(has("cell")) && !leaf?.segments.some(({ length }) => length > 0))) return;
