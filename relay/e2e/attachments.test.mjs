@@ -82,7 +82,7 @@ await test("a workspace's status counts a file as soon as it is attached", async
   assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
 });
 
-await test("prefetchAttachments waits for a referenced file that is not uploaded yet", async (t) => {
+await test("prefetchAttachments reports a referenced file that is not uploaded yet, and waits for it on request", async (t) => {
   const relay = await startRelay(t);
   const [author, reader] = [await device(t, relay), await device(t, relay)];
   author.offline(true);
@@ -90,8 +90,11 @@ await test("prefetchAttachments waits for a referenced file that is not uploaded
   const note = await reader.open("notes/a");
   t.after(() => note.close());
   await note.map("files").set("copy", ref).saved("relay");
-  await assert.rejects(prefetchAttachments(note, undefined, { wait: false }), { code: "ATTACHMENT_MISSING" });
-  const prefetch = prefetchAttachments(note);
+  const warnings = [];
+  note.on("warning", ({ code, message }) => warnings.push(`${code}: ${message}`));
+  await prefetchAttachments(note);
+  assert.ok(warnings.some((warning) => warning.startsWith(`ATTACHMENT_MISSING: attachment ${ref.sha256} was not prefetched`)), warnings.join());
+  const prefetch = prefetchAttachments(note, undefined, { wait: true });
   author.offline(false);
   await prefetch;
   reader.offline(true);

@@ -13,8 +13,8 @@ function attachmentsOf(doc: unknown): DocumentAttachments {
 }
 
 /**
- * Downloads attachments for offline use. Without `refs`, it downloads those that the content refers to, and any others that
- * the relay holds for the document.
+ * Downloads attachments for offline use. Without `refs`, it downloads those that the relay holds for the document. A referenced
+ * file that the relay lacks causes an `ATTACHMENT_MISSING` warning, unless `wait: true` makes the call wait for its upload.
  * It waits and rejects as {@link Doc.attachment} does, and also rejects with `STORAGE_FULL`.
  */
 export async function prefetchAttachments(doc: Pick<Doc, "attach">, refs?: Iterable<AttachmentRef>, options?: AttachmentOptions): Promise<void> {

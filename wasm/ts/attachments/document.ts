@@ -85,12 +85,21 @@ export class DocumentAttachments {
     }));
   }
 
-  /** The files that the relay lists, and those that the content refers to, whose upload may still be running. */
+  /**
+   * The files that the relay lists. A file that is only referenced may never be uploaded, so it is included only with
+   * `wait: true`, and otherwise reported.
+   */
   async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
     const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
     const sizes = new Map(this.host.session.demand((raw) => raw.references()));
-    for (const { sha256, size } of listed) sizes.set(sha256, size);
-    return [...sizes].map(([sha256, size]) => ({ sha256, size }));
+    for (const { sha256 } of listed) sizes.delete(sha256);
+    const unlisted = [...sizes].map(([sha256, size]) => ({ sha256, size }));
+    if (options.wait === true) return [...listed, ...unlisted];
+    const stored = await this.#store.files();
+    for (const { sha256 } of unlisted.filter((file) => !isComplete(stored.get(file.sha256)))) {
+      this.#tracker.warn(new DriftwoodError("ATTACHMENT_MISSING", `attachment ${sha256} was not prefetched, because the relay does not have it yet; pass { wait: true } to wait for it`));
+    }
+    return listed;
   }
 
   async evict(): Promise<void> {
