@@ -5,7 +5,7 @@ import { chromiumPath, installed, missing } from "../support.mjs";
 import { generate } from "./story.mjs";
 import { World } from "./world.mjs";
 
-const { DRIFTWOOD_SEED, DRIFTWOOD_STORIES, DRIFTWOOD_ENFORCE } = process.env;
+const { DRIFTWOOD_SEED, DRIFTWOOD_STORIES } = process.env;
 const count = Number(DRIFTWOOD_STORIES ?? (DRIFTWOOD_SEED ? 1 : FULL_SCALE ? 200 : 12));
 const stories = Array.from({ length: count }, (_, index) => generate(Number(DRIFTWOOD_SEED ?? 0) + index));
 const skip = missing({ chromium: chromiumPath, "prlimit (util-linux)": installed("--version", "prlimit") });
@@ -16,8 +16,7 @@ async function play(t, story, server) {
   try {
     await world.play(t, story, server);
   } catch (error) {
-    const variables = `DRIFTWOOD_SEED=${story.seed}${DRIFTWOOD_ENFORCE ? ` DRIFTWOOD_ENFORCE=${DRIFTWOOD_ENFORCE}` : ""}`;
-    t.diagnostic([...world.trace, error.message, ...world.relayLogs(), `replay: ${variables} cargo xtask test --just stories`].join("\n"));
+    t.diagnostic([...world.trace, error.message, ...world.relayLogs(), `replay: DRIFTWOOD_SEED=${story.seed} cargo xtask test --just stories`].join("\n"));
     throw error;
   }
 }
