@@ -300,6 +300,12 @@ impl Core {
             .status(name)
             .or_else(|| self.scheduler.status(name))
     }
+
+    /// Returns whether the listing of an open workspace shows a document as purged. Its files must then not refill a relay.
+    pub fn is_listed_as_purged(&self, name: &DocumentName) -> bool {
+        let found = self.workspaces.find(&self.session, name);
+        found.is_some_and(|(entry, _)| entry.state() == driftwood_sync::DocumentState::Purged)
+    }
 }
 
 /// Background sync.

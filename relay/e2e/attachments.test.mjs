@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { WebSocket } from "ws";
 import { discardAttachment, evictAttachments, prefetchAttachments } from "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
-import { open, unsent, workspace } from "../../wasm/dist/index.node.js";
-import { scratch, signingKey, startRelay, until } from "./support.mjs";
+import { destroy, onSaving, open, unsent, workspace } from "../../wasm/dist/index.node.js";
+import { run, scratch, signingKey, startRelay, until } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -202,4 +202,109 @@ await test("a device without a workspace refills an emptied relay with the files
   await until("the file", async () => (await hashesOn(emptied, "notes/a")).includes(ref.sha256));
   await until("the end of all uploads", async () => (await unsent({ storage })).length === 0);
   assert.deepEqual(await hashesOn(emptied, "foreign"), []);
+});
+
+await test("an unsent file that is moved to another note survives the removal of its source", async (t) => {
+  const [relay, storage] = [await startRelay(t), fileStorage(scratch())];
+  const notes = await device(t, relay, { storage });
+  const removals = {
+    destroy: async (source) => {
+      await source.close();
+      await destroy(source.name, { storage });
+    },
+    discard: (source, ref) => discardAttachment(source, ref),
+  };
+  for (const [name, remove] of Object.entries(removals)) {
+    notes.offline(true);
+    const [source, target] = [await notes.open(`notes/${name}/source`), await notes.open(`notes/${name}/target`)];
+    const ref = await source.attach(file(2_500_000));
+    target.map("files").set("photo", ref);
+    await remove(source, ref);
+    notes.offline(false);
+    await target.saved("relay");
+    assert.deepEqual(await hashesOn(relay, target.name), [ref.sha256], name);
+    await Promise.all([source.close(), target.close()]);
+  }
+});
+
+await test("a copied reference is saved locally only once its file is", async (t) => {
+  const notes = await device(t, await startRelay(t));
+  notes.offline(true);
+  const [ref, copy] = [await attach(notes, "notes/a", file(2_500_000)), await notes.open("notes/b")];
+  t.after(() => copy.close());
+  await copy.map("files").set("photo", ref).saved("local");
+  assert.equal((await copy.attachment(ref, { wait: false })).size, ref.size);
+});
+
+await test("a copy that the relay has made and lost is requested again", async (t) => {
+  const [relay, authorStorage, copierStorage] = [await startRelay(t), fileStorage(scratch()), fileStorage(scratch())];
+  const [author, copier] = [await device(t, relay, { storage: authorStorage }), await device(t, relay, { storage: copierStorage })];
+  const ref = await attach(author, "notes/a", file());
+  await author.synced();
+  const copy = await copier.open("notes/b");
+  await copy.map("files").set("photo", ref).saved("relay");
+  await evictAttachments(copy);
+  await copy.close();
+  await copier.synced();
+  await Promise.all([author.close(), copier.close()]);
+  await relay.stop();
+
+  const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
+  for (const storage of [authorStorage, copierStorage]) await (await device(t, emptied, { storage })).synced();
+  assert.deepEqual(await hashesOn(emptied, "notes/b"), [ref.sha256]);
+});
+
+await test("reading a copied reference fetches a file whose source was uploaded after the copy", async (t) => {
+  const relay = await startRelay(t);
+  const [author, copier] = [await device(t, relay), await device(t, relay)];
+  author.offline(true);
+  const [ref, copy] = [await attach(author, "notes/a", file()), await copier.open("notes/b")];
+  t.after(() => copy.close());
+  copy.on("warning", () => undefined);
+  await copy.map("files").set("photo", ref).saved("relay");
+  author.offline(false);
+  await author.synced();
+  assert.equal((await copy.attachment(ref, { wait: false })).size, ref.size);
+});
+
+await test("a refill leaves out the files of a document that the workspace has just seen purged", async (t) => {
+  const data = scratch();
+  const relay = await startRelay(t, ["--data", data]);
+  const notes = await device(t, relay);
+  const [, kept] = [await attach(notes, "notes/a-secret", file()), await attach(notes, "notes/kept", file())];
+  await notes.synced();
+  assert.ok((await run(["purge", "notes/a-secret", "--data", data])).ok);
+  await until("the listing shows the purge", () => !notes.has("notes/a-secret"));
+  await relay.stop();
+
+  const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
+  await until("the refill", async () => (await hashesOn(emptied, "notes/kept")).includes(kept.sha256));
+  await notes.synced();
+  assert.deepEqual(await hashesOn(emptied, "notes/a-secret"), []);
+});
+
+await test("the refusal of a closed note's file ends when another device removes the reference", async (t) => {
+  const relay = await startRelay(t, QUOTA);
+  t.mock.method(console, "warn", () => undefined);
+  const [author, other] = [await device(t, relay), await device(t, relay)];
+  await attach(author, "notes/a", file(200_000));
+  await assert.rejects(author.synced(), { code: "QUOTA_BYTES" });
+  await other.synced();
+  await other.delete("notes/a", { discard: true });
+  await until("the end of the refusal", () => author.status.synced);
+  assert.deepEqual([author.status.unsent, author.status.refused], [0, []]);
+});
+
+await test("the workspace and the save indicator report a refused file", async (t) => {
+  const notes = await device(t, await startRelay(t, QUOTA));
+  const [note, errors, states] = [await notes.open("notes/a"), [], []];
+  t.after(() => note.close());
+  note.on("error", () => undefined);
+  notes.on("error", ({ code }) => errors.push(code));
+  t.after(onSaving(note, (state) => states.push(state)));
+  note.map("files").set("photo", await note.attach(file(200_000)));
+  await until("the refusal", () => states.at(-1) === "refused" && notes.status.refused.length > 0 && errors.length > 0);
+  assert.deepEqual([errors, notes.status.refused.map(({ name, code }) => [name, code])], [["UPLOAD_FAILED"], [["notes/a", "QUOTA_BYTES"]]]);
+  note.map("files").delete("photo");
+  await until("the end of the refusal", () => states.at(-1) === "saved" && notes.status.refused.length === 0);
 });

@@ -1,15 +1,17 @@
 /** The calls from the core to attachments. They do nothing until an app imports `driftwood-sync/attachments`. */
 import type { DocumentAttachments, Host } from "./attachments/document.js";
-import type { WorkspaceAttachments } from "./attachments/workspace.js";
+import type { WorkspaceAttachments, WorkspaceHost } from "./attachments/workspace.js";
 import type { ClientInfo, RawClient, RawWorkspace, RowKey, Setup } from "./core.js";
 
 export interface AttachmentHooks {
   forDocument?: (host: Host) => DocumentAttachments;
-  forWorkspace?: (raw: RawWorkspace, prefix: string, keepsFiles: boolean, wake: () => void) => WorkspaceAttachments;
+  forWorkspace?: (raw: RawWorkspace, prefix: string, keepsFiles: boolean, host: WorkspaceHost) => WorkspaceAttachments;
   /** A client can reach a relay, or has found that the relay has lost data. */
   upload?: (client: RawClient, hasLostData: boolean) => void;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */
   unsent?: (setup: Setup) => Promise<string[]>;
+  /** Waits for the files that are being copied between documents. */
+  finishCopies?: () => Promise<void>;
   /** Removes from memory the attachments of one document, or of a whole namespace. */
   remove?: (setup: Setup, document?: string) => Promise<void>;
 }

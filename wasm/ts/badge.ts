@@ -3,7 +3,7 @@ import type { Doc, Unsubscribe } from "./types.js";
 
 /**
  * How what was written here stands: `"saved"` by a relay, or on this device where the document was opened without one; `"saving"`, on
- * the way there; `"offline"` and `"refused"` as `Status` has them.
+ * the way there; `"offline"` and `"refused"` as `Status` has them. A refused attachment is `"refused"` too.
  */
 export type SavingState = "saved" | "saving" | "offline" | "refused";
 
@@ -29,7 +29,7 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
     const { state, upload } = doc.status;
     // A refused attachment was accepted or discarded since.
     if (wasRejected && isOwnWorkSaved()) isSaving = wasRejected = false;
-    const now = state === "offline" || state === "refused" ? state : isSaving || upload ? "saving" : "saved";
+    const now = state === "offline" || state === "refused" ? state : wasRejected && upload ? "refused" : isSaving || upload ? "saving" : "saved";
     if (isOver || now === told) return;
     told = now;
     fn(now);

@@ -130,6 +130,9 @@ export type QueueCommand = readonly [
 ];
 export type Summary = readonly [unsent: number, unreplicated: number, sentBytes: number, totalBytes: number];
 
+/** The documents with unsent files; whether all transfers have ended, or else why one has failed; and the documents with a refused file. */
+export type FilesOutcome = readonly [unsent: string[], isSyncedOrError: boolean | Error, refusals: (readonly [document: string, error: QueueFailure["error"]])[]];
+
 /** See `src/bindings/attachments.rs`. */
 export class RawQueue {
   poll(nowMs: number): QueueCommand[];
@@ -142,7 +145,7 @@ export class RawQueue {
   prefetch(document: string): void;
   prefetched(document: string, result: QueueFailure | undefined): void;
   retryPrefetches(): void;
-  outcome(prefix: string): [unsent: string[], isSyncedOrError: boolean | Error];
+  outcome(prefix: string): FilesOutcome;
   setChanges(document: string, isOnline: boolean, areReplicated: boolean): void;
   close(document: string): void;
   progressed(file: QueuedFile, sent: number): void;

@@ -55,6 +55,7 @@ export async function destroyAt(locate: Locate, name: string, given?: StorageOpt
   const options = checked("destroy", given === name ? undefined : given);
   await whileRemoving(locationOf(options), name, async () => {
     const setup = await prepare(locate, options);
+    await attachmentHooks.finishCopies?.();
     await attachmentHooks.remove?.(setup, name);
     await guardedAsync(() => destroyStored(name, setup));
   });

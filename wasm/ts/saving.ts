@@ -72,7 +72,7 @@ export class Saving {
   /** A change can refer to any file that was attached before it, so it waits for those too. */
   #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
     const changes = this.#waitForChanges(level, writer, place, isSaved);
-    const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : undefined;
+    const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
     return files === undefined ? changes : Promise.all([changes, files]).then(() => undefined);
   }
 

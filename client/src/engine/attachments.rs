@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
     Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
-    References, RemoteState, Verdict, Written,
+    References, RemoteState, StoredFile, Verdict, Written,
 };
 use driftwood_client_core::Core;
 use driftwood_crdt::VersionVector;
@@ -175,6 +175,37 @@ impl Attachments {
         self.reviewed.insert(name.clone(), version);
     }
 
+    /// Returns whether a document is closed and has unsent files, so that no [`Self::review`] sees its changes.
+    pub(super) fn needs_stored_review(&self, name: &DocumentName) -> bool {
+        !self.open.contains(name) && self.queue.unsent(name).next().is_some()
+    }
+
+    /// Records which unsent files a closed document no longer refers to, and retries them. That ends their refusals.
+    pub(super) fn review_stored(
+        &mut self,
+        name: &DocumentName,
+        references: &References,
+    ) -> Result<()> {
+        for StoredFile {
+            sha256,
+            state,
+            reference,
+            ..
+        } in self.store.files(name)?
+        {
+            if state == FileState::Unsent
+                && reference == Reference::Present
+                && !references.contains_key(&sha256)
+            {
+                let document = name.clone();
+                self.store
+                    .set_reference(&FileId { document, sha256 }, Reference::Removed)?;
+                self.is_stale = true;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn prefetch(&mut self, name: DocumentName) {
         self.queue.prefetch(name);
     }
@@ -192,9 +223,9 @@ impl Attachments {
     }
 
     /// Makes every stored file unsent, so that those which the relay lacks are uploaded again.
-    pub(super) fn relay_lost_data(&mut self) {
+    pub(super) fn relay_lost_data(&mut self, core: &Core) {
         // After a failure, each reading of the outbox tries again and reports the cause.
-        self.has_lost_data = self.store.mark_all_unsent().is_err();
+        self.has_lost_data = self.mark_all_unsent(core).is_err();
         self.is_stale = true;
     }
 
@@ -335,7 +366,7 @@ impl Attachments {
             if !take(&mut self.is_stale) {
                 break;
             }
-            self.read_outbox(&syncs);
+            self.read_outbox(core, &syncs);
         }
         if let Err(error) = uplink.check() {
             for (number, reply) in take(&mut self.waits) {
@@ -354,10 +385,15 @@ impl Attachments {
         }
     }
 
-    fn read_outbox(&mut self, syncs: impl Fn(&DocumentName) -> bool) {
+    fn mark_all_unsent(&self, core: &Core) -> Result<()> {
+        self.store
+            .mark_all_unsent(&|name| core.is_listed_as_purged(name))
+    }
+
+    fn read_outbox(&mut self, core: &Core, syncs: impl Fn(&DocumentName) -> bool) {
         let mut found = Vec::new();
         let marked = if self.has_lost_data {
-            self.store.mark_all_unsent()
+            self.mark_all_unsent(core)
         } else {
             Ok(())
         };

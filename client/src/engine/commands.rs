@@ -112,7 +112,7 @@ impl Engine {
                     });
                 }
             }
-            Notice::RelayLostData => self.attachments.relay_lost_data(),
+            Notice::RelayLostData => self.attachments.relay_lost_data(self.client.core()),
             Notice::AcksWithdrawn(document) => {
                 comparison::store_withdrawal(&mut self.client, &document);
             }

@@ -15,6 +15,13 @@ impl Engine {
         if self.workspaces.keeps_attachments_of(&name) {
             self.attachments.prefetch(name.clone());
         }
+        if self.attachments.needs_stored_review(&name) {
+            let found = self.references_in(&name);
+            if let Err(error) = found.and_then(|it| self.attachments.review_stored(&name, &it)) {
+                let document = Some(name.clone());
+                self.events.send(&Event::Error { document, error });
+            }
+        }
         self.events.send(&Event::Stored(name));
     }
 
@@ -46,6 +53,10 @@ impl Engine {
         if !self.workspaces.keeps_attachments_of(name) {
             return Ok(References::new());
         }
+        self.references_in(name)
+    }
+
+    fn references_in(&mut self, name: &DocumentName) -> Result<References> {
         Ok(match self.loaded(name) {
             Some(replica) => references(&replica.lock().doc),
             None => references(&self.client.host_mut().disk.open()?.read(name)?),

@@ -9,6 +9,7 @@
 //! STATE/DOCUMENT/HASH         a complete file; `STATE` is `unsent`, `unreplicated` or `settled`
 //! STATE/DOCUMENT/name         the document's name, because `DOCUMENT` is a hash of it
 //! unsent/DOCUMENT/HASH-SIZE   an empty marker: the relay is to copy this file from another document
+//! copied/DOCUMENT/HASH-SIZE   that marker after the request, which is repeated if the relay loses data
 //! references/DOCUMENT/HASH.*  an empty marker: the document's reference to the file is `present` or `removed`
 //! ```
 //!
@@ -42,6 +43,7 @@ const FORMAT: &str = "driftwood client attachments 1\n";
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 const INCOMING: &str = "incoming";
 const PARTIAL: &str = "partial";
+const COPIED: &str = "copied";
 const NAME: &str = "name";
 
 /// If a crash leaves a file in two states, the earlier one counts.
@@ -121,7 +123,7 @@ impl AttachmentStore {
         for state in STATES {
             if files.iter().any(|it| it.state == state) {
                 // This repairs a damaged name.
-                self.prepare(document, state)?;
+                self.prepare(document, section(state))?;
             }
         }
         for file in &mut files {
@@ -187,30 +189,43 @@ impl AttachmentStore {
         }
     }
 
-    /// Makes the files of all documents unsent. One unreadable document does not stop the others.
-    pub(crate) fn mark_all_unsent(&self) -> Result<()> {
+    /// Makes the files of all documents unsent, except for purged documents. One unreadable document does not stop the others.
+    pub(crate) fn mark_all_unsent(&self, is_purged: &dyn Fn(&DocumentName) -> bool) -> Result<()> {
         let Some(_guard) = self.lock()? else {
             return Ok(());
         };
         self.advance_revision();
         let mut result = Ok(());
-        for state in [FileState::Unreplicated, FileState::Settled] {
-            for folder in list(&self.root.join(section(state)))? {
-                result = result.and(self.mark_folder_unsent(&folder, state));
+        for section in [
+            section(FileState::Unreplicated),
+            section(FileState::Settled),
+            COPIED,
+        ] {
+            for folder in list(&self.root.join(section))? {
+                result = result.and(self.mark_folder_unsent(&folder, is_purged));
             }
         }
         result
     }
 
-    fn mark_folder_unsent(&self, folder: &Path, state: FileState) -> Result<()> {
-        let files = files_in(folder, state)?;
-        if files.is_empty() {
+    fn mark_folder_unsent(
+        &self,
+        folder: &Path,
+        is_purged: &dyn Fn(&DocumentName) -> bool,
+    ) -> Result<()> {
+        let mut paths = list(folder)?;
+        paths.retain(|it| is_sha256(file_name(it)) || wanted_file(it).is_some());
+        if paths.is_empty() {
             return Ok(());
         }
-        let target = self.prepare(&name_in(folder)?, FileState::Unsent)?;
-        for StoredFile { sha256, .. } in files {
-            let path = target.join(&*sha256);
-            fs::rename(folder.join(&*sha256), &path).map_err(Error::io("write", &path))?;
+        let document = name_in(folder)?;
+        if is_purged(&document) {
+            return Ok(());
+        }
+        let target = self.prepare(&document, section(FileState::Unsent))?;
+        for source in paths {
+            let path = target.join(file_name(&source));
+            fs::rename(&source, &path).map_err(Error::io("write", &path))?;
         }
         sync_folder(&target).map_err(Error::io("sync", &target))?;
         remove_if_empty(folder);
@@ -233,7 +248,12 @@ impl AttachmentStore {
             .filter(|it| !keeps_unsent || *it != FileState::Unsent);
         let unsent = self.folder(section(FileState::Unsent), document);
         let unsent = files_in(&unsent, FileState::Unsent)?;
-        for section in states.map(section).chain([PARTIAL, REFERENCES]) {
+        let copied = (!keeps_unsent).then_some(COPIED);
+        for section in states
+            .map(section)
+            .chain([PARTIAL, REFERENCES])
+            .chain(copied)
+        {
             let folder = self.folder(section, document);
             let mut paths = list(&folder)?;
             paths.retain(|path| {
@@ -313,7 +333,10 @@ impl AttachmentStore {
 
     /// Renames durable content to its hash, and deletes the copies in other states.
     fn place(&self, source: &Path, file: &FileId, state: FileState) -> Result<()> {
-        let (folder, path) = (self.prepare(&file.document, state)?, self.path(file, state));
+        let (folder, path) = (
+            self.prepare(&file.document, section(state))?,
+            self.path(file, state),
+        );
         self.advance_revision();
         fs::rename(source, &path).map_err(Error::io("write", &path))?;
         sync_folder(&folder).map_err(Error::io("sync", &folder))?;
@@ -324,9 +347,9 @@ impl AttachmentStore {
         self.remove_wanted(file)
     }
 
-    /// Durably creates the folder for a document's files in one state.
-    fn prepare(&self, document: &DocumentName, state: FileState) -> Result<PathBuf> {
-        let folder = self.folder(section(state), document);
+    /// Durably creates the folder for a document's files in one section.
+    fn prepare(&self, document: &DocumentName, section: &str) -> Result<PathBuf> {
+        let folder = self.folder(section, document);
         let create = || {
             let is_new = !folder.exists();
             make_folder(&folder)?;

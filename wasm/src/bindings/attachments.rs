@@ -200,21 +200,23 @@ impl RawQueue {
         self.0.retry_prefetches();
     }
 
-    /// Returns the documents under a prefix that have unsent files, and the result of [`Queue::is_synced`].
+    /// Returns the documents under a prefix that have unsent files, the result of [`Queue::is_synced`], and the refusals of files.
     pub fn outcome(&self, prefix: &str) -> Array {
-        let unsent = Array::new();
+        let (unsent, refusals) = (Array::new(), Array::new());
+        let mut previous = None;
         for document in self.0.documents() {
-            if document.as_str().starts_with(prefix) {
-                unsent.push(&document.as_str().into());
+            if document.as_str().starts_with(prefix) && previous.replace(document) != Some(document)
+            {
+                let name = document.as_str().into();
+                unsent.push(&name);
+                if let Some(error) = self.0.unsent(document).find_map(|(_, it)| it) {
+                    refusals.push(&Array::of2(&name, error));
+                }
             }
         }
-        Array::of2(
-            &unsent,
-            &self
-                .0
-                .is_synced(prefix)
-                .map_or_else(JsValue::clone, JsValue::from),
-        )
+        let is_synced = self.0.is_synced(prefix);
+        let is_synced = is_synced.map_or_else(JsValue::clone, JsValue::from);
+        Array::of3(&unsent, &is_synced, &refusals)
     }
 
     /// See [`Queue::set_changes`].

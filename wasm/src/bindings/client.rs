@@ -107,22 +107,25 @@ impl RawClient {
         })
     }
 
-    /// Resolves to the names of the stored documents that were synced with this client's relays.
+    /// Resolves to the names of the stored documents that were synced with this client's relays, without the purged ones.
     ///
     /// # Errors
     /// As [`Self::read`].
     #[wasm_bindgen(js_name = syncedDocuments)]
     pub fn synced_documents(&self) -> Result<Promise, Failure> {
         let database = self.store()?.connection()?;
-        let setup = self.running().map(|client| client.setup.borrow().clone());
+        let client = self.running();
         Ok(host::promise(async move {
             let names = Array::new();
-            if let Some(setup) = setup {
+            if let Some(client) = client {
+                let setup = client.setup.borrow().clone();
                 let (owner, connection) = (setup.owner(), setup.destination());
                 for name in
                     comparison::copies(&database, owner.as_deref(), &connection, false).await?
                 {
-                    names.push(&name.as_str().into());
+                    if !client.driver.core().is_listed_as_purged(&name) {
+                        names.push(&name.as_str().into());
+                    }
                 }
             }
             Ok(names.into())

@@ -9,9 +9,9 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
-import { AttachmentStore, type FileId, isComplete, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
+import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
-import { SaveTracker } from "./tracker.js";
+import { finishCopies, SaveTracker } from "./tracker.js";
 import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
 
 /** What attachments need from their document. */
@@ -108,8 +108,10 @@ export class DocumentAttachments {
     const held = [...(await this.#store.files())].filter(([, file]) => isAtStake(file) && !isUnsent(file));
     const confirmed = held.length > 0 ? await this.#confirmed(held.map(([sha256]) => sha256)) : undefined;
     for (const [sha256] of held) if (confirmed?.has(sha256) === false) await this.#tracker.enqueue(sha256);
-    await this.#store.delete((file, sha256) => !isUnsent(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
+    await finishCopies();
+    await this.#store.delete((file, sha256) => !isUnsent(file) && !isCopyRecord(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
     await this.#tracker.refresh();
+    for (const workspace of this.#uploader.workspaces) workspace.copyChanged(this.host.name);
   }
 
   /** The hashes of the files that may be evicted, or `undefined` while offline. */
@@ -127,8 +129,13 @@ export class DocumentAttachments {
   async discard(ref: AttachmentRef): Promise<void> {
     const { sha256 } = checkedRef(ref);
     this.#link.checkOpen();
+    await finishCopies();
     await this.#store.delete((_, other) => other === sha256);
     await this.#tracker.refresh();
+  }
+
+  savedLocally(): Promise<void> | undefined {
+    return this.#tracker.savedLocally();
   }
 
   async saved(level: Exclude<Level, "local">): Promise<void> {

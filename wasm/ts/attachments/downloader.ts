@@ -52,15 +52,25 @@ export class Downloader {
   /** A reference can arrive before its file, so a missing file is awaited. */
   async #nextPart(id: FileId, offset: number, options: AttachmentOptions): Promise<number> {
     const { link } = this;
-    for (;;) {
+    for (let attempt = 0; ; attempt++) {
       try {
         return await link.retry(() => this.#sharedRequest(id, offset), options);
       } catch (error) {
-        if ((error as DriftwoodError | undefined)?.code !== "ATTACHMENT_MISSING" || options.wait === false) throw error;
+        if ((error as DriftwoodError | undefined)?.code !== "ATTACHMENT_MISSING") throw error;
+        if (options.wait === false && attempt > 0) throw error;
+        if (await this.#copyAgain(id)) continue;
+        if (options.wait === false) throw error;
       }
       const { stored } = await link.retry(() => link.request((relay) => relay.poll(id.sha256, "stored")), options);
       if (!stored) await link.pause(pollPause(), options.signal);
     }
+  }
+
+  /** Repeats a request for a copy, whose source may have reached the relay since. Returns whether the relay has the file now. */
+  async #copyAgain(id: FileId): Promise<boolean> {
+    if (!(await this.store.file(id.sha256))?.wasWanted) return false;
+    // After a refusal, the caller goes on waiting for the file as for any other.
+    return this.link.request((relay) => relay.begin(id, true)).then(({ stored }) => stored, () => false);
   }
 
   #sharedRequest(id: FileId, offset: number): Promise<number> {

@@ -2,6 +2,7 @@ import { attachmentHooks } from "../attachment-hooks.js";
 import { DocumentAttachments } from "./document.js";
 import { memoryTables } from "./memory-table.js";
 import { AttachmentStore, readOutbox } from "./store.js";
+import { finishCopies } from "./tracker.js";
 import { uploaderOf } from "./uploader.js";
 import { WorkspaceAttachments } from "./workspace.js";
 
@@ -14,6 +15,7 @@ export function installAttachments(): void {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));
     return (await Promise.all(outboxes)).flat().map(({ document }) => document);
   };
+  attachmentHooks.finishCopies = finishCopies;
   attachmentHooks.remove = async (setup, document) => {
     for (const table of memoryTables(setup)) {
       if (document === undefined) table.clear();

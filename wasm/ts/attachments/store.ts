@@ -32,6 +32,8 @@ export interface StoredFile {
   readonly hasDownloads?: boolean;
   /** Whether a partial file belongs to a copied reference. It counts as unsent until it is copied from another document. */
   readonly isWanted?: boolean;
+  /** Whether a partial file was wanted, and the relay was asked to copy it. That request is repeated if the relay lacks the file. */
+  readonly wasWanted?: boolean;
   /** Whether the document refers to the file, or did so earlier. */
   readonly reference?: "present" | "removed" | undefined;
 }
@@ -67,9 +69,14 @@ export function isUnsent(file: StoredFile | undefined): boolean {
   return file?.state === "local" || file?.isWanted === true;
 }
 
-/** Lists an owner's complete files. */
-export async function readFiles(table: Table, owner: Owner): Promise<(FileId & { document: string })[]> {
-  const rows = (await table.read([[section(FILES, owner)]])).filter(([, file]) => isComplete(file as StoredFile));
+/** Whether a file has no content, and only records a request for a copy. */
+export function isCopyRecord(file: StoredFile): boolean {
+  return file.wasWanted === true && file.received === 0;
+}
+
+/** Lists an owner's files that match. */
+export async function readFiles(table: Table, owner: Owner, matches: (file: StoredFile) => boolean): Promise<(FileId & { document: string })[]> {
+  const rows = (await table.read([[section(FILES, owner)]])).filter(([, file]) => matches(file as StoredFile));
   return rows.map(([key, file]) => ({ document: String(key[1]), sha256: String(key[2]), size: (file as StoredFile).size }));
 }
 
@@ -140,10 +147,12 @@ export class AttachmentStore {
     return exists;
   }
 
-  /** Queues all complete files that a relay has acknowledged. */
+  /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy. */
   enqueueAll(destination: Destination): Promise<void> {
-    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]) =>
-      (isComplete(file) && !isUnsent(file) ? this.#queued(sha256, file, destination) : [])));
+    return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]): Row[] => {
+      if (isComplete(file)) return isUnsent(file) ? [] : this.#queued(sha256, file, destination);
+      return file.wasWanted ? [[this.#key(FILES, sha256), { ...file, isWanted: true }], ...this.#entry(sha256, destination)] : [];
+    }));
   }
 
   /** Records whether the document refers to a file. A file whose reference returns is queued again. */
@@ -176,7 +185,7 @@ export class AttachmentStore {
 
   /** Completes wanted files with the content that other documents of the same owner have. */
   async copyFromOthers(ids: readonly FileId[]): Promise<void> {
-    const all = await readFiles(this.table, this.owner());
+    const all = await readFiles(this.table, this.owner(), isComplete);
     for (const id of ids) {
       const other = all.find(({ sha256, size }) => sha256 === id.sha256 && size === id.size);
       if (other === undefined || !(await this.file(id.sha256))?.isWanted) continue;
@@ -198,7 +207,8 @@ export class AttachmentStore {
     await this.#update(sha256, (file) => {
       isAbandoned = matches(file);
       if (!isAbandoned) return [];
-      const rest = file?.received ? { ...file, isWanted: false } : undefined;
+      const wasWanted = file?.reference !== "removed" && (file?.isWanted === true || file?.wasWanted === true);
+      const rest = file?.received || wasWanted ? { ...file, isWanted: false, wasWanted } : undefined;
       return [[this.#key(OUTBOX, sha256), undefined], isComplete(file) ? this.#withState(sha256, file!, "settled") : [this.#key(FILES, sha256), rest]];
     });
     return isAbandoned;

@@ -12,6 +12,14 @@ const NOTHING_PENDING: Summary = [0, 0, 0, 0];
 /** The pause between two searches for references in a document that has unsent files and keeps changing. */
 const REVIEW_DELAY_MS = 500;
 
+/** The trackers of all documents that are open or still writing. */
+const active = new Set<SaveTracker>();
+
+/** Waits for the files that are being copied between documents. Call it before deleting a file, which may be their source. */
+export async function finishCopies(): Promise<void> {
+  await Promise.allSettled([...active].map(async (tracker) => tracker.savedLocally()));
+}
+
 export class SaveTracker implements UploadObserver {
   #files = new Map<string, StoredFile>();
   #summary: Summary = NOTHING_PENDING;
@@ -19,8 +27,8 @@ export class SaveTracker implements UploadObserver {
   #changes: [isOnline: boolean, areReplicated: boolean] | undefined;
   /** Why the stored states could not be read. */
   #readFailure: DriftwoodError | undefined;
-  /** The running writes that record references. */
-  readonly #writes = new Set<Promise<void>>();
+  /** The running writes that record references. Each resolves to its failure, if any. */
+  readonly #writes = new Set<Promise<DriftwoodError | undefined>>();
   /** The number of copied references whose files are not in the summary yet. */
   #carried = 0;
   #reviewedVersion: string | undefined;
@@ -29,6 +37,7 @@ export class SaveTracker implements UploadObserver {
   /** `store` must accept content after the document is closed, so that the files of its last edits are still copied. */
   constructor(private readonly host: Host, private readonly store: AttachmentStore, private readonly uploader: Uploader, private readonly link: Link) {
     this.review(false);
+    active.add(this);
   }
 
   get hasPending(): boolean {
@@ -80,14 +89,31 @@ export class SaveTracker implements UploadObserver {
     await Promise.all(this.#writes);
   }
 
+  /** Waits until the files of the references that were copied so far are stored, or returns `undefined` if they are. */
+  savedLocally(): Promise<void> | undefined {
+    const { raw, closed } = this.host.session;
+    if (!closed && guarded(() => raw.hasWrittenHashes(true), raw)) this.review(false);
+    if (this.#writes.size === 0) return undefined;
+    return Promise.all(this.#writes).then((failures) => {
+      const failure = failures.find(Boolean);
+      if (failure !== undefined) throw failure;
+    });
+  }
+
   /** Runs a write, and then queues its files. Reports its failure. */
-  #write(task: (destination: Destination) => Promise<void>): Promise<void> {
+  #write(task: (destination: Destination) => Promise<void>): Promise<unknown> {
     const info = this.uploader.client.info();
+    let failure: DriftwoodError | undefined;
     const write = this.uploader.whileBusy(async () => {
-      if (info !== undefined) await task(destinationOf(info)).catch((error: unknown) => this.report(asDriftwoodError(error)));
+      if (info !== undefined) await task(destinationOf(info)).catch((error: unknown) => this.report((failure = asDriftwoodError(error))));
       await (this.host.session.closed ? this.uploader.readOutbox() : this.refresh());
-    }).catch(reportUncaught).finally(() => this.#writes.delete(write));
+    }).catch(reportUncaught).then(() => {
+      this.#writes.delete(write);
+      if (this.#writes.size === 0 && this.host.session.closed) active.delete(this);
+      return failure;
+    });
     this.#writes.add(write);
+    active.add(this);
     return write;
   }
 
@@ -151,6 +177,7 @@ export class SaveTracker implements UploadObserver {
     const { name, session } = this.host;
     if (session.closed) {
       clearTimeout(this.#reviewTimer);
+      if (this.#writes.size === 0) active.delete(this);
       if (this.uploader.observers.get(name) === this) this.uploader.update((queue) => queue.close(name));
       return;
     }

@@ -1,13 +1,13 @@
 /** Executes the commands of a client's attachment queue, for open and closed documents. */
 import { lossKey } from "../attachment-hooks.js";
-import { type ClientInfo, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type Summary } from "../core.js";
+import { type ClientInfo, type FilesOutcome, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type Summary } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
-import { AttachmentStore, type Destination, isUnsent, readFiles, readOutbox } from "./store.js";
+import { AttachmentStore, type Destination, isComplete, isUnsent, readFiles, readOutbox } from "./store.js";
 import { DatabaseTable, type Owner, type Table } from "./table.js";
 
 const DEFAULT_MAX_BYTES = 2 ** 30;
@@ -38,6 +38,12 @@ export interface WorkspaceObserver {
   /** Whether it keeps a document's files for offline use. */
   keeps(document: string): boolean;
   prefetch(document: string): Promise<QueueFailure | undefined>;
+  /** A document's local copy or its files have changed. */
+  copyChanged(document: string): void;
+  /** Whether a document's stored content lacks a reference to a file. False for a document of another workspace. */
+  lacksReference(file: QueuedFile): Promise<boolean>;
+  /** Emits the error if the document belongs to the workspace. */
+  report(document: string, error: DriftwoodError): void;
 }
 
 interface Upload extends QueuedFile {
@@ -116,11 +122,10 @@ export class Uploader {
     }
   }
 
-  /** The documents under a prefix with unsent files, and whether all transfers have ended or else why one has failed. */
-  outcome(prefix: string): [unsent: string[], isSyncedOrError: boolean | Error] {
-    if (!this.client.info()?.relays.length) return [[], true];
-    const [unsent, result] = guarded((queue) => queue.outcome(prefix), this.#queue);
-    return [unsent, this.#busy === 0 && !this.#hasLostData && result];
+  outcome(prefix: string): FilesOutcome {
+    if (!this.client.info()?.relays.length) return [[], true, []];
+    const [unsent, result, refusals] = guarded((queue) => queue.outcome(prefix), this.#queue);
+    return [unsent, this.#busy === 0 && !this.#hasLostData && result, refusals];
   }
 
   /** A connection that ends when the user changes, because one user's file must not travel with the next user's token. */
@@ -184,7 +189,7 @@ export class Uploader {
       case "queued": return this.#queued({ document, sha256 }, storeOf!);
       case "upload": return this.#inBackground(() => this.#attempt(upload));
       case "ended": return this.#ended(upload, number);
-      case "report": return this.#report(error as DriftwoodError, observer);
+      case "report": return this.#report(document, error as DriftwoodError);
       case "readOutbox": return this.#inBackground(() => this.readOutbox());
       case "check": return void observer?.check(sha256).catch(reportUncaught);
       case "setState": return void observer?.setState(sha256, number === SETTLED).catch(reportUncaught);
@@ -226,7 +231,7 @@ export class Uploader {
       const synced = table instanceof MemoryTable ? undefined : new Set(await guardedAsync(() => this.client.syncedDocuments()));
       // The grants under which a file was stored are unknown, so this token may not cover it.
       const destination = { ...destinationOf(info), grants: info.user && "" };
-      for (const document of new Set((await readFiles(table, owner)).map((file) => file.document))) {
+      for (const document of new Set((await readFiles(table, owner, (file) => isComplete(file) || file.wasWanted === true)).map((file) => file.document))) {
         if (synced?.has(document) ?? true) await new AttachmentStore(table, document, () => owner).enqueueAll(destination);
       }
       await table.update([], () => [[lossKey(info), undefined]]);
@@ -278,10 +283,21 @@ export class Uploader {
       const cause = asDriftwoodError(thrown);
       const error = new DriftwoodError(cause.code, `attachment ${sha256} of "${document}" remains unsent: ${cause.message}`, { cause });
       const rule = retryRule(thrown);
-      const isAbandoned = rule < 0 && (await store.abandon(sha256, (file) => file?.reference === "removed").catch(() => false));
+      const isAbandoned = rule < 0 && (await this.#abandonIfRemoved(upload).catch(() => false));
       result = isAbandoned || (isReachable(connection()) && { error, rule });
     }
     this.update((queue) => queue.attempted(performance.now(), upload, result));
+  }
+
+  /** Gives up a refused file whose reference was removed. For a closed document, another device may have done that. */
+  async #abandonIfRemoved(upload: Upload): Promise<boolean> {
+    const { document, sha256, store } = upload;
+    if (!this.observers.has(document) && (await store.file(sha256))?.reference === "present") {
+      const answers = await Promise.all([...this.workspaces].map((workspace) => workspace.lacksReference(upload)));
+      const info = this.client.info();
+      if (info !== undefined && answers.includes(true) && !this.observers.has(document)) await store.setReference(sha256, "removed", destinationOf(info));
+    }
+    return store.abandon(sha256, (file) => file?.reference === "removed");
   }
 
   async #send(upload: Upload, relay: RelayApi): Promise<void> {
@@ -331,7 +347,9 @@ export class Uploader {
     else observer.warn(new DriftwoodError("ATTACHMENT_MISSING", message));
   }
 
-  #report(error: DriftwoodError, observer: UploadObserver | undefined): void {
+  #report(document: string, error: DriftwoodError): void {
+    const observer = this.observers.get(document);
+    for (const workspace of this.workspaces) workspace.report(document, error);
     if (observer === undefined) this.#reportToAll(`${error.message} (${error.code})`);
     else observer.report(error);
   }

@@ -1,11 +1,17 @@
 /** Adds the attachments of a workspace's documents to its status, and keeps them available offline on request. */
-import type { QueueFailure, RawOutcome, RawWorkspace } from "../core.js";
+import type { FilesOutcome, QueuedFile, QueueFailure, RawOutcome, RawWorkspace } from "../core.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { guardedAsync } from "../load.js";
 import { Downloader, type Requester } from "./downloader.js";
 import { onAnyRelay, retryRule } from "./http.js";
 import { AttachmentStore } from "./store.js";
 import { ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
+
+/** What attachments need from their workspace. */
+export interface WorkspaceHost {
+  wake(): void;
+  error(cause: unknown): void;
+}
 
 export class WorkspaceAttachments implements WorkspaceObserver {
   /** Why a file cannot be transferred, once all others are. */
@@ -14,15 +20,17 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   unsent: readonly string[] = [];
   readonly #uploader: Uploader;
   #isSettled = true;
+  #refusals: FilesOutcome[2] = [];
 
-  constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly wake: () => void) {
+  constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly host: WorkspaceHost) {
     this.#uploader = uploaderOf(raw.client());
     this.#uploader.workspaces.add(this);
   }
 
   /** Adds the files to the outcome of the documents' changes. */
   amend(outcome: RawOutcome): RawOutcome {
-    return { ...outcome, unsent: [...new Set([...outcome.unsent, ...this.unsent])], settled: outcome.settled && this.#isSettled };
+    const refusals = [...new Map<string, RawOutcome["refusals"][number][1]>([...this.#refusals, ...outcome.refusals])];
+    return { ...outcome, refusals, unsent: [...new Set([...outcome.unsent, ...this.unsent])], settled: outcome.settled && this.#isSettled };
   }
 
   /** Reads which files are unsent, also those of other tabs. */
@@ -48,7 +56,17 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   copyChanged(document: string): void {
-    if (this.keepsFiles) this.#uploader.update((queue) => queue.prefetch(document));
+    if (this.keeps(document)) this.#uploader.update((queue) => queue.prefetch(document));
+    // The change may have removed the reference to a refused file. The next attempt finds that out.
+    if (!this.#uploader.observers.has(document) && this.#refusals.some(([name]) => name === document)) this.retry();
+  }
+
+  async lacksReference({ document, sha256 }: QueuedFile): Promise<boolean> {
+    return document.startsWith(this.prefix) && (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256);
+  }
+
+  report(document: string, { code, message }: DriftwoodError): void {
+    if (document.startsWith(this.prefix)) this.host.error(new DriftwoodError("UPLOAD_FAILED", `${message} (${code})`));
   }
 
   close(): void {
@@ -56,11 +74,12 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   queueChanged(): void {
-    const [unsent, result] = this.#uploader.outcome(this.prefix);
+    const [unsent, result, refusals] = this.#uploader.outcome(this.prefix);
     const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
-    if (isSettled === this.#isSettled && error === this.error && unsent.length === this.unsent.length && unsent.every((name, index) => name === this.unsent[index])) return;
-    [this.unsent, this.#isSettled, this.error] = [unsent, isSettled, error];
-    this.wake();
+    const areListsSame = isSameList(unsent, this.unsent) && isSameList(refusals.flat(), this.#refusals.flat());
+    if (areListsSame && isSettled === this.#isSettled && error === this.error) return;
+    [this.unsent, this.#refusals, this.#isSettled, this.error] = [unsent, refusals, isSettled, error];
+    this.host.wake();
   }
 
   keeps(document: string): boolean {
@@ -87,4 +106,8 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     const cause = asDriftwoodError(thrown);
     return { error: new DriftwoodError(cause.code, `an attachment of "${document}" was not downloaded: ${cause.message}`, { cause }), rule: retryRule(thrown) };
   }
+}
+
+function isSameList(a: readonly unknown[], b: readonly unknown[]): boolean {
+  return a.length === b.length && a.every((item, index) => item === b[index]);
 }

@@ -74,7 +74,7 @@ export class Synchronizer implements WorkspaceSink {
       this.#unwatchPanic();
       throw error;
     });
-    this.#attachments = attachmentHooks.forWorkspace?.(this.raw, this.prefix, keepsAttachments, () => this.wake());
+    this.#attachments = attachmentHooks.forWorkspace?.(this.raw, this.prefix, keepsAttachments, this);
     this.catalog.onCopy = (name) => this.#attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
     await this.#scan(this.#index).catch((error: unknown) => this.#retryLater(error));

@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use driftwood_client_core::attachments::{FileId, FileState, Reference, StoredFile};
 use driftwood_store::{make_folder, sync_folder};
 
-use super::{file_name, list, parent, remove, remove_if_empty, section, AttachmentStore, STATES};
+use super::{
+    file_name, list, parent, remove, remove_if_empty, section, AttachmentStore, COPIED, STATES,
+};
 use crate::attachment::is_sha256;
 use crate::error::{Error, Result};
 
@@ -43,7 +45,7 @@ impl AttachmentStore {
         if self.find(file)?.is_some() {
             return Ok(());
         }
-        let folder = self.prepare(&file.document, FileState::Unsent)?;
+        let folder = self.prepare(&file.document, section(FileState::Unsent))?;
         self.advance_revision();
         let path = self.path(file, FileState::Unsent);
         let created = match self.find_in_any_document(&file.sha256, size)? {
@@ -60,20 +62,31 @@ impl AttachmentStore {
     /// Returns the size of a wanted file.
     pub(crate) fn wanted(&self, file: &FileId) -> Result<Option<u64>> {
         let _guard = self.lock()?;
-        Ok(self.wanted_markers(file)?.first().map(|(_, size)| *size))
+        let markers = self.markers(section(FileState::Unsent), file)?;
+        Ok(markers.first().map(|(_, size)| *size))
     }
 
-    /// Records that a file is no longer wanted.
+    /// Records that the relay was asked to copy a wanted file.
     pub(crate) fn end_want(&self, file: &FileId) -> Result<()> {
         let _guard = self.lock()?;
-        self.remove_wanted(file)
+        for (path, _) in self.markers(section(FileState::Unsent), file)? {
+            let folder = self.prepare(&file.document, COPIED)?;
+            self.advance_revision();
+            fs::rename(&path, folder.join(file_name(&path)))
+                .and_then(|()| sync_folder(&folder))
+                .map_err(Error::io("write to", &folder))?;
+            remove_if_empty(parent(&path));
+        }
+        Ok(())
     }
 
     pub(super) fn remove_wanted(&self, file: &FileId) -> Result<()> {
-        for (path, _) in self.wanted_markers(file)? {
-            self.advance_revision();
-            remove(&path)?;
-            remove_if_empty(parent(&path));
+        for section in [section(FileState::Unsent), COPIED] {
+            for (path, _) in self.markers(section, file)? {
+                self.advance_revision();
+                remove(&path)?;
+                remove_if_empty(parent(&path));
+            }
         }
         Ok(())
     }
@@ -109,8 +122,9 @@ impl AttachmentStore {
             .join(format!("{}.{suffix}", file.sha256))
     }
 
-    fn wanted_markers(&self, file: &FileId) -> Result<Vec<(PathBuf, u64)>> {
-        let paths = list(&self.folder(section(FileState::Unsent), &file.document))?;
+    /// Returns the markers of a wanted or copied file in one section, each with the file's size.
+    fn markers(&self, section: &str, file: &FileId) -> Result<Vec<(PathBuf, u64)>> {
+        let paths = list(&self.folder(section, &file.document))?;
         let marker = |path: PathBuf| {
             let wanted = wanted_file(&path).filter(|it| it.sha256 == file.sha256)?;
             Some((path, wanted.size))
