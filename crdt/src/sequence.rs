@@ -5,7 +5,7 @@
 //! 2023, section 4), so runs typed concurrently at one position never interleave. Unlike in the
 //! paper, a local insertion picks its parent only among *needed* elements and their ancestors. Live
 //! elements, mark boundaries and elements with surviving content are needed. Other tombstones can
-//! be collected.
+//! be collected. The exception is a recent tombstone, which keeps retyped text in place (see `retype`).
 //!
 //! A [`Sequence`] has three parts:
 //!
@@ -31,6 +31,7 @@ mod neighbours;
 mod packed;
 mod payload;
 mod restore;
+mod retype;
 mod run;
 mod run_store;
 mod span;

@@ -49,6 +49,11 @@ pub struct Change {
     /// Whether to refuse a write whose container, or an ancestor of it, would replace a plain
     /// value.
     pub(crate) keeps_values: bool,
+    /// The first element that this replica's last deletion in a text or list removed, and the minute of that deletion. It
+    /// outlasts the edit, so that the next insertion there can be anchored to the tombstone.
+    pub(crate) last_deletion: Option<(Dot, Minute)>,
+    /// Whether the document contained an erasure when the edit began.
+    pub(crate) has_erasures: bool,
 }
 
 impl Change {
@@ -63,6 +68,8 @@ impl Change {
             dropped_marks: None,
             made: None,
             keeps_values: false,
+            last_deletion: None,
+            has_erasures: false,
         }
     }
 
@@ -71,6 +78,12 @@ impl Change {
     pub(crate) fn renew(&mut self, replica: ReplicaId, last: u64, stamp: Timestamp) {
         (self.replica, self.last, self.stamp) = (replica, last, stamp);
         (self.full, self.made, self.keeps_values) = (None, None, false);
+    }
+
+    /// Remembers `first` as the start of this replica's last deletion.
+    #[inline]
+    pub(crate) fn note_deletion(&mut self, first: Dot) {
+        self.last_deletion = Some((first, self.stamp.into()));
     }
 
     /// Returns the author's replica ID.

@@ -141,6 +141,7 @@ impl TextBody {
         let inserted = chars.extent().chars;
         if inserted > 0 {
             let (left, right) = self.gap(start.chars);
+            let right = self.chars.recent_between(left, right, change).or(right);
             self.chars.insert_between(left, right, chars, change);
             self.chars.set_cursor_after(change);
             self.typed = change.last();

@@ -43,6 +43,15 @@ impl<'a> Edit<'a> {
     #[inline]
     pub(crate) fn new(inner: &'a mut Replicated<DocState>, now_ms: u64) -> Self {
         inner.begin(now_ms);
+        let (state, change) = inner.editing();
+        change.has_erasures = state.has_erasures();
+        if change.has_erasures {
+            // A peer may have dropped an erased tombstone, so no insertion may be anchored to one.
+            let erased = state.erased_dots();
+            change
+                .last_deletion
+                .take_if(|(dot, _)| erased.contains(*dot));
+        }
         Self {
             inner,
             has_ended: false,

@@ -52,7 +52,8 @@ impl Doc {
     ///
     /// An offline replica may still reference a dropped tombstone. Its delta then fails with
     /// [`MergeError::MissingAnchors`], and it must answer with [`Self::delta_with_anchors`]. A
-    /// grace period of a week makes this rare.
+    /// grace period of a week makes this rare. Keep it well above an hour, because an online replica
+    /// anchors retyped text to tombstones of up to that age.
     ///
     /// Call this periodically, for example daily. The period starts when a call first finds a
     /// tombstone unreferenced. It restarts after a load unless you call

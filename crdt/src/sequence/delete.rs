@@ -25,6 +25,9 @@ impl<C: Content> Sequence<C> {
             for part in shown_from(self.index.leaf(place.leaf), place.slot, within) {
                 let count = part.len().min(left - len);
                 let start = self.dot_of(part.start());
+                if gone.is_none() {
+                    change.note_deletion(start);
+                }
                 match &mut gone {
                     Some(run) if run.start.plus(run.len) == start => run.len += count,
                     _ => change.removed(by, gone.replace(DotRun { start, len: count })),

@@ -244,7 +244,7 @@ impl RunStore {
 
     /// Chooses the parent for an insertion between two *needed* neighbours, which are elements that garbage collection
     /// must keep (Fugue, Algorithm 1, restricted to needed elements and their ancestors). `next` directly follows
-    /// `left`, and may be a tombstone.
+    /// `left`, and may be a tombstone. A recent tombstone that the caller passes as `right` counts as needed.
     ///
     /// The new element is a right child of `left` if that has no needed right descendant. Otherwise
     /// it is a left child of the first following element that is needed or has needed descendants.

@@ -88,7 +88,7 @@ impl<C: Content> Sequence<C> {
         let (agent, seq) = (self.runs.agents.add(start.replica), start.seq);
         let id = LocalId { agent, seq };
         self.age_last_insert(left, id);
-        let (parent, side, place) = self.gap(place, left, offset, id);
+        let (parent, side, place) = self.gap(place, left, offset, id, change);
         let place = match place {
             Some(place) => {
                 self.idle();

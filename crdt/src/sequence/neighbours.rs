@@ -4,6 +4,7 @@ use super::btree::SpanPos;
 use super::content::{Content, Unit};
 use super::span::Span;
 use super::Sequence;
+use crate::causal::Change;
 use crate::model::{LocalId, Side};
 
 /// Returns `steps` as the step budget of a scan, or a tiny budget in debug builds, so that tests exhaust it.
@@ -35,6 +36,7 @@ impl<C: Content> Sequence<C> {
         left: Option<LocalId>,
         offset: usize,
         start: LocalId,
+        change: &Change,
     ) -> (Option<LocalId>, Side, Option<(SpanPos, u64)>) {
         let here = Some((place, within));
         let next = match left {
@@ -60,8 +62,10 @@ impl<C: Content> Sequence<C> {
         if next_span.is_some_and(|span| span.visibility().is_shown()) {
             return (next_id, Side::Left, here);
         }
-        let right = self.index.find(Unit::Chars, offset);
-        let right = right.map(|(place, _)| self.index.span(place).start());
+        let right = self.recent_from((place, within), None, change).or_else(|| {
+            let (place, _) = self.index.find(Unit::Chars, offset)?;
+            Some(self.index.span(place).start())
+        });
         let (parent, side) = self.anchor(left, next_id, right, start);
         let saved = self.idle * STEPS_PER_IDLE_RUN;
         let mut steps = LOCAL_STEPS + saved;

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use driftwood_crdt::{limits, Kind, Value};
 
-use super::{Dot, History, Holds, Key, Op, OpId, Place, Replica, View, What};
+use super::{Dot, History, Holds, Key, Op, OpId, Place, Replica, Timestamp, View, What};
 
 /// The error for an invalid edit, which changed nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -173,6 +173,9 @@ impl<'w> Edit<'w> {
         all: Vec<Holds>,
     ) -> Option<OpId> {
         let order = self.view().walk(place);
+        let is_tree = self.history.names[place].kind == Kind::Tree;
+        let recent = self.recent_between(&order, left, right);
+        let right = recent.filter(|_| !is_tree).or(right);
         let (mut parent, mut right) = self.history.anchor(&order, left, right);
         let mut first = None;
         for holds in all {
@@ -189,6 +192,32 @@ impl<'w> Edit<'w> {
         first
     }
 
+    /// The first tombstone between `left` and `right` that was inserted within an hour, or that this replica's last
+    /// deletion made within an hour. Initial content, which is written at time 0, uses no such tombstone.
+    fn recent_between(
+        &self,
+        order: &[OpId],
+        left: Option<OpId>,
+        right: Option<OpId>,
+    ) -> Option<OpId> {
+        let replica = &*self.replica;
+        let minute = |stamp: Timestamp| stamp.millis / 60_000;
+        let is_recent = |stamp| minute(stamp).abs_diff(minute(replica.stamp)) <= 60;
+        let deleted = replica.last_deletion.filter(|&(_, at)| is_recent(at));
+        let start = order.iter().position(|&op| Some(op) == left);
+        let after = order[start.map_or(0, |at| at + 1)..].iter().copied();
+        let found = after.take_while(|&op| Some(op) != right).find(|&op| {
+            let is_new = !replica.has_erasures && is_recent(self.history.ops[op].stamp);
+            is_new || deleted.is_some_and(|(first, _)| first == op)
+        });
+        found.filter(|_| replica.stamp.millis > 0)
+    }
+
+    /// Remembers `first` as the start of this replica's last deletion.
+    pub(super) fn note_deletion(&mut self, first: OpId) {
+        self.replica.last_deletion = Some((first, self.replica.stamp));
+    }
+
     pub(crate) fn delete_range(&mut self, list: Place, range: Range<usize>) -> Done {
         let view = self.view();
         let elements = view.elements(list);
@@ -198,11 +227,13 @@ impl<'w> Edit<'w> {
         if range.is_empty() {
             return Ok(());
         }
+        let first = elements[range.start].cell;
         let removed = elements[range]
             .iter()
             .flat_map(|element| view.all_of(list, element.op))
             .collect();
         self.check_writable(list)?;
+        self.note_deletion(first);
         self.note(What::Nothing, removed);
         self.mark(list);
         Ok(())

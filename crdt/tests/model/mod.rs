@@ -259,6 +259,10 @@ pub(crate) struct Replica {
     /// The operations that have been removed by an operation that this replica has applied.
     gone: OpSet,
     pub stamp: Timestamp,
+    /// The first element that the last deletion in a text or list removed, and the time of that deletion.
+    pub last_deletion: Option<(OpId, Timestamp)>,
+    /// Whether the replica's document contains an erasure.
+    pub has_erasures: bool,
 }
 
 impl Replica {
@@ -268,6 +272,8 @@ impl Replica {
             known: OpSet::default(),
             gone: OpSet::default(),
             stamp: Timestamp::default(),
+            last_deletion: None,
+            has_erasures: false,
         }
     }
 

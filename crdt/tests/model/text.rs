@@ -192,6 +192,7 @@ impl Edit<'_> {
             self.insert_all(text, left, right, new.chars().map(Holds::Char).collect());
         }
         if !old.is_empty() {
+            self.note_deletion(old[0]);
             let by = self.note(What::Nothing, old);
             let at = range.start + new.chars().count();
             let empty = self.view().marked(text).empty_at(at);

@@ -11,6 +11,10 @@ use super::fork::Undo;
 use super::steps::{Draw, Schedule, Step};
 use crate::model::{self, Edit, History, OpId, OpSet, Replica};
 
+/// The time that passes after a replica may have dropped tombstones. It stands for the grace period: a dropped tombstone is
+/// then too old to anchor an insertion, so the model need not know which replica still has it.
+const PAUSE_MS: u64 = 2 * 60 * 60 * 1_000;
+
 /// A document and its model.
 pub(super) struct Peer {
     pub(super) doc: Doc,
@@ -57,6 +61,10 @@ pub(super) struct World {
     pub(super) seeds: BTreeMap<usize, Vec<OpId>>,
     /// Whether any replica has dropped tombstones that a delta may need.
     pub(super) reclaimed: bool,
+    /// Whether any replica has erased something.
+    has_erased: bool,
+    /// The time that is added to the clock of every edit. See [`PAUSE_MS`].
+    paused_ms: u64,
     pub(super) care: Care,
     replicas: u64,
     /// A log of the steps, if the caller asked for one.
@@ -68,6 +76,8 @@ pub(crate) fn run(schedule: &Schedule, care: Care, told: Option<&mut String>) {
     let mut world = World {
         seeds: BTreeMap::new(),
         reclaimed: false,
+        has_erased: false,
+        paused_ms: 0,
         care,
         history: History::new(),
         peers: Vec::new(),
@@ -138,7 +148,11 @@ impl World {
                 ref draws,
                 commit,
             } => {
-                self.edit(who % count, now, draws, commit);
+                // Once there is an erasure, any merge or edit can drop the tombstones of an erased container.
+                if self.has_erased {
+                    self.paused_ms += PAUSE_MS;
+                }
+                self.edit(who % count, now + self.paused_ms, draws, commit);
                 Some(who % count)
             }
             Step::Deliver { to, which } => self.deliver(to % count, which),
@@ -181,7 +195,7 @@ impl World {
                 Some(who % count)
             }
             Step::Fork { who, now, ref acts } => {
-                self.fork(who % count, now, acts);
+                self.fork(who % count, now + self.paused_ms, acts);
                 None
             }
             Step::Damage {
@@ -202,6 +216,7 @@ impl World {
         // Run the model first, because it decides which edits are valid.
         let before = peer.model.version(&self.history);
         let past = peer.model.clone();
+        peer.model.has_erasures = peer.doc.has_erasures();
         let mut calls = Vec::new();
         let mut edit = Edit::new(&mut self.history, &mut peer.model, now);
         for draw in draws {
@@ -216,6 +231,7 @@ impl World {
         let erases = calls.last().is_some_and(|(_, what, _)| what.erases());
         // A replica that merges an erasure drops the tombstones of the erased content.
         self.reclaimed |= erases;
+        self.has_erased |= erases;
         let changed = erases || peer.model.version(&self.history) != before;
         let saved = (!changed).then(|| peer.doc.save());
 
@@ -318,6 +334,7 @@ impl World {
         );
         self.reclaimed |= dropped > 0;
         if dropped > 0 {
+            self.paused_ms += PAUSE_MS;
             let loaded = Doc::load(replica, &doc.save());
             let loaded = loaded.expect("garbage collection keeps all needed anchors");
             assert!(
@@ -366,6 +383,7 @@ impl World {
             "the state changed after a reload"
         );
         peer.doc = loaded;
+        peer.model.last_deletion = None;
         peer.canonical = None;
         peer.model.id = id;
         peer.committed = peer.model.seq(&self.history);

@@ -18,6 +18,7 @@ mod order;
 mod packed_text;
 mod primitives;
 mod regressions;
+mod retype;
 mod revert;
 mod rich;
 #[cfg(feature = "serde")]

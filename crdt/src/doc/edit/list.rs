@@ -88,6 +88,8 @@ impl ListEdit<'_> {
         }
         self.0.check_writable()?;
         let list = list(&self.0);
+        let first = list.cells.dot_at(range.start);
+        let first = first.expect("the range is in bounds and not empty");
         let elements: Vec<Dot> = range
             .filter_map(|i| list.get(i))
             .map(|(dot, _)| dot)
@@ -96,7 +98,9 @@ impl ListEdit<'_> {
         let (alive, kept) = elements.iter().partition(|&&dot| list.is_alive(dot));
         self.0.delete_cells(&dots, alive, kept, |body| {
             ChangeKind::List(list_mut(body).remove(&dots))
-        })
+        })?;
+        self.0.change.note_deletion(first);
+        Ok(())
     }
 
     /// Moves the element at `from` so that its index becomes `to`. Among concurrent moves the
