@@ -115,19 +115,6 @@ impl Shown {
         Self::Numbers { count, sum }
     }
 
-    /// Whether both are texts with the same characters, in any order.
-    pub fn has_letters_of(&self, other: &Self) -> bool {
-        let sorted = |text: &str| {
-            let mut letters: Vec<char> = text.chars().collect();
-            letters.sort_unstable();
-            letters
-        };
-        match (self, other) {
-            (Self::Text(a), Self::Text(b)) => sorted(a) == sorted(b),
-            _ => false,
-        }
-    }
-
     /// Renders blocks as text, with one line for each block's level and text.
     pub fn blocks<T: AsRef<str>>(blocks: impl Iterator<Item = (i64, T)>) -> Self {
         let lines = blocks.map(|(level, text)| format!("{level} {}\n", text.as_ref()));

@@ -48,7 +48,6 @@ struct Row<O> {
     measure: Measure<O>,
 }
 
-const AS_RECORDED: &str = "g3 text as recorded";
 const TOO_SLOW: &str = "replay takes too long";
 const NOT_KEPT: &str = "replay takes too long, or fails";
 
@@ -88,12 +87,8 @@ pub fn run<O: Op>(
         let row = &rows[row];
         let kept = kept[column].as_mut();
         if row.needs_kept && kept.is_none() {
-            // Plain data structures cannot replay a concurrent history. The comparison with the recorded final text
-            // (`AS_RECORDED`) applies only to concurrent histories.
-            let is_asked = match history.session {
-                Some(_) => !contenders[column].is_plain(),
-                None => row.name != AS_RECORDED,
-            };
+            // Plain data structures cannot replay a concurrent history.
+            let is_asked = history.session.is_none() || !contenders[column].is_plain();
             return Ok(if is_asked {
                 Sample::Because(NOT_KEPT)
             } else {
@@ -153,7 +148,6 @@ fn rows<O: Op>() -> Vec<Row<O>> {
             Ms,
             measures::whole_session,
         ),
-        kept(AS_RECORDED, Bytes, measures::as_recorded),
         kept(
             "b1 merge full history into empty + read (ms)",
             Ms,
@@ -233,7 +227,7 @@ impl<O> Case<'_, O> {
         let recorded = &self.history.end;
         let fits = match &self.kept {
             Some(kept) => *shown == kept.end,
-            None => is_as(self.history, shown, recorded),
+            None => shown == recorded,
         };
         let (name, history) = (self.contender.name, &self.history.name);
         ensure!(
@@ -252,12 +246,6 @@ impl<O> Case<'_, O> {
 
 fn bytes(len: usize) -> Sample {
     Sample::Exact(len as f64)
-}
-
-/// Whether `shown` matches `expected`. In a concurrent session the order of characters is ignored, because engines
-/// order insertions next to deleted text differently. Convergence is checked separately.
-fn is_as<O>(history: &History<O>, shown: &Shown, expected: &Shown) -> bool {
-    shown == expected || (history.session.is_some() && shown.has_letters_of(expected))
 }
 
 /// Replays the history to prepare the inputs of later measurements. Returns `None` if the time runs out, or if a plain
@@ -297,9 +285,8 @@ fn keep<O: Op>(
         return Ok(None);
     }
     let end = replica.read();
-    let as_recorded = is_as(history, &end, &history.end);
     ensure!(
-        as_recorded,
+        end == history.end,
         "{} shows {end:?} for {}",
         contender.name,
         history.name

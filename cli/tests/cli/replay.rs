@@ -178,8 +178,9 @@ fn large_recordings_replay_to_their_final_text_needs_traces() {
         "friendsforever",
     ] {
         let device = Device::new();
-        let body = replay(&device, &folder.join(format!("{name}.json.gz")), &[]);
-        assert!(body.len() > 10_000, "{name}");
+        let path = folder.join(format!("{name}.json.gz"));
+        let body = replay(&device, &path, &[]);
+        assert_eq!(Value::from(body), recording(&path)["endContent"], "{name}");
     }
 }
 

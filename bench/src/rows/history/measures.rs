@@ -5,7 +5,7 @@
     reason = "all rows are measured by functions of one type"
 )]
 
-use super::{bytes, is_as, play, Case, Done, TOO_SLOW};
+use super::{bytes, play, Case, Done, TOO_SLOW};
 use crate::contender::{Op, Replica};
 use crate::measure::{memory, timed, Cap, Memory};
 use crate::op::Shown;
@@ -95,16 +95,6 @@ fn into_empty<O: Op>(
     let (ms, shown) = timed(|| work(&mut *empty));
     case.check_end(&shown)?;
     Ok(Sample::Took(ms))
-}
-
-/// Reports whether the final text matches the recorded text exactly.
-pub(super) fn as_recorded<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
-    if case.history.session.is_none() {
-        return Ok(Sample::Absent);
-    }
-    let recorded = &case.history.end;
-    let same = case.kept().end == *recorded;
-    Ok(Sample::Because(if same { "yes" } else { "no" }))
 }
 
 pub(super) fn merge_full<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
@@ -225,9 +215,8 @@ pub(super) fn load_and_go_on<O: Op>(case: &mut Case<'_, O>) -> Result<Sample> {
         let shown = loaded.read();
         (loaded, shown)
     });
-    let fits = is_as(history, &shown, &history.after_extra);
     ensure!(
-        fits,
+        shown == history.after_extra,
         "{} shows {shown:?} after two further edits",
         contender.name
     );
