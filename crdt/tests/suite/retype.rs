@@ -15,7 +15,7 @@ const BOTH_ORDERS: [(u64, u64); 2] = [(1, 2), (2, 1)];
 fn type_at(doc: &mut Doc, now: u64, at: usize, letters: &str) {
     for (at, letter) in (at..).zip(letters.chars()) {
         write(doc, now, |e| {
-            e.text("t").insert(at, &letter.to_string()).unwrap()
+            e.text("t").insert(at, &letter.to_string()).unwrap();
         });
     }
 }
