@@ -206,6 +206,18 @@ impl LazyText {
         });
         segment.into_iter().collect()
     }
+
+    /// Like [`TextBody::try_for_each_segment`], without building the text's full `Sequence`.
+    pub(crate) fn try_for_each_segment<E>(
+        &self,
+        mut visit: impl FnMut(&str, Option<&Value>, &[(&str, &Value)]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        match self.frozen().map(Chars::as_str) {
+            None => TextBody::try_for_each_segment(self, visit),
+            Some("") => Ok(()),
+            Some(text) => visit(text, None, &[]),
+        }
+    }
 }
 
 impl fmt::Display for LazyText {

@@ -648,6 +648,21 @@ impl<'a> TextRef<'a> {
         self.text().map(LazyText::segments).unwrap_or_default()
     }
 
+    /// Calls `visit` with the text, the embed and the marks of each of [`Self::segments`], without copying the marks.
+    /// Use it for untrusted documents: a large mark that spans many segments makes that list far larger than the text.
+    ///
+    /// # Errors
+    /// The first error that `visit` returns.
+    pub fn try_for_each_segment<E>(
+        &self,
+        visit: impl FnMut(&str, Option<&Value>, &[(&str, &Value)]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        match self.text() {
+            Some(text) => text.try_for_each_segment(visit),
+            None => Ok(()),
+        }
+    }
+
     /// Like [`Self::segments`], for a range. Mark positions are cached, so only the first call, or
     /// one after an undo or many merges, resolves all marks.
     ///

@@ -43,6 +43,7 @@ use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
 use crate::settings::memory::HTTP_CONNECTION_BYTES;
+use crate::util::json::TextFormat;
 use crate::util::keyed_lock::KeyedLock;
 use crate::util::merge;
 
@@ -184,15 +185,24 @@ fn entry(stored: &Stored) -> serde_json::Value {
     })
 }
 
+/// The query of a read. Unknown parameters are ignored, because released relays ignore the whole query.
+#[derive(Debug, Deserialize)]
+struct ReadQuery {
+    #[serde(default)]
+    texts: TextFormat,
+}
+
 async fn read(
     State((state, _)): State<(HttpState, IpAddr)>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
+    query: Result<Query<ReadQuery>, axum::extract::rejection::QueryRejection>,
     headers: HeaderMap,
 ) -> Answer {
     let read = async {
         let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
+        let Query(ReadQuery { texts }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
         let charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Read).await?;
         let api = Arc::clone(&state.api);
@@ -212,7 +222,7 @@ async fn read(
             let built = open(store, builds, &document, 0)?;
             let doc = built.doc.ok_or(Problem::Unknown)?;
             let tag = tag(doc.version());
-            let (body, len) = document_body::of(doc, built.decoded_bytes, charge)?;
+            let (body, len) = document_body::of(doc, texts, built.decoded_bytes, charge)?;
             let mut answer = json_body_response(body, Some(tag));
             answer
                 .headers_mut()

@@ -1,9 +1,11 @@
 //! Conversions between document values and JSON.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use driftwood_crdt::{Doc, ItemRef, Kind, Value};
-use serde::{Serialize, Serializer};
+use driftwood_crdt::{limits, Doc, Dot, ItemRef, Kind, TreeRef, Value};
+use serde::ser::{SerializeMap, SerializeSeq};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::Value as Json;
 
 /// Converts a value to JSON. Bytes become an array of numbers.
@@ -45,47 +47,149 @@ pub fn to_value(json: &Json) -> Value {
     }
 }
 
-/// Writes a document as one line of JSON, equal to [`from_value`] of [`Doc::to_value`].
+/// How a document's JSON represents texts.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum TextFormat {
+    /// A string, without marks.
+    #[default]
+    Plain,
+    /// A Quill delta: an array of insertions, each with its marks.
+    Delta,
+}
+
+/// Writes a document as one line of JSON. With plain texts, it equals [`from_value`] of [`Doc::to_value`].
 ///
 /// It builds no JSON tree, which takes 32 bytes for each byte of a binary value.
-pub(crate) fn write_document(doc: &Doc, mut out: impl io::Write) -> io::Result<()> {
-    let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map));
+pub(crate) fn write_document(
+    doc: &Doc,
+    texts: TextFormat,
+    mut out: impl io::Write,
+) -> io::Result<()> {
+    let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map), texts);
     serde_json::to_writer(&mut out, &root)?;
     out.write_all(b"\n")
 }
 
-/// The length of [`write_document`]'s output.
-pub(crate) fn document_len(doc: &Doc) -> u64 {
-    let mut length = ByteCount(0);
-    write_document(doc, &mut length).expect("all keys are strings");
-    length.0 as u64
+/// The length of [`write_document`]'s output, or `None` as soon as it exceeds `max`.
+pub(crate) fn document_len(doc: &Doc, texts: TextFormat, max: u64) -> Option<u64> {
+    let mut count = ByteCount { len: 0, max };
+    write_document(doc, texts, &mut count).ok()?;
+    Some(count.len)
 }
 
 /// Serializes a value or container directly from the document. Only text and tree containers are copied first, one at a time.
-struct Borrowed<'a>(ItemRef<'a>);
+struct Borrowed<'a>(ItemRef<'a>, TextFormat);
 
 impl Serialize for Borrowed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let texts = self.1;
         match self.0 {
             ItemRef::Value(value) => value.serialize(out),
             ItemRef::Container(node, Kind::Map) => {
                 let entries = node.as_map().items().into_iter();
-                out.collect_map(entries.map(|(key, item)| (key, Self(item))))
+                out.collect_map(entries.map(|(key, item)| (key, Self(item, texts))))
             }
             ItemRef::Container(node, Kind::List) => {
-                out.collect_seq(node.as_list().items().map(Self))
+                out.collect_seq(node.as_list().items().map(|item| Self(item, texts)))
             }
             ItemRef::Container(node, Kind::Set) => out.collect_seq(node.as_set().iter()),
+            ItemRef::Container(node, Kind::Text) if texts == TextFormat::Delta => {
+                let mut ops = out.serialize_seq(None)?;
+                node.as_text().try_for_each_segment(|text, embed, marks| {
+                    ops.serialize_element(&Insertion { text, embed, marks })
+                })?;
+                ops.end()
+            }
+            ItemRef::Container(node, Kind::Tree) if texts == TextFormat::Delta => {
+                TreeLevel::below(node.as_tree(), None, 0).serialize(out)
+            }
             item => item.to_value().serialize(out),
         }
     }
 }
 
-struct ByteCount(usize);
+/// One operation of a Quill delta.
+struct Insertion<'a> {
+    text: &'a str,
+    embed: Option<&'a Value>,
+    marks: &'a [(&'a str, &'a Value)],
+}
+
+impl Serialize for Insertion<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let mut op = out.serialize_map(None)?;
+        match self.embed {
+            Some(embed) => op.serialize_entry("insert", embed)?,
+            None => op.serialize_entry("insert", self.text)?,
+        }
+        if !self.marks.is_empty() {
+            let marks: BTreeMap<&str, &Value> = self.marks.iter().copied().collect();
+            op.serialize_entry("attributes", &marks)?;
+        }
+        op.end()
+    }
+}
+
+/// The depth at which [`TreeRef::to_value`] flattens a tree.
+const TREE_DEPTH_MAX: usize = limits::DEPTH_MAX / 2;
+
+/// Sibling nodes of a tree in the shape of [`TreeRef::to_value`], with their texts as deltas.
+struct TreeLevel<'a> {
+    tree: TreeRef<'a>,
+    nodes: Vec<Dot>,
+    depth: usize,
+}
+
+impl<'a> TreeLevel<'a> {
+    /// The nodes that are listed under `parent`, at `depth`. The deepest level lists all descendants, parents first.
+    fn below(tree: TreeRef<'a>, parent: Option<Dot>, depth: usize) -> Self {
+        let mut nodes = Vec::new();
+        if depth <= TREE_DEPTH_MAX {
+            let mut open: Vec<Dot> = tree.children(parent).iter().rev().copied().collect();
+            while let Some(node) = open.pop() {
+                nodes.push(node);
+                if depth == TREE_DEPTH_MAX {
+                    open.extend(tree.children(Some(node)).iter().rev());
+                }
+            }
+        }
+        Self { tree, nodes, depth }
+    }
+}
+
+impl Serialize for TreeLevel<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.collect_seq(self.nodes.iter().map(|&node| {
+            let children = Self::below(self.tree, Some(node), self.depth + 1);
+            let data = ItemRef::Container(self.tree.data(node).into(), Kind::Map);
+            TreeNode {
+                children: (!children.nodes.is_empty()).then_some(children),
+                data: Borrowed(data, TextFormat::Delta),
+            }
+        }))
+    }
+}
+
+#[derive(Serialize)]
+struct TreeNode<'a> {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    children: Option<TreeLevel<'a>>,
+    data: Borrowed<'a>,
+}
+
+/// Counts written bytes, and fails once they exceed `max`.
+struct ByteCount {
+    len: u64,
+    max: u64,
+}
 
 impl io::Write for ByteCount {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0 += bytes.len();
+        self.len += bytes.len() as u64;
+        if self.len > self.max {
+            return Err(io::ErrorKind::FileTooLarge.into());
+        }
         Ok(bytes.len())
     }
 
@@ -121,12 +225,33 @@ mod tests {
         edit.tree("tree").create(None, 0)?;
         drop(edit);
         let mut text = Vec::new();
-        write_document(&doc, &mut text)?;
-        assert_eq!(document_len(&doc), text.len() as u64);
+        write_document(&doc, TextFormat::Plain, &mut text)?;
+        let len = text.len() as u64;
+        assert_eq!(document_len(&doc, TextFormat::Plain, len), Some(len));
+        assert_eq!(document_len(&doc, TextFormat::Plain, len - 1), None);
         assert_eq!(
             String::from_utf8(text)?,
             format!("{}\n", from_value(&doc.to_value()))
         );
+        Ok(())
+    }
+
+    #[test]
+    fn a_deep_tree_has_the_same_shape_in_both_text_formats() -> anyhow::Result<()> {
+        let mut doc = Doc::new(driftwood_crdt::ReplicaId::new(1));
+        let mut edit = doc.edit(0);
+        let mut parent = None;
+        for depth in 0..40_i64 {
+            edit.tree("tree").create(parent, 0)?;
+            let node = edit.tree("tree").create(parent, 0)?;
+            edit.tree("tree").data(node).set("depth", depth)?;
+            parent = Some(node);
+        }
+        drop(edit);
+        let (mut plain, mut delta) = (Vec::new(), Vec::new());
+        write_document(&doc, TextFormat::Plain, &mut plain)?;
+        write_document(&doc, TextFormat::Delta, &mut delta)?;
+        assert_eq!(String::from_utf8(delta)?, String::from_utf8(plain)?);
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
+use driftwood_crdt::{Expand, Kind, Unit};
 use driftwood_relay::config::{Config, Rates};
 use driftwood_relay::store::{MemoryStore, Store};
 use driftwood_sync::MarkId;
@@ -149,6 +150,80 @@ async fn posted_changes_are_stored_broadcast_and_readable() {
     );
 
     relay.stop().await.expect("a clean shutdown");
+}
+
+#[tokio::test]
+async fn texts_are_returned_with_their_marks_on_request() -> anyhow::Result<()> {
+    let mut author = Author::new(1);
+    let mut edit = author.doc.edit(1_700_000_000_000);
+    let mut body = edit.text("body");
+    body.insert(0, "Pack 👢 boots")?;
+    // These two marks overlap, and are returned as one insertion.
+    body.mark(Unit::Chars, 0..3, "bold", true, Expand::None)?;
+    body.mark(Unit::Chars, 2..6, "bold", true, Expand::None)?;
+    body.mark(Unit::Chars, 5..6, "link", "/boots", Expand::None)?;
+    let picture = driftwood_relay::json::to_value(&json!({ "image": "a.png" }));
+    body.embed(Unit::Chars, 7, picture)?;
+    edit.map("meta").set("title", "Trip")?;
+    edit.map("meta").create("empty", Kind::Text)?;
+    let node = edit.tree("notes").create(None, 0)?;
+    let mut notes = edit.tree("notes");
+    let mut data = notes.data(node);
+    let mut note = data.text("note");
+    note.insert(0, "Hut")?;
+    note.mark(Unit::Chars, 0..3, "italic", true, Expand::None)?;
+    let store = Arc::new(MemoryStore::new());
+    append(&*store, "trip", &edit.commit());
+    let relay = Relay::start(store).await;
+
+    let marked = get(&relay, "trip?texts=delta", &[]).await;
+    let hut = json!([{ "insert": "Hut", "attributes": { "italic": true } }]);
+    let expected = json!({
+        "body": [
+            { "insert": "Pack ", "attributes": { "bold": true } },
+            { "insert": "👢", "attributes": { "bold": true, "link": "/boots" } },
+            { "insert": " " },
+            { "insert": { "image": "a.png" } },
+            { "insert": "boots" },
+        ],
+        "meta": { "title": "Trip", "empty": [] },
+        "notes": [{ "data": { "note": hut } }],
+    });
+    assert_eq!((marked.status, &marked.body), (200, &expected));
+    for document in ["trip", "trip?texts=plain", "trip?unrelated=1"] {
+        let plain = get(&relay, document, &[]).await;
+        assert_eq!(plain.body["body"], "Pack 👢 \u{fffc}boots", "{document}");
+        assert_eq!(plain.tag, marked.tag);
+    }
+    let unknown = get(&relay, "trip?texts=html", &[]).await;
+    assert_eq!(unknown.status, 400);
+    assert!(unknown.body["error"].to_string().contains("`delta`"));
+    relay.stop().await.expect("a clean shutdown");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_read_is_refused_if_repeated_marks_would_make_it_huge() -> anyhow::Result<()> {
+    let mut author = Author::new(1);
+    let mut edit = author.doc.edit(1_700_000_000_000);
+    let mut body = edit.text("body");
+    body.insert(0, &"ab".repeat(1_000))?;
+    let comment = "x".repeat(100_000);
+    body.mark(Unit::Chars, 0..2_000, "comment", &*comment, Expand::None)?;
+    for start in (0..2_000).step_by(2) {
+        let end = start + 1;
+        body.mark(Unit::Chars, start..end, "bold", true, Expand::None)?;
+    }
+    let store = Arc::new(MemoryStore::new());
+    append(&*store, "trip", &edit.commit());
+    let relay = Relay::start(store).await;
+
+    let marked = get(&relay, "trip?texts=delta", &[]).await;
+    assert_eq!(marked.status, 507);
+    assert!(marked.body["error"].to_string().contains("texts=delta"));
+    assert_eq!(get(&relay, "trip", &[]).await.status, 200);
+    relay.stop().await.expect("a clean shutdown");
+    Ok(())
 }
 
 #[tokio::test]

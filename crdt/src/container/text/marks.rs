@@ -1,5 +1,7 @@
 //! Writes marks, indexes them by anchor, and resolves them into formatted segments.
 
+use std::convert::Infallible;
+
 use super::mark_positions::MarkPositions;
 use super::{Expand, Segment, TextBody, EMBED, EMBED_CHAR};
 use crate::causal::Change;
@@ -135,6 +137,48 @@ impl TextBody {
         segments_of(&self.chars.to_string(), self.whole(), &marks)
     }
 
+    /// Like [`Self::segments`], but passes one segment at a time to `visit` and copies no mark.
+    pub(crate) fn try_for_each_segment<E>(
+        &self,
+        mut visit: impl FnMut(&str, Option<&Value>, &[(&str, &Value)]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let marks = self.placed_marks(&mut self.marks.iter());
+        // A segment is held back until the next piece shows that it has ended.
+        let mut held = String::new();
+        let mut held_marks: Vec<(&str, &Value)> = Vec::new();
+        let chars = self.chars.to_string();
+        for_each_piece(&chars, self.whole(), &marks, |text, shown| {
+            let mut embed = None;
+            let mut marks = Vec::new();
+            for (&name, &value) in shown.iter().take(MARKS_SHOWN_MAX) {
+                if name != EMBED {
+                    marks.push((name, value));
+                } else if text == EMBED_CHAR {
+                    embed = Some(value);
+                }
+            }
+            let mut pairs = held_marks.iter().zip(&marks);
+            // Comparing addresses first avoids reading a large value once for every piece.
+            let continues = embed.is_none()
+                && held_marks.len() == marks.len()
+                && pairs.all(|(a, b)| a.0 == b.0 && (std::ptr::eq(a.1, b.1) || a.1 == b.1));
+            if !continues && !held.is_empty() {
+                visit(&held, None, &held_marks)?;
+                held.clear();
+            }
+            if embed.is_some() {
+                return visit(&text, embed, &marks);
+            }
+            held.push_str(&text);
+            held_marks = marks;
+            Ok(())
+        })?;
+        if held.is_empty() {
+            return Ok(());
+        }
+        visit(&held, None, &held_marks)
+    }
+
     /// Like [`Self::segments`], for a range.
     pub(crate) fn segments_in(
         &self,
@@ -149,11 +193,25 @@ impl TextBody {
 }
 
 /// Splits `text`, the content of a range, into segments. `marks` are the marks that overlap the range.
-fn segments_of(
+fn segments_of(text: &str, range: (Extent, Extent), marks: &[ResolvedMark<'_>]) -> Vec<Segment> {
+    let mut segments = Vec::new();
+    let Ok(()) = for_each_piece::<Infallible>(text, range, marks, |text, shown| {
+        // Each segment copies all its mark names. Without a limit, a small input could produce a huge result.
+        let shown = shown.iter().take(MARKS_SHOWN_MAX);
+        let shown = shown.map(|(&name, &value)| (name.to_owned(), value.clone()));
+        push_segment(&mut segments, text, shown.collect());
+        Ok(())
+    });
+    segments
+}
+
+/// Cuts `text` wherever a mark starts or ends, and passes each piece to `visit` with the marks that apply to it.
+fn for_each_piece<'a, E>(
     text: &str,
     (from, to): (Extent, Extent),
-    marks: &[ResolvedMark<'_>],
-) -> Vec<Segment> {
+    marks: &[ResolvedMark<'a>],
+    mut visit: impl FnMut(String, &BTreeMap<&'a str, &'a Value>) -> Result<(), E>,
+) -> Result<(), E> {
     let mut cuts: BTreeMap<usize, Vec<(bool, usize)>> = BTreeMap::new();
     for (number, mark) in marks.iter().enumerate() {
         for (opens, at) in [(true, mark.start), (false, mark.end)] {
@@ -163,18 +221,14 @@ fn segments_of(
     }
     cuts.entry(to.chars).or_default();
     let mut open: BTreeMap<&str, BTreeSet<(MarkPriority, usize)>> = BTreeMap::new();
-    let mut shown: BTreeMap<&str, &Value> = BTreeMap::new();
-    let mut segments = Vec::new();
+    let mut shown: BTreeMap<&'a str, &'a Value> = BTreeMap::new();
     let mut rest = text.chars();
     let mut at = from.chars;
     for (cut, events) in cuts {
         let text: String = rest.by_ref().take(cut - at).collect();
         at = cut;
         if !text.is_empty() {
-            // Each segment copies all its mark names. Without a limit, a small input could produce a huge result.
-            let shown = shown.iter().take(MARKS_SHOWN_MAX);
-            let shown = shown.map(|(&name, &value)| (name.to_owned(), value.clone()));
-            push_segment(&mut segments, text, shown.collect());
+            visit(text, &shown)?;
         }
         for (opens, number) in events {
             let mark = &marks[number];
@@ -191,7 +245,7 @@ fn segments_of(
             };
         }
     }
-    segments
+    Ok(())
 }
 
 /// The precedence among overlapping marks of one name.

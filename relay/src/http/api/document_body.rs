@@ -9,12 +9,17 @@ use driftwood_net::connection::Charge;
 use tokio::sync::mpsc;
 
 use super::problem::Problem;
-use crate::util::json;
+use crate::util::json::{self, TextFormat};
 
 /// The memory for the stack and buffers of a thread that streams a document.
 const STREAM_BYTES: u64 = 4 << 20;
 
 const CHUNK_BYTES: usize = 64 << 10;
+
+/// A response with marks may have this many bytes, plus [`MARKED_GROWTH_MAX`] times the document's size in memory. Each
+/// segment repeats its marks, so without a limit a small document could produce terabytes.
+const MARKED_BYTES_BASE: u64 = 16 << 20;
+const MARKED_GROWTH_MAX: u64 = 8;
 
 struct ChargedText {
     text: Vec<u8>,
@@ -41,11 +46,20 @@ pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem
 
 /// Returns the document's JSON as a response body, with its length. The JSON can be six times as large as the document
 /// (binary values, control characters), so a large body is streamed from the document instead of being buffered.
-pub(super) fn of(doc: Doc, decoded_bytes: u64, mut charge: Charge) -> Result<(Body, u64), Problem> {
-    let len = json::document_len(&doc);
+pub(super) fn of(
+    doc: Doc,
+    texts: TextFormat,
+    decoded_bytes: u64,
+    mut charge: Charge,
+) -> Result<(Body, u64), Problem> {
+    let max = match texts {
+        TextFormat::Plain => u64::MAX,
+        TextFormat::Delta => MARKED_BYTES_BASE + MARKED_GROWTH_MAX * decoded_bytes,
+    };
+    let len = json::document_len(&doc, texts, max).ok_or(Problem::MarksTooLarge(max))?;
     if len <= decoded_bytes + STREAM_BYTES {
         let mut text = Vec::with_capacity(len as usize);
-        json::write_document(&doc, &mut text).expect("writing to a Vec does not fail");
+        json::write_document(&doc, texts, &mut text).expect("writing to a Vec does not fail");
         return Ok((charged(text, charge)?, len));
     }
     charge.resize(charge.bytes() + decoded_bytes + STREAM_BYTES)?;
@@ -53,7 +67,7 @@ pub(super) fn of(doc: Doc, decoded_bytes: u64, mut charge: Charge) -> Result<(Bo
     tokio::task::spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(chunks));
         // An error means that the client has gone.
-        let _ = json::write_document(&doc, &mut out).and_then(|()| out.flush());
+        let _ = json::write_document(&doc, texts, &mut out).and_then(|()| out.flush());
         drop((doc, charge));
     });
     let stream = futures_util::stream::poll_fn(move |context| received.poll_recv(context));

@@ -47,6 +47,8 @@ pub(super) enum Problem {
     Buffers(u64),
     #[error("{0}")]
     TooLarge(BuildError),
+    #[error("the texts with their marks exceed {} MiB of JSON; read the document without `texts=delta`, or with a sync client", .0 >> 20)]
+    MarksTooLarge(u64),
     #[error("server overloaded; retry later")]
     Busy,
     #[error("server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later")]
@@ -101,7 +103,9 @@ impl Problem {
             | Self::Unconfirmed
             | Self::Authorizer
             | Self::Store(StoreError::Unavailable(_)) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::NotStored(_) | Self::TooLarge(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::NotStored(_) | Self::TooLarge(_) | Self::MarksTooLarge(_) => {
+                StatusCode::INSUFFICIENT_STORAGE
+            }
             Self::Store(_) | Self::Damaged(_) => StatusCode::INTERNAL_SERVER_ERROR,
         }
     }
