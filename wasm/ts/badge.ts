@@ -42,7 +42,7 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
       await new Promise((resolve) => { setTimeout(resolve, PAUSE_MS); });
       // Where it cannot be, nothing is ever said to be saved.
       wasRejected = !isOwnWorkSaved() && await doc.saved(level).then(() => false, () => true);
-      if (wasRejected) return;
+      if (wasRejected) return look();
     }
     isSaving = false;
     look();
