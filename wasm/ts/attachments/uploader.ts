@@ -275,7 +275,7 @@ export class Uploader {
   }
 
   async #attempt(upload: Upload): Promise<void> {
-    const { document, sha256, connection, store } = upload;
+    const { document, sha256, connection } = upload;
     let result: boolean | QueueFailure = isReachable(connection());
     try {
       if (result) await inOneTab(`dw-upload:${sha256}:${document}`, () => onAnyRelay(connection, document, (relay) => this.#send(upload, relay)));
@@ -303,8 +303,11 @@ export class Uploader {
   async #send(upload: Upload, relay: RelayApi): Promise<void> {
     const { store, sha256 } = upload;
     const file = await store.file(sha256);
-    // An earlier release leaves the outbox entry behind if it downloads a wanted file.
-    if (file === undefined || !isUnsent(file)) return void (await store.abandon(sha256, (now) => now?.state !== "relay" && !isUnsent(now)));
+    if (file === undefined || !isUnsent(file)) {
+      // An earlier release leaves the outbox entry behind if it downloads a wanted file.
+      await store.abandon(sha256, (now) => now?.state !== "relay" && !isUnsent(now));
+      return;
+    }
     const id = { sha256, size: file.size };
     let status = await relay.begin(id, file.isWanted === true);
     if (file.isWanted) {
