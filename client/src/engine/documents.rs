@@ -14,6 +14,9 @@ use crate::error::Error;
 use crate::event::{Change, Event, Subscribers};
 use crate::status::DocumentStatus;
 
+/// How many documents `evict` checks per call, on average.
+const EVICTION_CHECKS_PER_CALL: usize = 100;
+
 /// A document that has a handle or syncs in the background.
 #[derive(Default)]
 pub(crate) struct Tracked {
@@ -80,6 +83,7 @@ pub(super) struct Documents {
     touched: BTreeSet<DocumentName>,
     /// The documents to close once their changes are flushed.
     pub(super) unloading: Vec<DocumentName>,
+    calls_since_eviction: usize,
 }
 
 impl Documents {
@@ -134,8 +138,14 @@ impl Documents {
         });
     }
 
-    /// Forgets the documents that the core no longer tracks.
+    /// Forgets the documents that the core no longer tracks. That takes a pass over all of them, so with many documents most calls
+    /// do nothing, and the CPU use of an idle repo does not grow with their number.
     pub(super) fn evict(&mut self, client: &mut Client<Cache>) {
+        self.calls_since_eviction += 1;
+        if self.calls_since_eviction * EVICTION_CHECKS_PER_CALL < self.all.len() {
+            return;
+        }
+        self.calls_since_eviction = 0;
         client.update(driftwood_client_core::Core::evict);
         self.all.retain(|name, _| {
             let is_needed = client.core().is_tracked(name) || client.host().is_dirty(name);
