@@ -15,12 +15,14 @@
 //! lock          an exclusive lock, held by a `Transaction`
 //! ```
 //!
-//! Several processes can share a folder, because the log is open only during a transaction.
+//! Several processes can share a folder, because the log is open only during a transaction, or briefly after it with
+//! [`Storage::with_log_kept_open`].
 
 pub(crate) mod attachments;
 mod gc;
 mod journal;
 mod lock;
+mod open_log;
 mod replica_pool;
 mod sync_state;
 mod transaction;
@@ -43,6 +45,7 @@ pub struct Storage {
     folder: PathBuf,
     label: Arc<str>,
     running: gc::RunningLock,
+    keeper: Option<Arc<open_log::LogKeeper>>,
 }
 
 /// An opaque value that changes whenever a transaction writes to the folder.
@@ -68,6 +71,7 @@ impl Storage {
             folder,
             label: "driftwood-client".into(),
             running,
+            keeper: None,
         })
     }
 
@@ -75,6 +79,16 @@ impl Storage {
     #[must_use]
     pub fn with_label(mut self, label: &str) -> Self {
         self.label = label.into();
+        self
+    }
+
+    /// Lets transactions of this value and its clones share one opening of the log, if they follow each other closely.
+    ///
+    /// Opening costs time for each stored document, so this helps a process that uses transactions beside a repo on a large
+    /// folder. The folder stays locked for up to 300 ms after a transaction, and for about a second while they keep coming.
+    #[must_use]
+    pub fn with_log_kept_open(mut self) -> Self {
+        self.keeper = Some(Arc::default());
         self
     }
 

@@ -144,6 +144,12 @@ impl Repo {
         self.worker.poll(|engine| Ok(Some(engine.status()))).await
     }
 
+    /// Picks up what a [`Transaction`](crate::storage::Transaction) has stored now, instead of within 200 ms. It does not wait.
+    pub fn refresh(&self) {
+        // The engine checks the data folder after each command.
+        self.worker.send(|_| {});
+    }
+
     /// Subscribes to future events. Subscribe before connecting to receive all of them.
     pub fn events(&self) -> Subscription<Event> {
         let (subscriber, subscription) = Subscribers::channel();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::fs;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
 use driftwood_net::clock::now;
@@ -14,6 +14,7 @@ use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
 use super::attachments::AttachmentStore;
 use super::journal::Redactions;
 use super::lock::FolderLock;
+use super::open_log::{OpenLog, Turn};
 use super::sync_state::SyncState;
 use super::{replica_pool, Lease, Storage};
 use crate::error::{Error, Result};
@@ -26,34 +27,77 @@ const LOCK_WAIT: Duration = Duration::from_secs(5);
 /// appended before a crash or an early return may remain.
 pub struct Transaction {
     // Fields drop in order: the log closes before the lock is released.
-    pub(super) store: LogStore,
+    pub(super) store: Arc<LogStore>,
     pub(crate) sync_state: SyncState,
     pub(crate) redactions: Redactions,
     appended: bool,
     /// Whether the folder may be a restored backup, whose replica IDs have been used since.
     may_be_restored: bool,
     pub(super) storage: Storage,
-    _lock: FolderLock,
+    lock: Arc<FolderLock>,
+    /// `None` unless the storage keeps its log open.
+    turn: Option<Turn>,
+    time_to_open: Duration,
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        // With unwritten changes, the state in memory differs from what the next transaction would read.
+        let is_written = !self.appended && !self.sync_state.dirty;
+        if let Some(turn) = self.turn.as_ref().filter(|_| is_written) {
+            turn.keep(OpenLog {
+                store: Arc::clone(&self.store),
+                sync_state: std::mem::take(&mut self.sync_state),
+                may_be_restored: self.may_be_restored,
+                time_to_open: self.time_to_open,
+                lock: Arc::clone(&self.lock),
+            });
+        }
+    }
 }
 
 impl Transaction {
     pub(super) fn begin(storage: &Storage) -> Result<Self> {
+        let (turn, kept) = match &storage.keeper {
+            Some(keeper) => keeper
+                .take(LOCK_WAIT)
+                .map(|(turn, kept)| (Some(turn), kept))
+                .ok_or_else(|| Error::Busy {
+                    holder: "another thread of this process".to_owned(),
+                })?,
+            None => (None, None),
+        };
+        let log = kept.map_or_else(|| Self::open_log(storage), Ok)?;
+        Ok(Self {
+            store: log.store,
+            sync_state: log.sync_state,
+            redactions: Redactions::default(),
+            appended: false,
+            may_be_restored: log.may_be_restored,
+            storage: storage.clone(),
+            lock: log.lock,
+            turn,
+            time_to_open: log.time_to_open,
+        })
+    }
+
+    fn open_log(storage: &Storage) -> Result<OpenLog> {
         let lock = FolderLock::take(&storage.folder.join("lock"), &storage.label, LOCK_WAIT)?;
+        let began = Instant::now();
         let options = StoreOptions {
             lock_wait: LOCK_WAIT,
             ..StoreOptions::default()
         };
-        let mut transaction = Self {
-            store: storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?,
-            sync_state: SyncState::read(&storage.sync_state_path()),
-            redactions: Redactions::default(),
-            appended: false,
-            may_be_restored: false,
-            storage: storage.clone(),
-            _lock: lock,
-        };
-        transaction.may_be_restored = !transaction.sync_state.matches(transaction.total_changes()?);
-        Ok(transaction)
+        let store = storage.check(LogStore::open_with(&storage.folder.join("store"), &options))?;
+        let sync_state = SyncState::read(&storage.sync_state_path());
+        let changes = total_changes(&storage.check(store.documents())?);
+        Ok(OpenLog {
+            store: Arc::new(store),
+            may_be_restored: !sync_state.matches(changes),
+            sync_state,
+            time_to_open: began.elapsed(),
+            lock: Arc::new(lock),
+        })
     }
 
     /// Reserves a replica ID for writing. The lease can outlive the transaction.
@@ -268,7 +312,10 @@ impl Transaction {
             self.retire(|_| true)?;
             self.may_be_restored = false;
         }
-        let (path, changes) = (self.storage.sync_state_path(), self.total_changes()?);
+        let (path, changes) = (
+            self.storage.sync_state_path(),
+            total_changes(&self.documents()?),
+        );
         self.sync_state
             .write(&path, changes)
             .map_err(Error::io("write", &path))
@@ -279,12 +326,11 @@ impl Transaction {
         replica_pool::retire(&folder, filter)
             .map_err(Error::io("retire the replica IDs in", &folder))
     }
+}
 
-    fn total_changes(&self) -> Result<u64> {
-        let counts = self
-            .documents()?
-            .into_iter()
-            .map(|it| it.version.ahead_of(&VersionVector::new()));
-        Ok(counts.fold(0, u64::saturating_add))
-    }
+fn total_changes(documents: &[Stored]) -> u64 {
+    let counts = documents
+        .iter()
+        .map(|it| it.version.ahead_of(&VersionVector::new()));
+    counts.fold(0, u64::saturating_add)
 }

@@ -4,6 +4,7 @@ mod attachments;
 mod config_example;
 mod dependencies;
 mod journal;
+mod open_log;
 mod repo;
 mod support;
 mod undo;
