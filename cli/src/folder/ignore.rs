@@ -25,7 +25,7 @@ impl IgnoreRules {
         let mut builder = GitignoreBuilder::new(".");
         for line in driftwood_client::text::decode(&bytes)
             .with_context(context)?
-            .lines()
+            .split(['\n', '\r'])
         {
             builder.add_line(None, line).with_context(context)?;
         }
@@ -54,4 +54,22 @@ fn is_temporary(name: &str) -> bool {
     TEMPORARY_SUFFIXES.iter().any(|it| name.ends_with(it))
         || (name.starts_with("~$") && !super::paths::is_markdown(name))
         || matches!(name, "Thumbs.db" | "desktop.ini")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_apply_with_any_line_ending() -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        for ending in ["\n", "\r\n", "\r"] {
+            let lines = ["# private", "drafts/", "*.mov", "!intro.mov"];
+            std::fs::write(folder.path().join(IGNORE_FILE), lines.join(ending))?;
+            let rules = IgnoreRules::read(folder.path())?;
+            let excluded = ["drafts/a.md", "a.mov", "intro.mov"].map(|it| rules.excludes(it));
+            assert_eq!(excluded, [true, true, false], "{ending:?}");
+        }
+        Ok(())
+    }
 }
