@@ -221,22 +221,33 @@ pub(crate) fn loses_text(old: &str, new: &str) -> bool {
     })
 }
 
-/// Returns whether `saved` looks like an edit of `earlier` instead of `current`: it has a line that neither has, and lacks every
-/// line that `current` gained since `earlier`.
+/// Returns whether `saved` looks like an edit of `earlier` instead of `current`: it has a line that neither has, but none of
+/// the lines that `current` added. If `current` only edited lines, `saved` has none of those edits.
 pub(crate) fn skips_update(earlier: &str, current: &str, saved: &str) -> bool {
-    let earlier: BTreeSet<&str> = earlier.lines().collect();
-    let [current, saved] = [current, saved].map(|text| text.lines().collect::<Vec<_>>());
-    let alignment = Alignment::of(&current, &saved);
-    let is_new = |line: &str| has_words(line) && !earlier.contains(line);
-    let mut gained = (0..current.len())
+    let [earlier, current, saved] =
+        [earlier, current, saved].map(|text| text.lines().collect::<Vec<_>>());
+    let known: BTreeSet<&str> = earlier.iter().copied().collect();
+    let shown: BTreeSet<&str> = current.iter().copied().collect();
+    let is_new = |line: &str| has_words(line) && !known.contains(line);
+    let [backward, forward] = [&earlier, &saved].map(|it| Alignment::of(&current, it));
+    let (edited, added): (Vec<_>, Vec<_>) = (0..current.len())
         .filter(|&at| is_new(current[at]))
-        .peekable();
-    let is_lacking = |at: usize| match alignment.fates[at] {
-        Fate::Kept(_) => false,
-        Fate::Edited(to) => earlier.contains(saved[to]),
-        _ => !alignment.moved.contains(&at),
+        .partition(|&at| matches!(backward.fates[at], Fate::Edited(_)));
+    let is_lacking = |&at: &usize| match (&backward.fates[at], &forward.fates[at]) {
+        (_, Fate::Kept(_)) => false,
+        (Fate::Edited(from), Fate::Edited(to)) => {
+            let [old, new, last] = [earlier[*from], current[at], saved[*to]].map(Line::of);
+            let gained = &new.words - &old.words;
+            known.contains(saved[*to]) || (!gained.is_empty() && gained.is_disjoint(&last.words))
+        }
+        (_, Fate::Edited(to)) => known.contains(saved[*to]),
+        _ => !forward.moved.contains(&at),
     };
-    gained.peek().is_some() && gained.all(is_lacking) && saved.iter().any(|line| is_new(line))
+    let is_skipped = |lines: &[usize]| !lines.is_empty() && lines.iter().all(is_lacking);
+    is_skipped(if added.is_empty() { &edited } else { &added })
+        && saved
+            .iter()
+            .any(|line| is_new(line) && !shown.contains(line))
 }
 
 #[cfg(test)]
@@ -279,5 +290,17 @@ mod tests {
         assert!(!skips("Plan\n"));
         assert!(!skips("Plan\nCall Ann today\n"));
         assert!(!skips("Plan\nCall Ann\nOrder tiles\n"));
+    }
+
+    #[test]
+    fn outdated_save_is_recognised_although_it_edits_a_line_that_the_update_edited() {
+        let (earlier, saved) = ("[ ] buy milk\n", "[ ] buy oat milk\n");
+        assert!(skips_update(earlier, "[x] buy milk\nCall Ann\n", saved));
+        assert!(skips_update(earlier, "[x] buy milk\n", saved));
+        assert!(!skips_update(
+            earlier,
+            "[x] buy milk\n",
+            "[x] buy oat milk\n"
+        ));
     }
 }

@@ -18,7 +18,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
-use crate::folder::paths::is_markdown;
+use crate::folder::paths::{is_conflict_copy, is_markdown};
 use crate::folder::FileId;
 
 /// The least number of shared [`shingles`] that shows a rename.
@@ -81,6 +81,7 @@ pub(super) fn identify(
         },
     );
 
+    matching.set_aside_new_conflict_copies();
     matching.postpone_for_unfinished_files();
     matching.pair_by(
         |it| Some((it.hash.filter(|it| *it != empty)?, file_name(it.path))),
@@ -136,6 +137,18 @@ impl<'a> Matching<'a> {
         }
     }
 
+    /// A conflict copy that the mirror has just made resembles its note, but is not that note's file.
+    fn set_aside_new_conflict_copies(&mut self) {
+        if !self
+            .open_old()
+            .any(|at| is_conflict_copy(self.old[at].path))
+        {
+            for (is_taken, file) in self.is_taken.iter_mut().zip(self.current) {
+                *is_taken |= is_conflict_copy(file.path);
+            }
+        }
+    }
+
     fn postpone_for_unfinished_files(&mut self) {
         let unfinished = self
             .open_current()
@@ -182,7 +195,7 @@ impl<'a> Matching<'a> {
             for (from, shared) in count(shingles.iter().filter_map(|it| *owners.get(it)?)) {
                 let sizes = [distinctive[&from], shingles.len()];
                 if shared >= SHARED_MIN
-                    && sizes.iter().any(|&size| shared * 2 > size)
+                    && sizes.iter().any(|&size| shared * 3 > size)
                     && sizes.iter().all(|&size| shared * 10 >= size)
                 {
                     let has_other_name =
@@ -312,6 +325,25 @@ mod tests {
             found(&[("a.md", 1, "take the ferry")], &current, &[]),
             [Some(1)]
         );
+    }
+
+    #[test]
+    fn conflict_copy_does_not_take_the_place_of_its_renamed_original() {
+        let current = [
+            ("a (conflict).md", 2, "take the ferry"),
+            ("b.md", 3, "take the ferry at six"),
+        ];
+        assert_eq!(
+            found(&[("a.md", 1, "take the ferry")], &current, &[]),
+            [Some(1)]
+        );
+    }
+
+    #[test]
+    fn renamed_file_is_followed_although_half_of_its_text_is_new() {
+        let old = [("a.md", 1, "take the ferry\nbook a room")];
+        let current = [("b.md", 2, "take the ferry\npack warm socks")];
+        assert_eq!(found(&old, &current, &[]), [Some(0)]);
     }
 
     #[test]
