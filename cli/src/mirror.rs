@@ -9,9 +9,11 @@
 //! 2. If the three do not merge clearly, both versions are kept and the conflict is reported.
 //! 3. A file is replaced only if its content is already in the note, and never deleted, only moved to the trash.
 //! 4. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
+//! 5. A change can still cross another on its way to the relay, so it is checked once more after it has arrived (`crossing`).
 //!
 //! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 
+mod crossing;
 mod files;
 mod identity;
 mod inbound;
@@ -35,6 +37,7 @@ use self::scanner::{Scanner, SETTLE_MS};
 use self::state::State;
 pub(crate) use self::state::{incoming_path, lock, LOCK};
 use crate::batch::Batch;
+use crate::folder::paths::LayoutCache;
 use crate::note;
 
 /// What the mirror knows about the relay at the start of a pass.
@@ -88,6 +91,8 @@ pub(crate) struct Pass<'a> {
     /// A name for this mirror that no other mirror has.
     pub(crate) claimant: &'a str,
     pub(crate) allows_mass_deletion: bool,
+    /// Called once the pass has released the data folder, so that its changes can be uploaded while it writes files.
+    pub(crate) on_stored: &'a dyn Fn(),
     pub(crate) now_ms: u64,
     pub(crate) outcome: Outcome,
 }
@@ -126,6 +131,7 @@ pub(crate) struct Mirror {
     state: State,
     scanner: Scanner,
     outbound: Outbound,
+    layouts: LayoutCache,
 }
 
 impl Mirror {
@@ -140,6 +146,7 @@ impl Mirror {
             state,
             scanner: Scanner::default(),
             outbound: Outbound::default(),
+            layouts: LayoutCache::default(),
         })
     }
 
@@ -154,11 +161,13 @@ impl Mirror {
     }
 
     /// Looks for changes in the folder. Returns whether they may let a pass update a file that it had to leave alone.
-    pub(crate) fn scan(&mut self, log: &mut Log, now_ms: u64) -> Result<bool> {
+    ///
+    /// `is_quiet` says that the system has announced no change since the previous scan, whose listing may then be reused.
+    pub(crate) fn scan(&mut self, is_quiet: bool, log: &mut Log, now_ms: u64) -> Result<bool> {
         // The files that the previous pass replaced are checked only now, so that an editor that still had one of them open has
         // had time to finish writing.
         self.state.finish_writes(log, now_ms)?;
-        Ok(self.scanner.scan(&mut self.state, log, now_ms)? && self.outbound.is_blocked)
+        Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)? && self.outbound.is_blocked)
     }
 
     /// Returns when to scan again even if nothing else happens.
@@ -183,10 +192,12 @@ impl Mirror {
             state,
             scanner,
             outbound,
+            layouts,
         } = self;
         let (entries, messages) = (state.entries().len(), log.messages.len());
         log.begin_pass();
-        if !scanner.changes.is_empty() && pass.relay.is_current(&note::notebook()) {
+        let has_work = !scanner.changes.is_empty() || !state.unconfirmed().is_empty();
+        if has_work && pass.relay.is_current(&note::notebook()) {
             if !pass.allows_mass_deletion {
                 pass.outcome.mass_deletion =
                     inbound::mass_deletion(state.entries(), &scanner.changes);
@@ -195,11 +206,13 @@ impl Mirror {
                 }
             }
             let revision = state.revision();
-            inbound::run(&mut pass, &mut batch, state, log, &scanner.changes)?;
+            inbound::run(&mut pass, &mut batch, layouts, state, log, &scanner.changes)?;
             pass.outcome.has_progressed |= state.revision() != revision;
         }
-        let plan = outbound.plan(&mut pass, &batch, state, scanner, log);
+        let layout = layouts.get(&batch.names, state.file_system);
+        let plan = outbound.plan(&mut pass, &batch, &layout, state, scanner, log);
         drop(batch);
+        (pass.on_stored)();
         outbound::apply(plan, state, log, pass.now_ms)?;
         let has_acted = log.messages[messages..]
             .iter()

@@ -53,7 +53,7 @@ impl fmt::Display for NoteName {
 }
 
 /// The note names in the notebook, the document that lists the notes.
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Names {
     /// The unique name of each listed note.
     pub(crate) listed: BTreeMap<DocumentName, String>,

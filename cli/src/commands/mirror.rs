@@ -61,6 +61,9 @@ pub(super) async fn run(
         );
     }
     let _lock = mirror::lock(&folder)?;
+    // One save takes several transactions, by the mirror and by its repo.
+    let kept_open = storage.clone().with_log_kept_open();
+    let storage = if options.once { storage } else { &kept_open };
     let mut log = Log::default();
     let mirror = Mirror::open(
         Box::new(folder.clone()),
@@ -281,9 +284,10 @@ impl Session<'_> {
             )?
         };
         self.is_pass_due |= self.link.has_changed() | self.transfers.has_changed();
-        let began = Instant::now();
-        self.is_pass_due |= mirror.scan(&mut self.log, now_ms())?;
-        let mut pause = self.watcher.pause_after(began.elapsed());
+        self.is_pass_due |= self
+            .watcher
+            .scan(|is_quiet| mirror.scan(is_quiet, &mut self.log, now_ms()))?;
+        let mut pause = self.watcher.pause();
         self.check_folder()?;
         if self.tidied.is_none() {
             report_excluded(mirror.excluded());
@@ -323,6 +327,7 @@ impl Session<'_> {
             transfers: &self.transfers.results,
             claimant: &self.claimant,
             allows_mass_deletion: self.options.allow_mass_deletion,
+            on_stored: &|| self.link.repo.refresh(),
             now_ms: now_ms(),
             outcome: mirror::Outcome::default(),
         };

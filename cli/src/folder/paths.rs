@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::rc::Rc;
 
 use driftwood_client::DocumentName;
 use unicode_normalization::{is_nfc, UnicodeNormalization as _};
@@ -209,6 +210,24 @@ impl Layout {
     pub(crate) fn equivalent_owner(&self, path: &str) -> Option<&DocumentName> {
         let key: String = self.file_system.key(path).nfc().collect();
         self.owners.get(&key).or_else(|| self.decomposed.get(&key))
+    }
+}
+
+/// The last result of [`Layout::with_attachments`]. Most saves change no name, and can reuse it.
+#[derive(Default)]
+pub(crate) struct LayoutCache(Option<(Names, Rc<Layout>)>);
+
+impl LayoutCache {
+    /// All calls must pass the same `file_system`.
+    pub(crate) fn get(&mut self, names: &Names, file_system: FileSystem) -> Rc<Layout> {
+        self.0.take_if(|(cached, _)| cached != names);
+        let compute = || {
+            (
+                names.clone(),
+                Rc::new(Layout::with_attachments(names, file_system)),
+            )
+        };
+        Rc::clone(&self.0.get_or_insert_with(compute).1)
     }
 }
 

@@ -2,12 +2,14 @@
 //!
 //! A change is applied only to a note that is in sync with the relay. Until then it waits in the file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use anyhow::{ensure, Result};
 use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::Doc;
 
+use super::crossing::{ChangedLines, Unconfirmed};
 use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
@@ -15,7 +17,7 @@ use super::state::{Entries, Entry, State};
 use super::{trash, Pass, Relay, Transfer};
 use crate::batch::{Batch, Claims, BATCH_NOTES};
 use crate::diff::{loses_text, skips_update};
-use crate::folder::paths::{self, is_markdown, to_name, Layout};
+use crate::folder::paths::{self, is_markdown, to_name, Layout, LayoutCache};
 use crate::markdown::{self, plain_text, Markdown};
 use crate::names::shorten;
 use crate::note;
@@ -51,7 +53,7 @@ struct Inbound<'a, 'p> {
     batch: &'a mut Batch,
     state: &'a mut State,
     log: &'a mut Log,
-    layout: Layout,
+    layout: Rc<Layout>,
     claims: Claims,
     /// The new entries, with `None` for a file that is no longer tracked. They take effect once the batch is stored, and the
     /// `actions` are logged then.
@@ -59,27 +61,39 @@ struct Inbound<'a, 'p> {
     actions: Vec<(&'static str, String, Option<String>)>,
     /// The entries whose base is new.
     merges: Entries,
+    /// The changes of this batch that must be checked once the relay has them.
+    unconfirmed: BTreeMap<DocumentName, Unconfirmed>,
+    /// The notes that this batch repairs. Their files wait for the next one.
+    repaired: BTreeSet<DocumentName>,
 }
 
 /// Applies one batch of file changes to the notes.
 pub(super) fn run(
     pass: &mut Pass<'_>,
     batch: &mut Batch,
+    layouts: &mut LayoutCache,
     state: &mut State,
     log: &mut Log,
     changes: &Changes,
 ) -> Result<()> {
     let mut inbound = Inbound {
-        layout: Layout::with_attachments(&batch.names, state.file_system),
+        layout: layouts.get(&batch.names, state.file_system),
         claims: batch.claims(),
         updates: BTreeMap::new(),
         actions: Vec::new(),
         merges: Entries::new(),
+        unconfirmed: BTreeMap::new(),
+        repaired: BTreeSet::new(),
         pass,
         batch,
         state,
         log,
     };
+    for (document, change) in inbound.state.unconfirmed().clone() {
+        if inbound.pass.relay.is_current(&document) {
+            inbound.confirm(document, &change);
+        }
+    }
     for document in &changes.deleted {
         inbound.delete(document)?;
     }
@@ -88,7 +102,7 @@ pub(super) fn run(
     }
     if !inbound.updates.is_empty() {
         inbound.batch.refresh_names();
-        inbound.layout = Layout::with_attachments(&inbound.batch.names, inbound.state.file_system);
+        inbound.layout = layouts.get(&inbound.batch.names, inbound.state.file_system);
     }
     for (document, saved) in &changes.edited {
         if let Some(entry) = inbound.syncable_entry(document) {
@@ -114,17 +128,23 @@ impl Inbound<'_, '_> {
             // therefore reuse this replica ID after a crash.
             self.batch.set_replica_reusable(false)?;
             self.state.set_merges(self.merges);
-            self.state.save()?;
         }
+        for (document, change) in self.unconfirmed {
+            self.state.set_unconfirmed(document, Some(change));
+        }
+        self.state.save()?;
         self.batch.store()?;
+        for document in self.repaired {
+            self.state.set_unconfirmed(document, None);
+        }
         if has_merges {
             self.batch.set_replica_reusable(true)?;
         }
         for (document, entry) in self.updates {
             self.state.set(document, entry);
         }
+        // The state is saved at the end of the pass. Until then, recovery would reach the same result.
         self.state.set_merges(Entries::new());
-        self.state.save()?;
         for (action, path, to) in self.actions {
             self.log.action(action, &path, to.as_deref());
         }
@@ -140,11 +160,89 @@ impl Inbound<'_, '_> {
 
     /// Returns a file's entry, if its note is in sync with the relay and has everything that the base has.
     fn syncable_entry(&self, document: &DocumentName) -> Option<Entry> {
-        let entry = self
-            .entry(document)
-            .filter(|_| self.pass.relay.is_current(document))?;
+        let entry = self.entry(document).filter(|_| {
+            self.pass.relay.is_current(document) && !self.repaired.contains(document)
+        })?;
         let version = self.batch.version(document).ok()?;
         entry.is_included_in(&version).then(|| entry.clone())
+    }
+
+    /// Returns whether a document has the content with this hash, apart from line endings and the encoding.
+    fn has_content(&self, doc: &Doc, path: &str, base: &str) -> bool {
+        if !is_markdown(path) {
+            return note::attachment(doc).is_some_and(|it| it.sha256() == base);
+        }
+        let bytes = Markdown::of(doc).render();
+        hash(&bytes) == base || plain_text(&bytes) == self.state.base_text(base)
+    }
+
+    fn await_relay(
+        &mut self,
+        document: &DocumentName,
+        path: &str,
+        base: String,
+        edit: Option<ChangedLines>,
+    ) {
+        if !matches!(self.pass.relay, Relay::None) {
+            let path = path.to_owned();
+            self.unconfirmed
+                .insert(document.clone(), Unconfirmed { path, base, edit });
+        }
+    }
+
+    /// Checks a change that the relay now has against the edits that it crossed on its way there.
+    fn confirm(&mut self, document: DocumentName, change: &Unconfirmed) {
+        let repaired = self
+            .batch
+            .load(&document)
+            .and_then(|doc| match &change.edit {
+                Some(lines) => self.repair(&document, doc, change, lines),
+                None if self.batch.names.contains(&document)
+                    || doc.version().is_empty()
+                    || self.has_content(&doc, &change.path, &change.base) =>
+                {
+                    Ok(false)
+                }
+                // An edit wins over a concurrent deletion.
+                None => self.batch.list(&document).map(|()| true),
+            });
+        if self.log.check(&change.path, repaired) == Some(true) {
+            self.repaired.insert(document);
+        } else {
+            self.state.set_unconfirmed(document, None);
+        }
+    }
+
+    /// Returns whether the note needed a repair.
+    fn repair(
+        &mut self,
+        document: &DocumentName,
+        mut doc: Doc,
+        change: &Unconfirmed,
+        lines: &ChangedLines,
+    ) -> Result<bool> {
+        let (path, Some(damage)) = (&change.path, lines.damage(&doc)) else {
+            return Ok(false);
+        };
+        if let Some(bytes) = self.state.base(&change.base).filter(|_| damage.is_conflict) {
+            let cause = "the file's changes crossed changes from elsewhere to the same line";
+            self.keep_copy(path, &change.base, cause, |state, copy| {
+                state.files.write(copy, &bytes)
+            })?;
+        }
+        if !damage.fragments.is_empty() {
+            self.keep_in_trash(path, &Markdown::of(&doc).render())?;
+            let fragments = &damage.fragments;
+            self.log.warn(path, format_args!("text was typed elsewhere into lines that this file no longer has, and is now only in the trash: {fragments:?}"));
+        }
+        if !damage.excess.is_empty() {
+            for range in damage.excess {
+                doc.edit(self.pass.now_ms).text(note::BODY).delete(range)?;
+            }
+            self.batch.commit(document, &mut doc);
+            self.actions.push(("repaired", path.clone(), None));
+        }
+        Ok(true)
     }
 
     /// Unlists the note of a deleted file. A note that was edited or renamed meanwhile stays, and gets a new file.
@@ -152,18 +250,15 @@ impl Inbound<'_, '_> {
         let Some(entry) = self.syncable_entry(document) else {
             return Ok(());
         };
-        let is_unchanged = |doc: Doc| {
-            if !is_markdown(&entry.path) {
-                return note::attachment(&doc).is_some_and(|it| it.sha256() == entry.base);
-            }
-            let bytes = Markdown::of(&doc).render();
-            hash(&bytes) == entry.base || plain_text(&bytes) == self.state.base_text(&entry.base)
-        };
         let path = self.layout.paths.get(document);
         if path.is_some_and(|it| self.state.file_system.is_same_name(it, &entry.name))
-            && self.batch.load(document).is_ok_and(is_unchanged)
+            && self
+                .batch
+                .load(document)
+                .is_ok_and(|doc| self.has_content(&doc, &entry.path, &entry.base))
         {
             self.batch.unlist(document)?;
+            self.await_relay(document, &entry.path, entry.base, None);
             self.actions.push(("unlisted", entry.path, None));
         }
         self.updates.insert(document.clone(), None);
@@ -232,7 +327,7 @@ impl Inbound<'_, '_> {
     ) -> Result<Synced> {
         let (path, mut doc) = (&entry.path, self.batch.load(document)?);
         let is_merged = if is_markdown(path) {
-            self.merge_note(entry, &mut doc, bytes)?
+            self.merge_note(document, entry, &mut doc, bytes)?
         } else if note::attachment(&doc)
             .is_some_and(|it| it.sha256() != entry.base && it.sha256() != saved.hash)
         {
@@ -262,7 +357,13 @@ impl Inbound<'_, '_> {
     }
 
     /// Merges a file into its note. Returns `false` for a conflict.
-    fn merge_note(&mut self, entry: &Entry, doc: &mut Doc, bytes: &[u8]) -> Result<bool> {
+    fn merge_note(
+        &mut self,
+        document: &DocumentName,
+        entry: &Entry,
+        doc: &mut Doc,
+        bytes: &[u8],
+    ) -> Result<bool> {
         let current = Markdown::of(doc);
         let note = current.render();
         // Without the stored base, its hash still shows whether the note has changed.
@@ -281,7 +382,11 @@ impl Inbound<'_, '_> {
             if let Some(warning) = &file.warning {
                 self.log.warn(&entry.path, warning);
             }
+            let before = doc.clone();
             file.write(&mut doc.edit(self.pass.now_ms), &current)?;
+            if let Some(lines) = ChangedLines::between(&before, doc) {
+                self.await_relay(document, &entry.path, hash(bytes), Some(lines));
+            }
         }
         self.keep_overwritten(entry, &base, bytes)?;
         Ok(true)
@@ -303,10 +408,14 @@ impl Inbound<'_, '_> {
                 state.files.write(copy, base)
             });
         }
-        let target = trash::free_path(&*self.state.files, &entry.path, self.pass.now_ms);
-        self.state.files.write(&target, base)?;
+        self.keep_in_trash(&entry.path, base)
+    }
+
+    fn keep_in_trash(&mut self, path: &str, bytes: &[u8]) -> Result<()> {
+        let target = trash::free_path(&*self.state.files, path, self.pass.now_ms);
+        self.state.files.write(&target, bytes)?;
         self.state.files.sync_parents(&[&target])?;
-        self.log.action("kept", &entry.path, Some(&target));
+        self.log.action("kept", path, Some(&target));
         Ok(())
     }
 

@@ -79,15 +79,13 @@ impl Outbound {
         &mut self,
         pass: &mut Pass<'_>,
         batch: &Batch,
+        layout: &Layout,
         state: &State,
         scanner: &Scanner,
         log: &mut Log,
     ) -> Plan {
         let (file_system, listing) = (state.file_system, &scanner.listing);
-        let (layout, mut plan) = (
-            Layout::with_attachments(&batch.names, file_system),
-            Plan::default(),
-        );
+        let mut plan = Plan::default();
         let occupied = Occupied::of(state, listing);
         let has_notebook = pass.relay.is_current(&note::notebook());
         let (mut waiting, mut versions) = (Vec::new(), BTreeMap::new());

@@ -90,13 +90,21 @@ impl Scanner {
     }
 
     /// Returns whether a file has changed or settled since the previous scan.
-    pub(super) fn scan(&mut self, state: &mut State, log: &mut Log, now_ms: u64) -> Result<bool> {
-        let listing = state.files.list()?;
-        let is_same = listing.files == self.listing.files
-            && listing.skipped == self.listing.skipped
-            && listing.excluded == self.listing.excluded;
-        self.listing = listing;
-        let has_changed = !is_same || self.due_ms.is_some();
+    pub(super) fn scan(
+        &mut self,
+        state: &mut State,
+        is_quiet: bool,
+        log: &mut Log,
+        now_ms: u64,
+    ) -> Result<bool> {
+        let mut has_changed = self.due_ms.is_some();
+        if !(is_quiet && self.is_listing_current(state)) {
+            let listing = state.files.list()?;
+            has_changed |= listing.files != self.listing.files
+                || listing.skipped != self.listing.skipped
+                || listing.excluded != self.listing.excluded;
+            self.listing = listing;
+        }
         if !has_changed && self.revision == Some(state.revision()) {
             return Ok(false);
         }
@@ -116,6 +124,16 @@ impl Scanner {
         state.save()?;
         self.revision = Some(state.revision());
         Ok(has_changed)
+    }
+
+    /// Returns `false` if the listing may be outdated although no change was announced. Notifications can be late or missing, so
+    /// the mirror's own writes, a missing file and the files that are known to differ do not rely on them.
+    fn is_listing_current(&self, state: &State) -> bool {
+        let is_unchanged =
+            |(path, file): (&String, &Observed)| state.files.metadata(path) == Some(file.metadata);
+        self.revision == Some(state.revision())
+            && self.missing_since_ms.is_empty()
+            && self.observed.iter().all(is_unchanged)
     }
 
     /// Updates `observed`, and returns the notes whose file is not as the mirror left it.

@@ -3,8 +3,8 @@
 //! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. Computers go offline, and mirrors
 //! are killed at any write. In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
 //!
-//! In every third story, stored changes reach the relay late, so the CRDT has to merge them. Two edits within one line would
-//! then interleave as they do for two typists, so the users of those stories only add and delete lines.
+//! In every third story, stored changes reach the relay late, so the CRDT merges them with the edits that they cross. A line can
+//! then be garbled until the late mirror has repaired it. Users do not edit, copy or delete a text in that state.
 //!
 //! `DRIFTWOOD_SEED=N` plays one story, and `DRIFTWOOD_STORIES=N` sets their number.
 
@@ -12,7 +12,7 @@ mod computer;
 mod lines;
 mod memory;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{bail, ensure, Result};
 use driftwood_client::DocumentName;
@@ -45,8 +45,16 @@ struct Editor {
     buffer: Option<(u64, String)>,
     /// The inode of a file that a slow save has emptied, its new text, and when the save ends at the latest.
     slow_save: Option<(u64, String, u64)>,
-    /// The facts that stale saves have removed, by lineage. Deleting the file deletes them too.
-    overwritten: BTreeMap<u64, BTreeSet<String>>,
+    /// The stale saves that the mirror has not read yet.
+    stale_saves: Vec<StaleSave>,
+}
+
+/// If the user takes back the added line before the mirror reads it, the file looks exactly as if the user had deleted the
+/// overwritten text on purpose. Only then may that text end up in the trash.
+struct StaleSave {
+    lineage: u64,
+    added: String,
+    overwritten: BTreeSet<String>,
 }
 
 struct Story {
@@ -136,6 +144,10 @@ impl Story {
         if !is_late(self) {
             self.computers[at].upload(&mut self.relay.logs.borrow_mut());
         }
+        let computer = &self.computers[at];
+        self.editors[at]
+            .stale_saves
+            .retain(|it| !computer.has_read(&it.added));
         self.trace.push(format!(
             "{at} syncs {:?}",
             &self.computers[at].actions[reported..]
@@ -233,6 +245,9 @@ impl Story {
             disk.borrow().text(&path),
             disk.borrow().nodes[&path].clone(),
         );
+        if action > 5 && self.lines.is_garbled(&text) {
+            return Ok(());
+        }
         match action {
             2..=4 => {
                 if let Some(target) = self.free_path(at, is_note) {
@@ -258,15 +273,14 @@ impl Story {
             7 => {
                 self.trace.push(format!("{at} deletes {path}"));
                 self.lines.delete(facts(&text));
-                self.lines.delete(
-                    self.editors[at]
-                        .overwritten
-                        .remove(&node.lineage)
-                        .unwrap_or_default(),
-                );
+                for save in &self.editors[at].stale_saves {
+                    if save.lineage == node.lineage {
+                        self.lines.delete(save.overwritten.clone());
+                    }
+                }
                 disk.borrow_mut().nodes.remove(&path);
             }
-            8..=12 if !is_note && !self.has_late_uploads => {
+            8..=12 if !is_note => {
                 self.lines.delete(facts(&text));
                 let text = self.new_text();
                 self.save(at, &path, &text);
@@ -278,9 +292,7 @@ impl Story {
             8..=11 => self.save_buffer(at),
             _ => {
                 self.editors[at].buffer.take_if(|it| it.0 == node.lineage);
-                let edited = self
-                    .lines
-                    .edit(&text, !self.has_late_uploads, &mut self.random);
+                let edited = self.lines.edit(&text, &mut self.random);
                 if action < 14 {
                     self.trace.push(format!("{at} empties {path}"));
                     disk.borrow_mut().write(&path, b"", true);
@@ -303,15 +315,17 @@ impl Story {
         let path = disk.visible().find(|it| disk.nodes[*it].lineage == lineage);
         let file = path.map(|it| (it.clone(), disk.text(it)));
         drop(disk);
-        let Some((path, text)) = file else { return };
+        let Some((path, text)) = file.filter(|it| !self.lines.is_garbled(&it.1)) else {
+            return;
+        };
         let overwritten = &facts(&text) - &facts(&buffer);
         self.lines.overwritten.extend(overwritten.iter().cloned());
-        self.editors[at]
-            .overwritten
-            .entry(lineage)
-            .or_default()
-            .extend(overwritten);
         let edited = self.lines.add(&buffer, &mut self.random);
+        self.editors[at].stale_saves.push(StaleSave {
+            lineage,
+            added: (&facts(&edited) - &facts(&buffer)).into_iter().collect(),
+            overwritten,
+        });
         self.trace.push(format!("{at} uses an old buffer"));
         self.save(at, &path, &edited);
     }
@@ -343,6 +357,7 @@ impl Story {
         let current = Markdown::of(&batch.load(&document)?);
         let text = String::from_utf8(current.render())?;
         match action {
+            _ if self.lines.is_garbled(&text) => {}
             1 => {
                 self.trace
                     .push(format!("the client renames {document} to {name}"));
@@ -354,19 +369,13 @@ impl Story {
                 batch.unlist(&document)?;
             }
             _ => {
-                let edited = self
-                    .lines
-                    .edit(&text, !self.has_late_uploads, &mut self.random);
+                let edited = self.lines.edit(&text, &mut self.random);
                 self.trace
                     .push(format!("the client edits {document}, {edited:?}"));
                 let file = Markdown::parse(edited.as_bytes())?;
                 batch.edit(&document, |doc, now_ms| {
                     Ok(file.write(&mut doc.edit(now_ms), &current)?)
                 })?;
-                // An edit wins over a deletion that is still on its way only if it lists the note again.
-                if self.has_late_uploads {
-                    batch.list(&document)?;
-                }
             }
         }
         batch.store()
@@ -409,7 +418,11 @@ impl Story {
                 notes.push(text.clone());
             }
         }
-        self.lines.check(&notes, &conflicts, &kept)
+        let unread = self.editors.iter().flat_map(|it| &it.stale_saves);
+        let unread = unread
+            .flat_map(|it| it.overwritten.iter().cloned())
+            .collect();
+        self.lines.check(&notes, &conflicts, &kept, &unread)
     }
 }
 
@@ -423,6 +436,12 @@ fn edit_that_restores_a_deleted_note_is_not_repeated_after_a_crash() -> Result<(
 #[test]
 fn renamed_file_is_recognised_by_the_text_of_an_earlier_version() -> Result<()> {
     Story::new(328).play()
+}
+
+/// In this story, a user saves an outdated buffer and then extends a line that had just been ticked elsewhere.
+#[test]
+fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> Result<()> {
+    Story::new(139).play()
 }
 
 #[test]
@@ -456,8 +475,8 @@ fn random_stories_end_with_equal_folders_and_every_line_intact() {
     }
     assert!(failures.is_empty(), "{}", failures.concat());
     let all = [
-        "conflict", "imported", "kept", "merged", "moved", "renamed", "trashed", "unlisted",
-        "wrote",
+        "conflict", "imported", "kept", "merged", "moved", "renamed", "repaired", "trashed",
+        "unlisted", "wrote",
     ];
     assert!(
         count < 100 || actions == all.into(),

@@ -1,7 +1,7 @@
 //! The mirror's persistent state and crash recovery.
 //!
 //! ```text
-//! .driftwood/state.json   the mirrored files, and the merges and writes in progress
+//! .driftwood/state.json   the mirrored files, and the merges, writes and uploads in progress
 //! .driftwood/bases/       each note's last synced content (its merge base), named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
 //! .driftwood/incoming/    downloaded attachments that are not staged yet
@@ -18,6 +18,7 @@ use driftwood_client::DocumentName;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
+use super::crossing::Unconfirmed;
 use super::files::{hash, Files};
 use super::log::Log;
 use super::trash;
@@ -112,6 +113,8 @@ struct StateFile<M> {
     entries: M,
     merges: M,
     writes: M,
+    #[serde(default)]
+    unconfirmed: BTreeMap<String, Unconfirmed>,
 }
 
 pub(super) struct State {
@@ -123,6 +126,7 @@ pub(super) struct State {
     merges: Entries,
     /// File writes in progress. After a crash, each may or may not have happened.
     writes: Entries,
+    unconfirmed: BTreeMap<DocumentName, Unconfirmed>,
     /// The number of changes to this state, and the number that is saved.
     revision: u64,
     saved_revision: u64,
@@ -223,6 +227,9 @@ impl State {
             entries: parse(saved.entries)?,
             merges: parse(saved.merges)?,
             writes: parse(saved.writes)?,
+            unconfirmed: (saved.unconfirmed.into_iter())
+                .map(|(key, change)| Ok((DocumentName::new(&key)?, change)))
+                .collect::<Result<_>>()?,
             revision: u64::from(saved.format < FORMAT),
             saved_revision: 0,
         })
@@ -234,6 +241,18 @@ impl State {
 
     pub(super) fn writes(&self) -> &Entries {
         &self.writes
+    }
+
+    pub(super) fn unconfirmed(&self) -> &BTreeMap<DocumentName, Unconfirmed> {
+        &self.unconfirmed
+    }
+
+    pub(super) fn set_unconfirmed(&mut self, document: DocumentName, change: Option<Unconfirmed>) {
+        self.revision += 1;
+        match change {
+            Some(change) => self.unconfirmed.insert(document, change),
+            None => self.unconfirmed.remove(&document),
+        };
     }
 
     /// Returns a number that grows with each change to the state.
@@ -278,6 +297,9 @@ impl State {
             entries: by_name(&self.entries),
             merges: by_name(&self.merges),
             writes: by_name(&self.writes),
+            unconfirmed: (self.unconfirmed.iter())
+                .map(|(key, change)| (key.to_string(), change.clone()))
+                .collect(),
         };
         // The bases and staged files that the state refers to must be durable first.
         self.files
@@ -296,6 +318,7 @@ impl State {
         let entries = self.entries.values().chain(self.writes.values());
         let needed: BTreeSet<String> = entries
             .flat_map(|entry| entry.earlier.iter().chain([&entry.base]))
+            .chain(self.unconfirmed.values().map(|it| &it.base))
             .map(|base| format!("{BASES}/{base}"))
             .chain(self.writes.keys().map(staged_path))
             .collect();

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use notify::{Event, RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::Notify;
@@ -24,11 +24,14 @@ const BACKUP_PAUSE_MAX: Duration = Duration::from_secs(120);
 pub(super) struct Watcher {
     notifier: Option<RecommendedWatcher>,
     shared: Arc<Shared>,
+    /// When the folder must be listed again even without a notification.
+    due: Option<Instant>,
 }
 
 #[derive(Default)]
 struct Shared {
     changed: Notify,
+    has_changed: AtomicBool,
     has_failed: AtomicBool,
 }
 
@@ -53,6 +56,7 @@ impl Watcher {
                 Ok(_) => {}
                 Err(error) => inner.fail(&error),
             }
+            inner.has_changed.store(true, Ordering::SeqCst);
             inner.changed.notify_one();
         };
         let config = notify::Config::default().with_follow_symlinks(false);
@@ -61,6 +65,7 @@ impl Watcher {
         Self {
             notifier: notifier.map_err(|error| shared.fail(&error)).ok(),
             shared,
+            due: None,
         }
     }
 
@@ -69,13 +74,33 @@ impl Watcher {
         self.shared.changed.notified().await;
     }
 
-    /// Returns the longest pause after a scan that took this long.
-    pub(super) fn pause_after(&self, scan: Duration) -> Duration {
-        if self.notifier.is_some() && !self.shared.has_failed.load(Ordering::Relaxed) {
-            (scan * BACKUP_FACTOR).clamp(BACKUP_PAUSE_MIN, BACKUP_PAUSE_MAX)
-        } else {
-            (scan * POLL_FACTOR).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)
+    fn is_notified(&self) -> bool {
+        self.notifier.is_some() && !self.shared.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// Runs a scan, and tells it whether the folder has been quiet since the previous one.
+    pub(super) fn scan<T>(&mut self, scan: impl FnOnce(bool) -> T) -> T {
+        let began = Instant::now();
+        let is_quiet = !self.shared.has_changed.swap(false, Ordering::SeqCst)
+            && self.is_notified()
+            && self.due.is_some_and(|it| began < it);
+        let result = scan(is_quiet);
+        if !is_quiet {
+            let pause = if self.is_notified() {
+                (began.elapsed() * BACKUP_FACTOR).clamp(BACKUP_PAUSE_MIN, BACKUP_PAUSE_MAX)
+            } else {
+                (began.elapsed() * POLL_FACTOR).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX)
+            };
+            self.due = Some(Instant::now() + pause);
         }
+        result
+    }
+
+    /// Returns the longest pause before the next scan.
+    pub(super) fn pause(&self) -> Duration {
+        self.due.map_or(Duration::ZERO, |it| {
+            it.saturating_duration_since(Instant::now())
+        })
     }
 }
 

@@ -77,7 +77,7 @@ impl Computer {
                 self.mirror = Some(mirror);
             }
             let mirror = self.mirror.as_mut().expect("the mirror was started above");
-            mirror.scan(&mut self.log, self.now_ms).map(drop)
+            mirror.scan(false, &mut self.log, self.now_ms).map(drop)
         };
         let result = scan();
         self.conclude(result)
@@ -94,6 +94,7 @@ impl Computer {
             transfers: &self.transfers,
             claimant: &self.name,
             allows_mass_deletion: true,
+            on_stored: &|| {},
             now_ms: self.now_ms,
             outcome: Outcome::default(),
         };
@@ -166,6 +167,16 @@ impl Computer {
         (self.mirror, self.log) = (None, Log::default());
         self.transfers.clear();
         Ok(())
+    }
+
+    /// Returns whether the mirror has read a file with this line.
+    pub(super) fn has_read(&self, line: &str) -> bool {
+        let disk = self.folder.disk.borrow();
+        let mut bases = disk
+            .nodes
+            .keys()
+            .filter(|it| it.starts_with(".driftwood/bases/"));
+        bases.any(|it| disk.text(it).split(' ').any(|word| word == line))
     }
 
     pub(super) fn check_problems(&self) -> Result<()> {

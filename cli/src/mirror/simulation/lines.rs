@@ -16,7 +16,8 @@ pub(super) struct Lines {
     deleted: BTreeSet<String>,
     /// The facts that a save from an outdated buffer removed.
     pub(super) overwritten: BTreeSet<String>,
-    /// The lines that a user has copied to another file.
+    /// The lines that a user has copied to another file. They are no longer unique, and their number cannot be checked: a note that
+    /// was replaced and renamed looks exactly like a deleted note and a further copy.
     copied: BTreeSet<String>,
 }
 
@@ -66,16 +67,16 @@ impl Lines {
         lines.concat()
     }
 
-    /// Adds or deletes a line. With `within_lines`, it may also tick or extend one.
-    pub(super) fn edit(&mut self, text: &str, within_lines: bool, random: &mut Rng) -> String {
+    /// Adds, deletes, ticks or extends a line.
+    pub(super) fn edit(&mut self, text: &str, random: &mut Rng) -> String {
         let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
         let at = random.usize(..lines.len().max(1));
         match random.u8(..6) {
             0 if lines.len() > 1 => self.delete(facts(&lines.remove(at))),
-            1 | 2 if within_lines && !lines.is_empty() => {
+            1 | 2 if !lines.is_empty() => {
                 lines[at] = lines[at].replace("[ ]", "[x]");
             }
-            3 if within_lines && !lines.is_empty() => {
+            3 if !lines.is_empty() => {
                 self.counter += 1;
                 let number = first_word(&lines[at])[1..].to_owned();
                 lines[at].pop();
@@ -89,15 +90,18 @@ impl Lines {
     }
 
     /// Checks the final texts of the notes, of the conflict copies, and of the files that a mirror reported as kept in its trash.
+    /// `unread` has the facts that were removed by a stale save that no mirror has read.
     pub(super) fn check(
         &self,
         notes: &[String],
         conflicts: &[String],
         kept: &[String],
+        unread: &BTreeSet<String>,
     ) -> Result<()> {
         for text in notes.iter().chain(conflicts) {
             let mut seen = BTreeSet::new();
-            for line in text.lines() {
+            // A repair leaves an empty line if another mirror has meanwhile added a line after a fragment.
+            for line in text.lines().filter(|it| !it.is_empty()) {
                 self.check_line(line)?;
                 let word = first_word(line);
                 ensure!(
@@ -107,7 +111,8 @@ impl Lines {
             }
         }
         let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
-        for word in notes.iter().flat_map(|it| it.lines()).map(first_word) {
+        let lines = notes.iter().flat_map(|it| it.lines());
+        for word in lines.filter(|it| !it.is_empty()).map(first_word) {
             let count = counts.entry(word).or_default();
             *count += 1;
             ensure!(
@@ -121,11 +126,32 @@ impl Lines {
             .flat_map(|it| facts(it))
             .collect();
         for fact in &(&self.written - &self.deleted) - &present {
-            let is_kept =
-                self.overwritten.contains(&fact) && kept.iter().any(|it| facts(it).contains(&fact));
-            ensure!(is_kept, "{fact} is lost");
+            let is_kept = unread.contains(&fact) && kept.iter().any(|it| facts(it).contains(&fact));
+            ensure!(
+                is_kept || self.is_kept_as_fragment(&fact, kept),
+                "{fact} is lost"
+            );
         }
         Ok(())
+    }
+
+    /// Returns whether a tick or a word was added to a line that another user removed at that moment, and is in the trash.
+    fn is_kept_as_fragment(&self, fact: &str, kept: &[String]) -> bool {
+        let (line, fragment) = match (fact.strip_prefix("tick of "), fact.split_once('n')) {
+            (Some(line), _) => (line.to_owned(), "x"),
+            (None, Some((start, _))) => (start.replace('e', "a"), fact),
+            (None, None) => return false,
+        };
+        let mut starts = kept
+            .iter()
+            .flat_map(|it| it.lines())
+            .filter_map(|it| it.split('-').next());
+        (self.deleted.contains(&line) || self.overwritten.contains(&line))
+            && starts.any(|it| it.contains(fragment))
+    }
+
+    pub(super) fn is_garbled(&self, text: &str) -> bool {
+        text.lines().any(|it| self.check_line(it).is_err())
     }
 
     fn check_line(&self, line: &str) -> Result<()> {

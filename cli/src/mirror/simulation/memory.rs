@@ -228,6 +228,8 @@ pub(super) struct MemoryStore {
     pub(super) replica: u64,
     /// Whether the next process needs another replica ID.
     pub(super) is_replica_retired: Rc<Cell<bool>>,
+    /// Each document as it was last loaded, with the number of its deltas. Replaying whole logs would take a quarter of a story's time.
+    pub(super) loaded: Rc<RefCell<BTreeMap<DocumentName, (Doc, usize)>>>,
 }
 
 impl Store for MemoryStore {
@@ -236,18 +238,18 @@ impl Store for MemoryStore {
     }
 
     fn load(&self, document: &DocumentName) -> Result<Doc> {
-        let mut doc = Doc::new(ReplicaId::new(self.replica));
+        let (logs, mut loaded) = (self.logs.borrow(), self.loaded.borrow_mut());
+        let (doc, merged) = loaded
+            .entry(document.clone())
+            .or_insert_with(|| (Doc::new(ReplicaId::new(0)), 0));
         doc.keep_tombstones(true);
-        for delta in self
-            .logs
-            .borrow()
-            .0
-            .get(document)
-            .into_iter()
-            .flat_map(|it| &it.1)
-        {
+        let deltas = logs.0.get(document).map_or(&[][..], |it| &it.1[*merged..]);
+        for delta in deltas {
             doc.merge(delta)?;
+            *merged += 1;
         }
+        let mut doc = doc.clone();
+        doc.set_replica(ReplicaId::new(self.replica));
         Ok(doc)
     }
 
