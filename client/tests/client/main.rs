@@ -5,6 +5,7 @@ mod attachments;
 mod config_example;
 mod dependencies;
 mod journal;
+mod open_log;
 mod refill;
 mod refusals;
 mod repo;
