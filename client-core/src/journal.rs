@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::{
-    Changes, Delta, Doc, EditError, Journal, JournalError, LoadError, MergeError,
+    Changes, Delta, Doc, EditError, Journal, JournalError, LoadError, MergeError, VersionVector,
 };
 
 /// The number of deltas in a [`Backlog`] at which a short journal is stored.
@@ -59,21 +59,35 @@ fn with_deltas(journal: &Journal, deltas: &[&[u8]], doc: &Doc) -> Option<Journal
     for bytes in deltas {
         let span = Delta::span(bytes).ok();
         let is_new = |(_, to): &_| doc.version().includes(to) && !journal.version().includes(to);
-        waiting.extend(span.filter(is_new).map(|(from, _)| (from, bytes)));
+        waiting.extend(span.filter(is_new).map(|(from, to)| (from, to, *bytes)));
     }
     waiting.front()?;
     let mut journal = journal.clone();
-    // Taking the first delta that is ready keeps the given order wherever it is causal.
-    while let Some(ready) = waiting
-        .iter()
-        .position(|(from, _)| journal.version().includes(from))
-    {
-        if let Ok(delta) = Delta::decode(waiting.remove(ready)?.1) {
+    while let Some(next) = next_delta(&waiting, journal.version()) {
+        if let Ok(delta) = Delta::decode(waiting.remove(next)?.2) {
             // The caller takes the changes of a delta that cannot be recorded from the document.
             let _ = journal.record(&delta);
         }
     }
     journal.at(journal.version()).is_ok().then_some(journal)
+}
+
+/// Chooses the delta to record after `version`: the first whose dependencies are recorded, which keeps the given order wherever
+/// it is causal. A delta that it contains goes before it, or that delta's version would be skipped.
+fn next_delta(
+    waiting: &VecDeque<(VersionVector, VersionVector, &[u8])>,
+    version: &VersionVector,
+) -> Option<usize> {
+    let mut chosen: Option<(usize, VersionVector)> = None;
+    for (index, (from, to, _)) in waiting.iter().enumerate() {
+        let is_within = chosen.as_ref().is_none_or(|(_, it)| it.includes(to));
+        if is_within && version.includes(from) {
+            let mut reached = version.clone();
+            reached.merge(to);
+            chosen = Some((index, reached));
+        }
+    }
+    chosen.map(|(index, _)| index)
 }
 
 /// Records a delta that `doc` has applied. Returns whether the journal must be stored now, because the stored one may hold
@@ -213,6 +227,17 @@ mod tests {
         let (journal, error) = resume(Some(&stored), &log, &doc).unwrap();
         assert_eq!(bodies(&journal), ["", "a", "ba", "cba"]);
         assert_eq!(error, None);
+    }
+
+    #[test]
+    fn a_delta_that_another_one_contains_keeps_its_version() {
+        let mut doc = new_doc(1);
+        let stored = Journal::new(&doc).to_bytes();
+        let first = insert(&mut doc, 0, "a").encode();
+        insert(&mut doc, 1, "b");
+        let both = doc.whole().encode();
+        let (journal, _) = resume(Some(&stored), &[&both, &first], &doc).unwrap();
+        assert_eq!(bodies(&journal), ["", "a", "ab"]);
     }
 
     #[test]
