@@ -16,7 +16,7 @@ use crate::command::{Command, Notice};
 use crate::comparison::Comparison;
 use crate::comparison_state::ComparisonState;
 use crate::outbox::OutboxEntry;
-use crate::problem::{is_over_capacity, Impact, MergeRefusal};
+use crate::problem::{Impact, MergeRefusal};
 use crate::progress::{Acks, Fault, LocalCopy, Progress};
 use crate::scheduler::Scheduler;
 use crate::session::{earliest, Call, Session};
@@ -134,7 +134,7 @@ impl Core {
         if error.code == ErrorCode::Purged {
             self.comparison.on_purged(&mut self.session, name);
         }
-        if is_over_capacity(error.code) && self.session.excuses_refusal(name, error) {
+        if self.session.excuses_refusal(name, error) {
             return Impact::None;
         }
         // A relay reports its full disk to every subscriber. One that has nothing to upload would never get the

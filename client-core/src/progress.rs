@@ -86,7 +86,7 @@ pub struct Progress {
     pub access: Access,
     /// The latest error, until the document recovers or a new connection starts.
     pub fault: Option<Fault>,
-    /// The quota error of a document that the user has discarded, and of which the relay has nothing. There is then nothing to
+    /// The refusal of a document that the user has discarded, and of which the relay has nothing. There is then nothing to
     /// save and nothing to delete, so the document has no fault and no unsent changes until it changes again.
     pub abandoned: Option<ProtocolError>,
     pub(crate) upload: Upload,

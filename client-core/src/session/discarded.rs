@@ -1,4 +1,4 @@
-//! Ends the upload of a document that a quota refuses and that the user has discarded.
+//! Ends the upload of a discarded document that a quota refuses, or that its user may not write.
 //!
 //! A deletion is itself an upload, and a full quota refuses any new document. If the relay has nothing of the document and its
 //! content is gone, that upload serves no purpose. The local copy stays, so the deletion is still sent if the relay later
@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{deletion, DocumentName, LinkId, LinkKind, ProtocolError};
+use driftwood_sync::{deletion, DocumentName, ErrorCode, LinkId, LinkKind, ProtocolError};
 
 use super::Session;
 use crate::command::{Command, Notice};
+use crate::problem::is_over_capacity;
 use crate::progress::Upload;
 
 /// The delay before an abandoned upload is retried. It would take the room that the user makes for other documents.
@@ -46,15 +47,19 @@ impl Session {
         }
     }
 
-    /// Returns whether a quota's refusal is no fault of the document, and abandons the upload if it is pointless.
+    /// Returns whether a refusal is no fault of the document, and abandons the upload if it is pointless.
     pub(crate) fn excuses_refusal(&mut self, name: &DocumentName, error: ProtocolError) -> bool {
+        let is_full = is_over_capacity(error.code);
+        if !is_full && error.code != ErrorCode::Forbidden {
+            return false;
+        }
         let Some(progress) = self.update(name) else {
             return false;
         };
         match progress.upload {
             Upload::Needed => false,
             // The refusal concerns the document as it was before the deletion. The node's retry decides.
-            Upload::Unknown => deletion::is_deleted(&progress.queued),
+            Upload::Unknown => is_full && deletion::is_deleted(&progress.queued),
             Upload::Pointless => {
                 (progress.abandoned, progress.fault) = (Some(error), None);
                 self.node.retry_upload_at(name, self.now + NEVER);

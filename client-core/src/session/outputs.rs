@@ -200,6 +200,8 @@ impl Session {
         let is_from_tab = origin.and_then(|link| self.link_kind(link)) == Some(LinkKind::Tab);
         let progress = self.update(&document)?;
         progress.queued.merge(&to);
+        // An abandoned upload has left the outbox. The relay may have content now, so the deletion is needed again.
+        let was_abandoned = progress.abandoned.is_some();
         progress.reconsider_upload();
         if origin.is_none() {
             // The edit may have made room, so the relay decides again.
@@ -219,7 +221,7 @@ impl Session {
             delta,
             from,
             to,
-            is_unsent,
+            is_unsent: is_unsent || was_abandoned,
         })
     }
 
