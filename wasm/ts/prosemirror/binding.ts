@@ -205,6 +205,10 @@ class Binding implements PluginView {
     for (const transaction of own) written.add(transaction);
     if (this.isShowing && (this.responses += 1) === 1) setTimeout(() => (this.responses = 0));
     const allowed = own.filter((transaction) => !isUnasked(transaction) || this.mayRepair);
+    // The relay would refuse the edit, and with it everything that this device writes later.
+    if (allowed.length > 0 && this.view.editable === false && this.doc.status.access === "read") {
+      return this.report(new DriftwoodError("FORBIDDEN", "an edit was not stored because the editor is read-only and the user may only read this document"));
+    }
     this.writing(() => {
       for (const batch of this.batches(allowed)) this.doc.transact(() => this.writeBatch(batch), { undo: isUndoable(batch[0]!) });
     });
