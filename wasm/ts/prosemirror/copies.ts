@@ -32,11 +32,17 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   // A line without its own start marker or terminator is text that was typed in the block, and not a copy of it.
   if (!loser.end || !loser.segments.some((segment) => segment.id === id)) return { repeated: [], extra: loser.segments.filter(({ length }) => length > 0) };
   const move = moveOfLeaf(winner);
-  if (move?.[2] === digest(text)) return { repeated: [...loser.segments], extra: [] };
+  const clock = moveOfLeaf(loser)?.[0];
+  const [isOlder, wasCopied] = [move?.[0] !== clock, move?.[2] === digest(text)];
+  if (wasCopied && !isOlder) return { repeated: [...loser.segments], extra: [] };
   let hunks = wholeWords(shown, text, diffText(shown, text)).map(({ fromB, toB }) => [fromB, toB] as const);
   const common = hunks.reduce((length, [from, to]) => length - (to - from), text.length);
-  // The same goes for an older line that has little in common with the winner.
-  if (move?.[0] !== moveOfLeaf(loser)?.[0] && common * 2 < shown.length) hunks = [[0, text.length]];
+  // A winner that lacks most of the text it copied may be what a concurrent edit has kept of an undone move. The older line is then the only copy.
+  if (wasCopied && common * 2 >= text.length) return { repeated: [...loser.segments], extra: [] };
+  // An older line that has little in common with the winner is displayed whole. One that was split off, or whose move was undone, may
+  // hold nothing but new text, so it must resemble all of the winner and not only a part.
+  const mayBeNew = (clock ?? 0) < 0 || loser.segments.some(({ descriptor }) => descriptor);
+  if (isOlder && (wasCopied || common * 2 < (mayBeNew ? shown.length : Math.min(shown.length, text.length)))) hunks = [[0, text.length]];
   const [repeated, extra]: [Segment[], Segment[]] = [[], []];
   let end = 0;
   for (const [from, to] of [...hunks, [text.length, text.length] as const]) {
