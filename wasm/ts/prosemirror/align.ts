@@ -35,21 +35,40 @@ export function narrow(a: Node, b: Node, hunks: readonly Hunk[], withinWords = f
     if (fromA === toA || fromB === toB) return [hunk];
     const open = (node: Node): string => symbol(key(node));
     const [x, y] = [spell(a, fromA, toA, open), spell(b, fromB, toB, open)];
-    const found = withinWords ? diffText(x, y, true) : wholeWords(x, y, diffText(x, y));
+    const found = withinWords ? (keystroke(x, y) ?? diffText(x, y, true)) : wholeWords(x, y, diffText(x, y), true);
     return found.map((part) => ({ fromA: fromA + part.fromA, toA: fromA + part.toA, fromB: fromB + part.fromB, toB: fromB + part.toB }));
   };
   return hunks.flatMap(by(({ type, attrs }) => type.name + attrsKey(attrs))).flatMap(by(({ type }) => type.name));
 }
 
-const WORD = /[\p{Lu}\p{Ll}\p{N}]/u;
+/** The fast path for typing: the difference between two strings, if it is one inserted or deleted code unit. */
+function keystroke(a: string, b: string): Hunk[] | undefined {
+  if (Math.abs(a.length - b.length) !== 1) return undefined;
+  // Bisecting leaves the comparison of a long code block to the JavaScript engine.
+  let [from, to] = [0, Math.min(a.length, b.length)];
+  while (from < to) {
+    const middle = (from + to + 1) >> 1;
+    if (a.slice(from, middle) === b.slice(from, middle)) from = middle;
+    else to = middle - 1;
+  }
+  const [toA, toB] = a.length > b.length ? [from + 1, from] : [from, from + 1];
+  return a.slice(toA) === b.slice(toB) ? [{ fromA: from, toA, fromB: from, toB }] : undefined;
+}
 
-/** Widens each change that replaces letters with letters to whole words. Two concurrent replacements then do not mix their letters. */
-export function wholeWords(a: string, b: string, hunks: readonly Hunk[]): Hunk[] {
+const WORD = /[\p{Lu}\p{Ll}\p{N}]/u;
+const LETTERS = /^[\p{Lu}\p{Ll}\p{N}]+$/u;
+
+/**
+ * Widens each change that replaces letters with letters to whole words. Two concurrent replacements then do not mix their letters.
+ * With `isStrict`, so is a change that only adds letters to a word or removes some.
+ */
+export function wholeWords(a: string, b: string, hunks: readonly Hunk[], isStrict = false): Hunk[] {
   let end = 0;
   return hunks.map((hunk, i) => {
     let { fromA, toA, fromB, toB } = hunk;
-    if (WORD.test(a.slice(fromA, toA)) && WORD.test(b.slice(fromB, toB))) {
-      const isWord = (inA: number, inB: number): boolean => WORD.test(a[inA]! + b[inB]!);
+    const [removed, added] = [a.slice(fromA, toA), b.slice(fromB, toB)];
+    if ((WORD.test(removed) && WORD.test(added)) || (isStrict && LETTERS.test(removed + added))) {
+      const isWord = (inA: number, inB: number): boolean => WORD.test(a.charAt(inA) + b.charAt(inB));
       for (; fromA > end && isWord(fromA, fromB) && isWord(fromA - 1, fromB - 1); fromB -= 1) fromA -= 1;
       for (; toA < (hunks[i + 1]?.fromA ?? a.length) && isWord(toA - 1, toB - 1) && isWord(toA, toB); toB += 1) toA += 1;
     }
