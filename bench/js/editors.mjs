@@ -1,5 +1,5 @@
 /**
- * `node bench/js/editors.mjs`: `text.update` beside Loro in Node, and the ProseMirror binding beside y-prosemirror in Chromium.
+ * `node bench/js/editors.mjs [ROUNDS]`: `text.update` beside Loro in Node, and the ProseMirror binding beside y-prosemirror in Chromium.
  * Needs the built package, and `npm ci` both at the root and in this folder.
  */
 import { execFileSync } from "node:child_process";
@@ -13,7 +13,7 @@ import { open } from "../../wasm/dist/index.node.js";
 import { table } from "./table.mjs";
 import { inTurns } from "./turns.mjs";
 
-const ROUNDS = 5;
+const ROUNDS = Number(process.argv[2] ?? 5);
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
 

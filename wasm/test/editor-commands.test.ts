@@ -53,6 +53,7 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["a join into a list item, and typing", ROPE, pressBefore("ten", "Backspace"), typeAfter("ten", " long"), ["rope:ten long metres", "end"]],
   ["two numbers pasted over one", "<p>pay 1500 now</p>", pasteOver("1500", "1200"), pasteOver("1500", "1800"), /^pay (12001800|18001200) now$/],
   ["two numbers changed by setContent", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (12001800|18001200) now$/],
+  ["a digit added by setContent, and another number", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 15000 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (150001800|180015000) now$/],
   ["a line break, and a change to code", "<p>a;b</p>", all(typeAfter("a;", ""), ({ editor }) => editor.commands.setHardBreak()), ({ editor }) => editor.commands.toggleCodeBlock(), ["a;", "b"]],
   [
     "two indented items, and a new item between them", "<ul><li>Europe</li><li>France</li><li>Lyon</li><li>Asia</li></ul>",
@@ -68,6 +69,7 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["two moves to different places", THREE, drag("two"), dragToStart("two"), ["two words", "one", "three"]],
   ["two moves, with typing before and after the losing one", THREE, all(typeAfter("two", " long"), drag("two"), typeAfter("words", " here")), dragToStart("two"), ["two long words here", "one", "three"]],
   ["two moves, and a deletion in the winner", THREE, drag("two"), all(dragToStart("two"), pasteOver("words", "things")), ["two things", "one", "three"]],
+  ["an undone move, and a move of the block with much more text", THREE, all(drag("two"), (user) => press(user, "Mod-z")), all(typeAfter("words", " and a great many more"), dragToStart("two")), ["two words and a great many more", "one", "three"]],
   ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
   ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
 ])("Tiptap merges %s", async (_, html, first, second, lines) => {
@@ -108,6 +110,19 @@ test("undoing a move takes along what someone else has typed in the block since"
   await sync(ada!, bob!);
   press(ada!, "Mod-z");
   expect(await merged(ada!, bob!)).toEqual(["one", "two long words", "three"]);
+});
+
+test.each<[string, Edit, string[]]>([
+  ["splits the block", pressBefore("words", "Enter"), ["one", "three", "two", "words"]],
+  ["joins the next block to it", all(typeAfter("words", " here"), pressBefore("one", "Backspace")), ["hereone", "three", "two", "words"]],
+])("undoing a move loses no text while someone else %s", async (_, edit, words) => {
+  const [ada, bob] = await tiptaps(THREE);
+  dragToStart("two")(ada!);
+  await sync(ada!, bob!);
+  edit(bob!);
+  press(ada!, "Mod-z");
+  const text = (await merged(ada!, bob!)).join(" ");
+  for (const word of words) expect(text.split(word), text).toHaveLength(2);
 });
 
 test("a rule that two users moved is still there after the winning move is undone", async () => {
@@ -220,6 +235,20 @@ test("a read-only editor writes nothing when it is clicked, although a plugin ad
   expect([reader.doc.version(), linesOf(reader), reader.errors]).toEqual([writer.doc.version(), ["Notes"], []]);
 });
 
+test("a locked editor stores what the app inserts, unless the user may only read", async () => {
+  const [ada] = await tiptaps("<p>Notes</p>", 1);
+  const { editor, doc, text, errors } = ada!;
+  editor.setEditable(false);
+  editor.commands.insertContentAt(1, "My ");
+  expect([text.toString(), errors]).toEqual(["My Notes\n", []]);
+
+  vi.spyOn(doc, "status", "get").mockReturnValue({ ...doc.status, access: "read" });
+  const version = doc.version();
+  editor.commands.setContent("<p>Other words</p>");
+  await expect.poll(() => linesOf(ada!)).toEqual(["My Notes"]);
+  expect([doc.version(), errors]).toEqual([version, [expect.stringMatching(/^FORBIDDEN: /)]]);
+});
+
 describe("BlockNote", () => {
   const compass = ["north", "east", "south", "west"].map((word) => ({ id: word, content: word }));
   const ids = ({ editor }: BlockNoteUser): string[] => editor.document.map(({ id }) => id);
@@ -262,12 +291,14 @@ describe("BlockNote", () => {
 
   test("tells onChange which changes are remote, and which are undone", async () => {
     const [ada, bob] = await blockNotes(compass);
-    const sources: string[] = [];
+    const [sources, onLocalChange] = [[] as string[], vi.fn()];
+    ada!.editor.onChange(onLocalChange, false);
     ada!.editor.onChange((_, { getChanges }) => void sources.push(...getChanges().map(({ source }) => source.type)));
     typeAfter("north", "!")(bob!);
     await sync(ada!, bob!);
     typeAfter("west", "!")(ada!);
     ada!.editor.undo();
     expect(sources).toEqual(["yjs-remote", "local", "undo-redo"]);
+    expect(onLocalChange).toHaveBeenCalledOnce();
   });
 });

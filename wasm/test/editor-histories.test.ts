@@ -5,7 +5,8 @@ import { describe, expect, test } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
-import { BLOCKNOTE, HISTORY, TIPTAP, WORD, act, blockNotePage, tiptapPage, words, type Actions } from "./real-editors/actions.js";
+import { BLOCKNOTE, HISTORY, TIPTAP, act, blockNotePage, tiptapPage, words, type Actions } from "./real-editors/actions.js";
+import { Ledger, type Anomaly } from "./real-editors/ledger.js";
 import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
@@ -46,118 +47,80 @@ const KINDS: [string, Kind][] = [
 
 const withoutIds = (doc: Node): string => JSON.stringify(doc, (name, value: unknown) => (name === "id" ? undefined : value));
 
-/** The displayed words, each with the text of its block and whether it is in a table. */
-function placesOf({ view }: User): [word: string, place: { line: string; isInTable: boolean }][] {
-  const places: ReturnType<typeof placesOf> = [];
-  const visit = (node: Node, isInTable: boolean): void => {
-    if (node.isTextblock) for (const word of node.textContent.match(WORD) ?? []) places.push([word, { line: node.textContent, isInTable }]);
-    else node.forEach((child) => visit(child, isInTable || child.type.name === "table"));
-  };
-  visit(view.state.doc, false);
-  return places;
+/** Runs one history. Returns what is wrong at its end, the documented anomalies that it shows, and its steps. */
+async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ problems: string[]; anomalies: Set<Anomaly>; log: string[] }> {
+  const source = { random: dice(seed), word: words() };
+  const users = await bound(source.word, 3);
+  const [ledger, log] = [new Ledger(users[0]!), [] as string[]];
+  for (let step = 0; step < STEPS; step += 1) {
+    const [who, other] = [source.random(3), source.random(9)];
+    log.push(`${who}: ${ledger.record(users[who]!, () => act(users[who]!, { ...actions, ...HISTORY }, source))}`);
+    await Promise.resolve();
+    if (other >= 3 || other === who) continue;
+    log.push(`sync ${who} and ${other}`);
+    ledger.recordSync(users[who]!, users[other]!);
+    await sync(users[who]!, users[other]!);
+  }
+  await sync(...users);
+  const { doc } = users[0]!.view.state;
+  const ids: unknown[] = [];
+  doc.descendants(({ attrs }) => void (attrs["id"] && ids.push(attrs["id"])));
+  const deviations = ledger.deviations(doc);
+  const problems = [
+    ...users.flatMap(({ errors }) => errors),
+    ...users.flatMap(({ view: { state } }, i) => (nodeOf(state.schema, users[0]!.text).eq(state.doc) ? [] : `editor ${i} differs from the stored page`)),
+    ...(new Set(ids).size < ids.length ? ["an ID is repeated"] : []),
+    ...deviations.flatMap(({ problem, anomaly }) => (anomaly ? [] : problem)),
+  ];
+  return { problems, anomalies: new Set(deviations.flatMap(({ anomaly }) => anomaly ?? [])), log: [...log, doc.toString()] };
 }
 
-/** For each word, the identities of its stored copies: the replica ID and the start of the sequence number of their first letter. */
-function identitiesOf({ text }: User): Map<string, string[]> {
-  const identities = new Map<string, string[]>();
-  for (const { 0: word, index } of text.toString().matchAll(WORD)) {
-    const bytes = atob(text.cursor(index, "right"));
-    identities.set(word, [...(identities.get(word) ?? []), bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11)]);
+/** Runs commands in an editor with the binding and in one without. Returns the first difference, if there is one. */
+async function runCommands({ actions, bound, unbound }: Kind, seed: number): Promise<string | undefined> {
+  const [own, reference] = [{ random: dice(seed), word: words() }, { random: dice(seed), word: words() }];
+  const [user, plain] = [(await bound(own.word, 1))[0]!, await unbound(reference.word)];
+  for (let step = 0; step < COMMANDS; step += 1) {
+    const [expected, actual] = [act(plain, actions, reference), act(user, actions, own)];
+    await Promise.resolve();
+    const { doc, schema } = user.view.state;
+    const problems = [
+      ...user.errors,
+      ...(actual === expected ? [] : [actual]),
+      ...(withoutIds(doc) === withoutIds(plain.view.state.doc) ? [] : [`the page is ${doc.toString()}, not ${plain.view.state.doc.toString()}`]),
+      ...(nodeOf(schema, user.text).eq(doc) ? [] : ["the editor differs from the stored page"]),
+    ];
+    if (problems.length > 0) return `step ${step}, ${expected}: ${problems.join(", ")}`;
   }
-  return identities;
+  return undefined;
 }
 
-/** Follows the words through a history, and says how often each may appear at its end. */
-class Ledger {
-  private readonly written = new Set<string>();
-  private readonly deleted = new Set<string>();
-  /** A paste into several cells puts its word into each. */
-  private readonly pastedTwice = new Set<string>();
-  private readonly inTable = new Set<string>();
-  private readonly copies = new Map<string, { user: User; line: string | undefined }[]>();
-  private hasDeletedCells = false;
-
-  /** Runs one user's step, which returns its description. */
-  record(user: User, step: () => string): string {
-    const cellsOf = (): number => user.view.state.doc.toString().split(/tableCell|tableHeader/).length;
-    const [before, stored, cells] = [new Map(placesOf(user)), identitiesOf(user), cellsOf()];
-    const description = step();
-    const after = new Map(placesOf(user));
-    const isUndo = /^(undo|redo)/.test(description);
-    this.hasDeletedCells ||= cellsOf() < cells;
-    for (const word of before.keys()) if (!after.has(word)) this.deleted.add(word);
-    const fresh = placesOf(user).map(([word]) => word).filter((word) => !this.written.has(word));
-    for (const [i, word] of fresh.entries()) if (fresh.indexOf(word) < i && description.startsWith("paste")) this.pastedTwice.add(word);
-    for (const [word, { isInTable }] of after) {
-      this.written.add(word);
-      if (isInTable) this.inTable.add(word);
-    }
-    for (const [word, identities] of identitiesOf(user)) {
-      const isCopied = stored.has(word) && identities.some((identity) => !stored.get(word)!.includes(identity));
-      if (isCopied) this.copies.set(word, [...(this.copies.get(word) ?? []), { user, line: isUndo ? undefined : before.get(word)?.line }]);
-    }
-    return description;
-  }
-
-  /** The words that are lost or doubled, apart from the anomalies that docs/editors/page-model.md lists. */
-  violations(user: User): string[] {
-    const shown = placesOf(user).map(([word]) => word);
-    return [...this.written].flatMap((word) => {
-      const count = shown.filter((other) => other === word).length;
-      if (count === 1 || this.deleted.has(word) || (count > 1 && this.pastedTwice.has(word))) return [];
-      // Deleting a row or column also deletes what is typed in it.
-      if (count === 0) return this.hasDeletedCells && this.inTable.has(word) ? [] : `${word} is lost`;
-      // Two users moved it in blocks that differed, or undid a move.
-      const copies = this.copies.get(word) ?? [];
-      return copies.some((a) => copies.some((b) => a.user !== b.user && (a.line === undefined || a.line !== b.line))) ? [] : `${word} is doubled`;
-    });
-  }
-}
-
-describe.each(KINDS)("%s", (_, { actions, bound, unbound }) => {
+describe.each(KINDS)("%s", (name, kind) => {
   test("three editors converge, equal a fresh read, keep IDs unique and hold every undeleted word once", async () => {
     const failures: string[] = [];
+    const seeds: Partial<Record<Anomaly, number[]>> = {};
     for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
       seedRandomness(seed);
-      const source = { random: dice(seed), word: words() };
-      const [users, ledger, log] = [await bound(source.word, 3), new Ledger(), [] as string[]];
-      for (let step = 0; step < STEPS; step += 1) {
-        const [who, other] = [source.random(3), source.random(9)];
-        log.push(`${who}: ${ledger.record(users[who]!, () => act(users[who]!, { ...actions, ...HISTORY }, source))}`);
-        await Promise.resolve();
-        if (other >= 3 || other === who) continue;
-        log.push(`sync ${who} and ${other}`);
-        await sync(users[who]!, users[other]!);
+      try {
+        const { problems, anomalies, log } = await runHistory(kind, seed);
+        if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
+        for (const anomaly of anomalies) (seeds[anomaly] ??= []).push(seed);
+      } catch (error) {
+        failures.push(`seed ${seed}: ${(error as Error).stack}`);
       }
-      await sync(...users);
-      const ids: unknown[] = [];
-      users[0]!.view.state.doc.descendants(({ attrs }) => void (attrs["id"] && ids.push(attrs["id"])));
-      const problems = [
-        ...users.flatMap(({ errors }) => errors),
-        ...users.flatMap(({ view: { state } }, i) => (nodeOf(state.schema, users[0]!.text).eq(state.doc) ? [] : `editor ${i} differs from the stored page`)),
-        ...(new Set(ids).size < ids.length ? ["an ID is repeated"] : []),
-        ...ledger.violations(users[0]!),
-      ];
-      if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}\n${users[0]!.view.state.doc.toString()}`);
       await closeAll();
     }
+    console.info(`${name}: the seeds with a documented anomaly, of ${RUNS}: ${JSON.stringify(seeds)}`);
     expect(failures.join("\n\n")).toBe("");
   }, 30_000 * RUNS);
 
   test("one user gets the same page from every command with the binding as without it", async () => {
+    const failures: string[] = [];
     for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS / 5; seed += 1) {
       seedRandomness(seed);
-      const [own, reference] = [{ random: dice(seed), word: words() }, { random: dice(seed), word: words() }];
-      const [[user], plain] = [await bound(own.word, 1), await unbound(reference.word)];
-      for (let step = 0; step < COMMANDS; step += 1) {
-        const context = `seed ${seed}, step ${step}: ${act(plain, actions, reference)}`;
-        act(user!, actions, own);
-        await Promise.resolve();
-        const { doc, schema } = user!.view.state;
-        expect([withoutIds(doc), user!.errors], context).toEqual([withoutIds(plain.view.state.doc), []]);
-        expect(JSON.stringify(nodeOf(schema, user!.text)), context).toBe(JSON.stringify(doc));
-      }
+      const difference = await runCommands(kind, seed).catch((error: Error) => error.stack);
+      if (difference) failures.push(`seed ${seed}: ${difference}`);
       await closeAll();
     }
+    expect(failures.join("\n\n")).toBe("");
   }, 30_000 * RUNS);
 });

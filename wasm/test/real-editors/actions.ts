@@ -124,7 +124,8 @@ export function act<U extends User>(user: U, actions: Actions<U>, source: Source
   try {
     actions[name]!(user, source);
   } catch (error) {
-    // Some commands throw where they do not apply. The binding reports its own failures through the document.
+    // Some of the editors' commands throw where they do not apply. The binding must not.
+    if ((error as Error).stack?.includes("dist/prosemirror.js")) throw error;
     return `${description} threw ${(error as Error).message}`;
   }
   return description;

@@ -10,7 +10,7 @@ import type { EditorView } from "prosemirror-view";
 
 import { open, type Doc } from "driftwood-sync";
 import "driftwood-sync/attachments";
-import { driftwood, insertPictures, isFromText, nodeOf, pictures, redo, seedPage, undo } from "driftwood-sync/prosemirror";
+import { driftwood, insertPictures, isFromText, nodeOf, pictures, redo, seedPage, trackPosition, undo } from "driftwood-sync/prosemirror";
 
 const docs: Doc[] = [];
 const views: EditorView[] = [];
@@ -77,7 +77,11 @@ const harness = {
   async addBlockNote(early?: (editor: BlockNoteEditor) => unknown): Promise<void> {
     const { doc, element } = await replica();
     const sync = createExtension(() => ({ key: "yUndo", prosemirrorPlugins: driftwood(doc, doc.text("page")), undoCommand: undo, redoCommand: redo }));
-    const editor = BlockNoteEditor.create({ extensions: [sync()], disableExtensions: ["history"] });
+    const positions = createExtension(({ editor }) => ({
+      key: "yPositionMapping",
+      mapPosition: (position: number, side?: "left" | "right") => trackPosition(editor.prosemirrorView, position, side),
+    }));
+    const editor = BlockNoteEditor.create({ extensions: [sync(), positions()], disableExtensions: ["history"] });
     editor.mount(element);
     early?.(editor);
     harness.blocknote.push(editor);
