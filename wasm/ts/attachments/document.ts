@@ -9,9 +9,9 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
-import { AttachmentStore, type FileId, isComplete, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
+import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
-import { SaveTracker } from "./tracker.js";
+import { finishCopies, SaveTracker } from "./tracker.js";
 import { type Uploader, uploaderOf, warnUnsent } from "./uploader.js";
 
 /** What attachments need from their document. */
@@ -85,12 +85,21 @@ export class DocumentAttachments {
     }));
   }
 
-  /** The files that the relay lists, and those that the content refers to, whose upload may still be running. */
+  /**
+   * The files that the relay lists. A file that is only referenced may never be uploaded, so it is included only with
+   * `wait: true`, and otherwise reported.
+   */
   async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
     const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
     const sizes = new Map(this.host.session.demand((raw) => raw.references()));
-    for (const { sha256, size } of listed) sizes.set(sha256, size);
-    return [...sizes].map(([sha256, size]) => ({ sha256, size }));
+    for (const { sha256 } of listed) sizes.delete(sha256);
+    const unlisted = [...sizes].map(([sha256, size]) => ({ sha256, size }));
+    if (options.wait === true) return [...listed, ...unlisted];
+    const stored = await this.#store.files();
+    for (const { sha256 } of unlisted.filter((file) => !isComplete(stored.get(file.sha256)))) {
+      this.#tracker.warn(new DriftwoodError("ATTACHMENT_MISSING", `attachment ${sha256} was not prefetched, because the relay does not have it yet; pass { wait: true } to wait for it`));
+    }
+    return listed;
   }
 
   async evict(): Promise<void> {
@@ -99,8 +108,10 @@ export class DocumentAttachments {
     const held = [...(await this.#store.files())].filter(([, file]) => isAtStake(file) && !isUnsent(file));
     const confirmed = held.length > 0 ? await this.#confirmed(held.map(([sha256]) => sha256)) : undefined;
     for (const [sha256] of held) if (confirmed?.has(sha256) === false) await this.#tracker.enqueue(sha256);
-    await this.#store.delete((file, sha256) => !isUnsent(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
+    await finishCopies();
+    await this.#store.delete((file, sha256) => !isUnsent(file) && !isCopyRecord(file) && (!isAtStake(file) || confirmed?.has(sha256) === true));
     await this.#tracker.refresh();
+    for (const workspace of this.#uploader.workspaces) workspace.copyChanged(this.host.name);
   }
 
   /** The hashes of the files that may be evicted, or `undefined` while offline. */
@@ -118,8 +129,13 @@ export class DocumentAttachments {
   async discard(ref: AttachmentRef): Promise<void> {
     const { sha256 } = checkedRef(ref);
     this.#link.checkOpen();
+    await finishCopies();
     await this.#store.delete((_, other) => other === sha256);
     await this.#tracker.refresh();
+  }
+
+  savedLocally(): Promise<void> | undefined {
+    return this.#tracker.savedLocally();
   }
 
   async saved(level: Exclude<Level, "local">): Promise<void> {
