@@ -58,6 +58,19 @@ test("opening a page without IDs writes nothing, and two replicas upgrade it ali
   for (const { view } of [one, two]) expect(view.state.doc.toJSON()).toEqual(merged.toJSON());
 });
 
+test("a paragraph without an ID stays before a list whose first item is deleted while the second is changed", async () => {
+  const [one, two] = [await editor(current), await editor(current)];
+  const item = (text: string, at: number) => [{ insert: text }, { insert: "\n", attributes: { block: { at, in: [["list"], ["item", { done: false }]] } } }];
+  one.text.applyDelta([{ insert: "xy\n" }, ...item("ab", 0), ...item("cd", 1)]);
+  meet(one, two);
+  go(one, "d");
+  ACTIONS["tick"]!(one.view, letters());
+  two.text.delete("xy\n".length, "ab\n".length);
+  meet(one, two);
+  const merged = node("doc", p("xy"), node("list", schema.node("item", { done: true }, p("cd"))));
+  for (const { view } of [one, two]) expect(view.state.doc.toJSON()).toEqual(merged.toJSON());
+});
+
 describe.skipIf(!hasHistory)("with the released binding (needs the git history: git fetch --unshallow)", () => {
   let released: typeof current;
   beforeAll(async () => {

@@ -38,7 +38,10 @@ export function inContainerOf(schema: Schema, next: Descriptor | undefined, id: 
   if (!next || next.isLegacy) return undefined;
   const ancestors = next.path.slice(0, -1);
   const typeAt = (depth: number): NodeType | undefined => ancestors[depth] && typeOf(schema, ancestors[depth].props);
-  let depth = next.shared;
+  // The lines that the next one continued may have been deleted since. This line is then before their container, not inside it.
+  const open = previous?.descriptor.path.slice(0, -1) ?? [];
+  let depth = 0;
+  while (depth < next.shared && open[depth] && continues(schema, open[depth]!.props, ancestors[depth]!.props)) depth += 1;
   if (segments.some((segment) => segment.id === idOf(next))) {
     // The line was split off the next one. It becomes a sibling of that block or, in a list, of its item.
     const outer = typeAt(ancestors.length - 2);
