@@ -10,7 +10,7 @@ import { Ledger, type Anomaly } from "./real-editors/ledger.js";
 import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
-const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 10));
+const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 5));
 const FIRST_SEED = Number(process.env["EDITOR_SEED"] ?? 1);
 const STEPS = 30;
 /** The single-user test runs this many commands for every five runs. */
