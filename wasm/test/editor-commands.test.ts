@@ -293,7 +293,7 @@ describe("BlockNote", () => {
     const [ada, bob] = await blockNotes(compass);
     const [sources, onLocalChange] = [[] as string[], vi.fn()];
     ada!.editor.onChange(onLocalChange, false);
-    ada!.editor.onChange((_, { getChanges }) => void sources.push(...getChanges().map(({ source }) => source.type)));
+    ada!.editor.onChange((_, context) => void sources.push(...context.getChanges().map(({ source }) => source.type)));
     typeAfter("north", "!")(bob!);
     await sync(ada!, bob!);
     typeAfter("west", "!")(ada!);

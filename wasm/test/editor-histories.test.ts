@@ -19,9 +19,9 @@ const COMMANDS = 50;
 interface Kind {
   readonly actions: Actions<User>;
   /** Editors of one page. */
-  bound(word: () => string, number: number): Promise<User[]>;
+  readonly bound: (word: () => string, number: number) => Promise<User[]>;
   /** An editor of the same page without the binding. */
-  unbound(word: () => string): Promise<User>;
+  readonly unbound: (word: () => string) => Promise<User>;
 }
 
 const KINDS: [string, Kind][] = [
@@ -64,7 +64,9 @@ async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ pro
   await sync(...users);
   const { doc } = users[0]!.view.state;
   const ids: unknown[] = [];
-  doc.descendants(({ attrs }) => void (attrs["id"] && ids.push(attrs["id"])));
+  doc.descendants(({ attrs }) => {
+    if (attrs["id"]) ids.push(attrs["id"]);
+  });
   const deviations = ledger.deviations(doc);
   const problems = [
     ...users.flatMap(({ errors }) => errors),

@@ -128,7 +128,9 @@ describe("the cost of an edit", () => {
     const current = ({ doc, text }: Replica): Node => applyToPage(doc, text, new Transform(pages.get(doc) ?? nodeOf(schema, text)));
     for (const each of [one, two]) pages.set(each.doc, current(each));
     let middle = 0;
-    pages.get(one.doc)!.descendants(({ text }, pos) => void (text === "line 50" && (middle = pos + 4)));
+    pages.get(one.doc)!.descendants(({ text }, pos) => {
+      if (text === "line 50") middle = pos + 4;
+    });
     const copies = vi.spyOn(Node.prototype, "copy");
     const page = applyToPage(one.doc, one.text, new Transform(pages.get(one.doc)!).split(middle));
     meet(one, two);

@@ -7,9 +7,9 @@ import { press, select, type BlockNoteUser, type TiptapUser, type User } from ".
 
 export interface Source {
   /** A number below `n`. */
-  random(n: number): number;
+  readonly random: (n: number) => number;
   /** A new word. */
-  word(): string;
+  readonly word: () => string;
 }
 export type Actions<U extends User> = Record<string, (user: U, source: Source) => unknown>;
 
