@@ -197,7 +197,12 @@ impl Folder {
     /// Resolves a path and creates its parent folders.
     pub(crate) fn prepare(&self, path: &str) -> Result<PathBuf> {
         let resolved = self.resolve(path)?;
-        fs::create_dir_all(resolved.parent().unwrap_or(&self.root))?;
+        let parent = resolved.parent().unwrap_or(&self.root);
+        if let Err(error) = fs::create_dir_all(parent) {
+            let file = parent.ancestors().find(|it| it.is_file()).ok_or(error)?;
+            let name = file.strip_prefix(&self.root).unwrap_or(file).display();
+            anyhow::bail!("it belongs in a folder, but `{name}` is a file here; rename that file");
+        }
         Ok(resolved)
     }
 

@@ -3,11 +3,14 @@
 //! Changes with an untouched line between them merge as in diff3. Closer changes merge only if each has a clear place in the
 //! result. Every function returns `None` for a conflict, and the caller then keeps both versions.
 
+mod outline;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use unicode_segmentation::UnicodeSegmentation as _;
 
+use self::outline::{depth, is_fence, is_heading, leaves_section_of, opening_depth};
 use crate::diff::{has_words, have_line_in_two_versions, hunks, is_subsequence, Alignment, Fate};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub(crate) fn whole<T: PartialEq + Copy>(base: T, ours: T, theirs: T) -> Option<
     }
 }
 
-/// Merges texts with LF line endings. Where both sides add lines in one place, theirs come first.
+/// Merges texts with LF line endings. Where both sides add lines in one place, theirs come first if the outline allows it.
 pub(crate) fn text(base: &str, ours: &str, theirs: &str, kind: Kind) -> Option<String> {
     if let Some(merged) = whole(base, ours, theirs) {
         return Some(merged.to_owned());
@@ -86,14 +89,6 @@ impl<'a> Side<'a> {
             None => Some(self.lines.len()),
         }
     }
-
-    /// Returns whether text that the other side inserts before a base line would lose its context.
-    fn has_removed_context(&self, line: usize) -> bool {
-        line.checked_sub(1).is_some_and(|previous| {
-            self.alignment.moved.contains(&previous)
-                || (self.alignment.is_removed(previous) && self.alignment.is_removed(line))
-        })
-    }
 }
 
 struct Merge<'a> {
@@ -107,6 +102,11 @@ impl Merge<'_> {
     fn run(&self) -> Option<Vec<String>> {
         if self.kind == Kind::Prose
             && (self.is_rewrite(&self.ours) || self.is_rewrite(&self.theirs))
+        {
+            return None;
+        }
+        if self.has_unclear_target(&self.ours, &self.theirs)
+            || self.has_unclear_target(&self.theirs, &self.ours)
         {
             return None;
         }
@@ -148,6 +148,31 @@ impl Merge<'_> {
         lines.peek().is_some() && lines.all(|at| side.alignment.is_removed(at))
     }
 
+    /// Returns whether `editor` has changed or added to a line that occurs several times, such as the same task in two
+    /// sections, and `other` has moved or replaced the line that tells it from its twins.
+    fn has_unclear_target(&self, editor: &Side<'_>, other: &Side<'_>) -> bool {
+        let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+        for line in self.base {
+            *counts.entry(line).or_default() += 1;
+        }
+        // The landmark is the last unique line so far. An ordinary line that `other` has deleted is skipped.
+        let mut has_lost_landmark = false;
+        for (at, &line) in self.base.iter().enumerate().filter(|(_, it)| has_words(it)) {
+            if counts[line] == 1 {
+                let is_minor = !is_heading(line) && !other.alignment.moved.contains(&at);
+                if !(is_minor && other.alignment.fates[at] == Fate::Deleted) {
+                    has_lost_landmark = other.alignment.is_removed(at);
+                }
+            } else if has_lost_landmark
+                && other.position_of(at).is_some()
+                && (editor.position_of(at).is_none() || !editor.inserted_before(at + 1).is_empty())
+            {
+                return true;
+            }
+        }
+        false
+    }
+
     /// Merges a run of base lines of which each was changed by at least one side, and the insertions around them.
     fn adjacent_changes(&self, lines: Range<usize>) -> Option<Vec<String>> {
         let mut merged = Vec::new();
@@ -180,8 +205,8 @@ impl Merge<'_> {
             self.ours.inserted_before(line),
             self.theirs.inserted_before(line),
         );
-        let has_lost_context = (!ours.is_empty() && self.theirs.has_removed_context(line))
-            || (!theirs.is_empty() && self.ours.has_removed_context(line));
+        let has_lost_context = self.loses_context(ours, &self.theirs, line)
+            || self.loses_context(theirs, &self.ours, line);
         if has_lost_context && self.kind == Kind::Prose {
             return None;
         }
@@ -191,15 +216,47 @@ impl Merge<'_> {
         if is_subsequence(ours, theirs) {
             return Some(owned(theirs).collect());
         }
-        // A common beginning, such as a heading, appears once. Blank lines alone belong to each side's own paragraph.
-        let common = ours.iter().zip(theirs).take_while(|(a, b)| a == b).count();
-        let is_shared = ours[..common].iter().any(|line| has_words(line));
+        // A common beginning, such as a heading, appears once. Blank lines and the start of a code block belong to each side.
+        let mut common = ours.iter().zip(theirs).take_while(|(a, b)| a == b).count();
+        let fences: Vec<_> = (0..common).filter(|&at| is_fence(ours[at])).collect();
+        if let Some(&open) = fences.last().filter(|_| fences.len() % 2 == 1) {
+            common = open;
+        }
         if self.kind == Kind::Prose && have_line_in_two_versions(&ours[common..], &theirs[common..])
         {
             return None;
         }
-        let rest = if is_shared { &ours[common..] } else { ours };
-        Some(owned(theirs).chain(owned(rest)).collect())
+        let is_shared = ours[..common].iter().any(|line| has_words(line));
+        let (shared, ours) = ours.split_at(if is_shared { common } else { 0 });
+        let theirs = &theirs[shared.len()..];
+        // Lines that continue a section or a list item must come before the other side's lines that end it.
+        let (first, second) = match (
+            leaves_section_of(theirs, ours),
+            leaves_section_of(ours, theirs),
+        ) {
+            (false, _) => (theirs, ours),
+            (true, false) => (ours, theirs),
+            (true, true) => return None,
+        };
+        Some(
+            owned(shared)
+                .chain(owned(first))
+                .chain(owned(second))
+                .collect(),
+        )
+    }
+
+    /// Returns whether the lines that one side inserts before a base line belong to something that `other` has removed or moved.
+    fn loses_context(&self, inserted: &[&str], other: &Side<'_>, line: usize) -> bool {
+        let Some(previous) = line.checked_sub(1).filter(|_| !inserted.is_empty()) else {
+            return false;
+        };
+        let parent = self.base[previous];
+        let is_child =
+            has_words(parent) && opening_depth(inserted).is_some_and(|it| it > depth(parent));
+        other.alignment.moved.contains(&previous)
+            || (other.alignment.is_removed(previous) && other.alignment.is_removed(line))
+            || (is_child && other.alignment.fates[previous] == Fate::Deleted)
     }
 }
 
@@ -207,10 +264,10 @@ fn owned<'a>(lines: &'a [&'a str]) -> impl Iterator<Item = String> + 'a {
     lines.iter().map(|&line| line.to_owned())
 }
 
-/// Returns the lines with words that occur more often in `merged` than on either side.
+/// Returns the lines with words, except code fences, that occur more often in `merged` than on either side.
 fn multiplied<'a>(merged: &'a [String], ours: &[&str], theirs: &[&str]) -> BTreeSet<&'a str> {
     let mut counts: BTreeMap<&str, [usize; 3]> = BTreeMap::new();
-    for line in merged.iter().filter(|line| has_words(line)) {
+    for line in merged.iter().filter(|it| has_words(it) && !is_fence(it)) {
         counts.entry(line).or_default()[0] += 1;
     }
     for (side, lines) in [(1, ours), (2, theirs)] {
@@ -224,25 +281,31 @@ fn multiplied<'a>(merged: &'a [String], ours: &[&str], theirs: &[&str]) -> BTree
     counts.into_keys().collect()
 }
 
-/// Merges two edits of one line. Different changes that overlap or touch are a conflict.
+/// Merges two edits of one line. Different changes that overlap or touch are a conflict, and so are those to two parts of one
+/// value, such as a date or a path.
 fn words(base: &str, ours: &str, theirs: &str) -> Option<String> {
     let base: Vec<&str> = base.split_word_bounds().collect();
-    let mut changes: Vec<(usize, usize, String)> = Vec::new();
-    for side in [ours, theirs] {
+    let [ours, theirs] = [ours, theirs].map(|side| {
         let side: Vec<&str> = side.split_word_bounds().collect();
         let hunks = hunks(&base, &side).into_iter();
-        changes.extend(hunks.map(|(old, new)| (old.start, old.end, side[new].concat())));
-    }
-    changes.sort();
-    changes.dedup();
-    if changes.windows(2).any(|pair| pair[0].1 >= pair[1].0) {
-        return None;
+        let changes = hunks.map(|(old, new)| (old.start, old.end, side[new].concat()));
+        changes.collect::<BTreeSet<_>>()
+    });
+    let changes: Vec<_> = ours.union(&theirs).collect();
+    for pair in changes.windows(2) {
+        let is_from = |side: &BTreeSet<_>| pair.iter().all(|it| side.contains(*it));
+        let between = base.get(pair[0].1..pair[1].0)?.concat();
+        // Scripts without spaces have no separator to look for.
+        let is_one_value = between.chars().all(|c| c.is_ascii_graphic());
+        if is_one_value && !is_from(&ours) && !is_from(&theirs) {
+            return None;
+        }
     }
     let (mut merged, mut at) = (String::new(), 0);
     for (start, end, text) in changes {
-        merged += &base[at..start].concat();
-        merged += &text;
-        at = end;
+        merged += &base[at..*start].concat();
+        merged += text;
+        at = *end;
     }
     Some(merged + &base[at..].concat())
 }

@@ -14,6 +14,7 @@
 //! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 
 mod crossing;
+mod displaced;
 mod files;
 mod identity;
 mod inbound;
@@ -132,6 +133,8 @@ pub(crate) struct Mirror {
     scanner: Scanner,
     outbound: Outbound,
     layouts: LayoutCache,
+    /// When the replaced files were last checked for late writes.
+    checked_ms: u64,
 }
 
 impl Mirror {
@@ -147,6 +150,7 @@ impl Mirror {
             scanner: Scanner::default(),
             outbound: Outbound::default(),
             layouts: LayoutCache::default(),
+            checked_ms: 0,
         })
     }
 
@@ -167,6 +171,10 @@ impl Mirror {
         // The files that the previous pass replaced are checked only now, so that an editor that still had one of them open has
         // had time to finish writing.
         self.state.finish_writes(log, now_ms)?;
+        if now_ms.abs_diff(self.checked_ms) >= displaced::CHECK_PERIOD_MS {
+            self.checked_ms = now_ms;
+            displaced::check(&self.state, log, now_ms)?;
+        }
         Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)? && self.outbound.is_blocked)
     }
 
@@ -193,6 +201,7 @@ impl Mirror {
             scanner,
             outbound,
             layouts,
+            ..
         } = self;
         let (entries, messages) = (state.entries().len(), log.messages.len());
         log.begin_pass();

@@ -20,6 +20,26 @@ fn changes_with_a_clear_place_are_combined() {
         ["a|", "a||x|", "a||y|", "a||y||x|"],
         ["a|b|c|", "a|b 1|", "a|b|c|d|", "a|b 1|d|"],
         [
+            "a|",
+            "a|```js|x|```|",
+            "a|```js|y|```|",
+            "a|```js|y|```|```js|x|```|",
+        ],
+        ["- a|", "- a|  - x|", "- a|- y|", "- a|  - x|- y|"],
+        ["# a|", "# a|x|", "# a||# b|y|", "# a|x||# b|y|"],
+        [
+            "# a|n|[ ] t|# b|[ ] t|",
+            "# a|n|[x] t|# b|[ ] t|",
+            "# a|[ ] t|# b|[ ] t|",
+            "# a|[x] t|# b|[ ] t|",
+        ],
+        [
+            "due 1-2-3 for me|",
+            "due 4-2-5 for me|",
+            "due 1-2-3 for you|",
+            "due 4-2-5 for you|",
+        ],
+        [
             "[ ] buy milk|",
             "[x] buy milk|",
             "[ ] pay rent|[ ] buy oat milk|",
@@ -83,6 +103,38 @@ fn unclear_changes_are_a_conflict_whichever_side_made_them() {
         (
             "one addition in two versions",
             ["a|", "a|[ ] buy milk|", "a|[x] buy milk|"],
+        ),
+        (
+            "two parts of a date",
+            ["due 2026-01-15|", "due 2026-02-15|", "due 2026-01-31|"],
+        ),
+        (
+            "two parts of a link",
+            [
+                "see also [[work/plan]]|",
+                "see also [[old/plan]]|",
+                "see also [[work/map]]|",
+            ],
+        ),
+        (
+            "child of a deleted item",
+            ["- a|- b|- c|", "- a|- c|", "- a|- b|  - x|- c|"],
+        ),
+        (
+            "tick of a repeated task in swapped sections",
+            [
+                "# a|[ ] pay|[ ] go||# b|[ ] pay|[ ] go|",
+                "# b|[ ] pay|[ ] go||# a|[ ] pay|[ ] go|",
+                "# a|[x] pay|[ ] go||# b|[ ] pay|[ ] go|",
+            ],
+        ),
+        (
+            "tick of a repeated task in shifted sections",
+            [
+                "# mon|[ ] gym||# tue|[ ] gym|",
+                "# tue|[ ] gym||# wed|[ ] gym|",
+                "# mon|[ ] gym||# tue|[x] gym|",
+            ],
         ),
         ("two moves", ["a|b|c|d|e|", "b|c|a|d|e|", "b|c|d|e|a|"]),
         (

@@ -4,6 +4,7 @@
 //! .driftwood/state.json   the mirrored files, and the merges, writes and uploads in progress
 //! .driftwood/bases/       each note's last synced content (its merge base), named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
+//! .driftwood/displaced/   replaced notes, for as long as a program may still be writing to them
 //! .driftwood/incoming/    downloaded attachments that are not staged yet
 //! .driftwood/trash/       removed and replaced files, in subfolders named by the time
 //! ```
@@ -21,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::crossing::Unconfirmed;
 use super::files::{hash, Files};
 use super::log::Log;
-use super::trash;
+use super::{displaced, trash};
 use crate::batch::Batch;
 use crate::diff::loses_text;
 use crate::folder::paths::{self, is_markdown, FileSystem};
@@ -373,19 +374,21 @@ impl State {
         for (document, mut entry) in take(&mut self.writes) {
             let is_conflict = take(&mut entry.is_conflict);
             let staged = staged_path(&document);
-            let old = self.entries.get(&document).map(|old| &old.base);
-            match self.files.hash(&staged) {
-                Ok(None) => {}
-                Ok(Some(hash)) if hash == entry.base => continue,
-                Ok(Some(hash)) if Some(&hash) == old && !is_conflict => {
-                    let texts = self.base_text(&hash).zip(self.base_text(&entry.base));
-                    if !is_markdown(&entry.path)
-                        || texts.is_none_or(|(old, new)| loses_text(&old, &new))
-                    {
-                        self.files.relocate(
-                            &staged,
-                            &trash::free_path(&*self.files, &entry.path, now_ms),
-                        )?;
+            match (self.files.hash(&staged), self.entries.get(&document)) {
+                (Ok(None), _) => {}
+                (Ok(Some(hash)), _) if hash == entry.base => continue,
+                (Ok(Some(hash)), Some(old)) if hash == old.base && !is_conflict => {
+                    let in_trash = || trash::free_path(&*self.files, &entry.path, now_ms);
+                    if is_markdown(&entry.path) {
+                        let texts = self.base_text(&hash).zip(self.base_text(&entry.base));
+                        if texts.is_none_or(|(old, new)| loses_text(&old, &new)) {
+                            let target = in_trash();
+                            self.files.copy(&staged, &target)?;
+                            self.files.sync_parents(&[&target])?;
+                        }
+                        displaced::watch(&*self.files, &staged, &document, old, now_ms)?;
+                    } else {
+                        self.files.relocate(&staged, &in_trash())?;
                     }
                 }
                 _ => {
@@ -415,6 +418,34 @@ mod tests {
     use driftwood_client::storage::Storage;
 
     use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn text_written_to_a_replaced_file_becomes_a_conflict_copy() -> Result<()> {
+        use std::io::Write as _;
+        for (late, conflict) in [("", None), ("late", Some("old late"))] {
+            let dir = tempfile::tempdir()?;
+            let (folder, document) = (Folder::open(dir.path())?, DocumentName::new("a")?);
+            let (mut state, log) = (
+                State::load(Box::new(folder.clone()), 0)?,
+                &mut Log::default(),
+            );
+            let entry = |it: &[u8]| Entry::new("a.md", hash(it), &VersionVector::new());
+            let mut writer = File::create(dir.path().join("a.md"))?;
+            writer.write_all(b"old ")?;
+            folder.write(&staged_path(&document), b"new")?;
+            state.set(document.clone(), Some(entry(b"old ")));
+            state.begin_write(document.clone(), entry(b"new"));
+            folder.exchange(&staged_path(&document), "a.md")?;
+            state.finish_writes(log, 0)?;
+            displaced::check(&state, log, 60_000)?;
+            writer.write_all(late.as_bytes())?;
+            displaced::check(&state, log, u64::MAX)?;
+            assert_eq!(folder.read("a (conflict).md")?, conflict.map(Vec::from));
+            assert!(folder.children(".driftwood/displaced").is_empty());
+        }
+        Ok(())
+    }
 
     #[test]
     fn recovery_detects_interrupted_writes_and_keeps_concurrent_editor_saves() -> Result<()> {
