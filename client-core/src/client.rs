@@ -145,6 +145,9 @@ impl Core {
         if let Some(progress) = self.session.update(name) {
             progress.fault = Some(Fault::Protocol(error));
         }
+        if self.session.node.is_refused(name) {
+            self.session.refused.insert(name.clone());
+        }
         Impact::Document
     }
 
@@ -443,6 +446,12 @@ impl Core {
     pub fn copies_listed(&mut self, names: Vec<DocumentName>, is_complete: bool) {
         self.comparison
             .on_listed(&mut self.session, names, is_complete);
+    }
+
+    /// Makes the comparison open each listed copy, even if a workspace shows that the relay has it. Call it before
+    /// [`Self::copies_listed`] if copies count as unsent without an outbox entry, because only an acknowledgement ends that.
+    pub fn open_all_copies(&mut self) {
+        self.comparison.opens_all = true;
     }
 
     /// Reports that [`Command::ReadComparison`] or [`Command::ListCopies`] has failed. It is repeated later.

@@ -59,6 +59,8 @@ pub(crate) struct Comparison {
     is_running: bool,
     /// Whether storage had unwritten changes when the documents were listed. They are listed again once it recovers.
     is_incomplete: bool,
+    /// See [`Core::open_all_copies`](crate::Core::open_all_copies).
+    pub(crate) opens_all: bool,
     /// The documents that have yet to be opened.
     unopened: BTreeSet<DocumentName>,
     opened_since_write: usize,
@@ -112,7 +114,8 @@ impl Comparison {
     }
 
     pub(crate) fn on_opened(&mut self, session: &mut Session, name: &DocumentName) {
-        if self.doubts(name) {
+        // An incomplete list may lack this document.
+        if self.doubts(name) || (self.is_incomplete && !self.is_first) {
             self.unconfirmed.remove(name);
             self.withdraw(session, name);
         }
@@ -268,8 +271,10 @@ impl Comparison {
             && (self.unopened.is_empty() || !workspaces.is_listing(session))
         {
             self.phase = Phase::Idle;
-            self.unopened
-                .retain(|name| !is_settled_by_listing(session, workspaces, name));
+            if !take(&mut self.opens_all) {
+                self.unopened
+                    .retain(|name| !is_settled_by_listing(session, workspaces, name));
+            }
             for name in &self.unopened {
                 scheduler.mark_unsent(session, name);
             }

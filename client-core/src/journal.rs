@@ -241,6 +241,25 @@ mod tests {
     }
 
     #[test]
+    fn a_version_stays_readable_if_a_later_delta_that_repeats_part_of_it_is_recorded_first() {
+        let mut doc = new_doc(1);
+        let stored = Journal::new(&doc).to_bytes();
+        insert(&mut doc, 0, "a");
+        let [mut second, mut third] =
+            [2, 3].map(|id| Doc::load(ReplicaId::new(id), &doc.save()).unwrap());
+        insert(&mut doc, 1, "b");
+        let first = doc.whole().encode();
+        let dependent = insert(&mut second, 0, "c");
+        doc.merge(&dependent).unwrap();
+        let shown = doc.version().clone();
+        insert(&mut third, 0, "d");
+        doc.merge(&third.whole()).unwrap();
+        let log: [&[u8]; 3] = [&third.whole().encode(), &dependent.encode(), &first];
+        let (journal, _) = resume(Some(&stored), &log, &doc).unwrap();
+        assert_eq!(journal.at(&shown).unwrap().text("body").to_string(), "cab");
+    }
+
+    #[test]
     fn content_that_a_later_delta_of_the_log_erases_is_not_recorded() {
         let mut doc = new_doc(1);
         let stored = Journal::new(&doc).to_bytes();

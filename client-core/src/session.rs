@@ -60,6 +60,8 @@ pub(crate) struct Session {
     documents: BTreeMap<DocumentName, Box<Document>>,
     /// The documents whose status may have changed since the scheduler last looked.
     pub(crate) changed: BTreeSet<DocumentName>,
+    /// The documents with a relay's refusal. It can end without an output of the node, if another device uploads the same changes.
+    pub(crate) refused: BTreeSet<DocumentName>,
     /// Whether a relay may have gained room under a quota since the scheduler last looked.
     pub(crate) has_made_room: bool,
     links: Vec<(LinkId, LinkKind)>,
@@ -85,6 +87,7 @@ impl Session {
             now: Time::default(),
             documents: BTreeMap::default(),
             changed: BTreeSet::default(),
+            refused: BTreeSet::new(),
             has_made_room: false,
             links: Vec::new(),
             bypasses_storage: false,
@@ -165,6 +168,12 @@ impl Session {
 
     pub(crate) fn advance(&mut self, now: Time) {
         self.advance_deferral(now);
+        for name in std::mem::take(&mut self.refused) {
+            self.clear_fault_if_recovered(&name);
+            if self.node.is_refused(&name) {
+                self.refused.insert(name);
+            }
+        }
     }
 
     fn add_link(&mut self, link: LinkId, kind: LinkKind) {

@@ -34,7 +34,7 @@ pub(crate) use snapshot::{is_chunked, load, read_chunked, save, write_chunks, Ch
 #[doc(hidden)]
 pub use OpHeader as Signature;
 
-/// Decompresses a delta, or returns `None` if it is not compressed. For tests.
+/// Decompresses a delta, or returns `None` if it is not compressed.
 #[doc(hidden)]
 pub fn unpacked(bytes: &[u8]) -> Option<Vec<u8>> {
     Some(compression::unpack(bytes).ok()??.0)

@@ -2,6 +2,8 @@
 
 mod redact;
 
+use std::collections::VecDeque;
+
 use crate::bytes::{DecodeError, Reader, Writer};
 use crate::doc::Doc;
 use crate::limits;
@@ -248,13 +250,20 @@ impl Journal {
     /// # Errors
     /// [`JournalError::NotRecorded`] if the recorded deltas do not add up to the version.
     pub fn at(&self, version: &VersionVector) -> Result<Doc, JournalError> {
-        let is_covered = |entry: &&JournalEntry| version.includes(&entry.to);
-        let mut reached = self.base.to.clone();
-        for entry in self.entries.iter().filter(is_covered) {
+        let covered = self.entries.iter().filter(|it| version.includes(&it.to));
+        let mut waiting: VecDeque<_> = covered.collect();
+        let (mut reached, mut ordered) = (self.base.to.clone(), Vec::new());
+        // An entry may have been recorded before one that it depends on, if an uncovered entry repeats those changes.
+        while let Some(entry) = waiting
+            .iter()
+            .position(|it| Delta::span(&it.bytes).map_or(true, |(from, _)| reached.includes(&from)))
+            .and_then(|ready| waiting.remove(ready))
+        {
             reached.merge(&entry.to);
+            ordered.push(entry);
         }
         if reached == *version {
-            match self.replay(&mut self.entries.iter().filter(is_covered)) {
+            match self.replay(&mut ordered.into_iter()) {
                 Ok(mut doc) => {
                     doc.keep_tombstones(false);
                     return Ok(doc);

@@ -86,6 +86,17 @@ fn random_stories_keep_the_promises() {
 }
 
 #[test]
+fn stories_with_rare_combinations_of_faults_keep_the_promises() {
+    let seeds = [
+        10_613, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
+    ];
+    for seed in seeds {
+        let violations = run(&Story::generate(seed), false).violations;
+        assert!(violations.is_empty(), "seed {seed}: {}", violations[0]);
+    }
+}
+
+#[test]
 fn same_seed_gives_the_same_messages_at_the_same_times() {
     let digest = |seed| run(&Story::generate(seed), false).digest;
     let first: Vec<_> = (1..=20).map(digest).collect();

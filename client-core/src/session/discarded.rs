@@ -24,7 +24,13 @@ impl Session {
         let is_relay = self.link_kind(link) == Some(LinkKind::Up);
         match self.update(name).filter(|_| is_relay) {
             Some(progress) if since.is_empty() => progress.upload = Upload::Unknown,
-            Some(progress) => (progress.upload, progress.abandoned) = (Upload::Needed, None),
+            Some(progress) => {
+                progress.upload = Upload::Needed;
+                if progress.abandoned.take().is_some() {
+                    // This has the shell store the outbox entry again.
+                    self.report_withdrawal(name);
+                }
+            }
             None => {}
         }
     }
@@ -60,6 +66,12 @@ impl Session {
             Upload::Needed => false,
             // The refusal concerns the document as it was before the deletion. The node's retry decides.
             Upload::Unknown => is_full && deletion::is_deleted(&progress.queued),
+            // Until the discarding is stored, the stored copy still has content that no relay has.
+            Upload::Pointless
+                if !progress.is_volatile && !progress.local.includes(&progress.queued) =>
+            {
+                false
+            }
             Upload::Pointless => {
                 (progress.abandoned, progress.fault) = (Some(error), None);
                 self.node.retry_upload_at(name, self.now + NEVER);

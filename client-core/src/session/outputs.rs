@@ -235,7 +235,7 @@ impl Session {
         })
     }
 
-    fn clear_fault_if_recovered(&mut self, name: &DocumentName) {
+    pub(super) fn clear_fault_if_recovered(&mut self, name: &DocumentName) {
         let has_fault = self.progress(name).is_some_and(|it| it.fault.is_some());
         if has_fault && self.is_in_sync(name) {
             if let Some(progress) = self.update(name) {

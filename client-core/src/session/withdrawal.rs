@@ -52,7 +52,7 @@ impl Session {
         }
     }
 
-    fn report_withdrawal(&mut self, name: &DocumentName) {
+    pub(super) fn report_withdrawal(&mut self, name: &DocumentName) {
         self.changed.insert(name.clone());
         let notice = Notice::AcksWithdrawn(name.clone());
         self.commands.push_back(Command::Notify(notice));

@@ -135,6 +135,11 @@ impl World {
             } else if is_file {
                 Kind::StaleFileRefusal(code)
             } else if !remaining.iter().any(is_same) {
+                // On reconnecting, another device offers its abandoned deletion, which can make this upload smaller.
+                let mut abandoned = self.monitor.abandoned.keys();
+                if abandoned.any(|(other, _, document)| *other != index && document == name) {
+                    continue;
+                }
                 Kind::StaleRefusal(code)
             } else if code != ErrorCode::Forbidden && self.is_discarded_and_new(index, name) {
                 Kind::RefusedAfterDiscard(code)

@@ -102,8 +102,8 @@ pub(super) struct Browser {
     previous_ids: BTreeMap<(User, DocumentName), PreviousIds>,
     retained: Vec<Retained>,
     tasks: BTreeMap<DocumentName, Task>,
-    /// The last error of each document, and whether the app was told.
-    errors: BTreeMap<DocumentName, (ErrorCode, bool)>,
+    /// The last error of each document, and the last one that the app was told.
+    errors: BTreeMap<DocumentName, (ErrorCode, Option<ErrorCode>)>,
     renews_token: bool,
 }
 
@@ -336,13 +336,14 @@ impl Browser {
                 ..
             } => {
                 // The core does not report a retry that gets the same error.
-                let is_told = self.documents.get(&name).is_some_and(|it| it.is_held)
-                    || self.errors.get(&name) == Some(&(error.code, true));
-                self.errors.insert(name, (error.code, is_told));
+                let is_held = self.documents.get(&name).is_some_and(|it| it.is_held);
+                let earlier = self.errors.get(&name).and_then(|(_, told)| *told);
+                let told = if is_held { Some(error.code) } else { earlier };
+                self.errors.insert(name, (error.code, told));
             }
             Notice::Problem { impact, .. } => self.socket.is_refused |= impact == Impact::Login,
             Notice::UploadFailed(name, error) | Notice::DownloadFailed(name, error) => {
-                self.errors.insert(name, (error.code, true));
+                self.errors.insert(name, (error.code, Some(error.code)));
             }
             Notice::RelayLostData => host.has_lost_data = true,
             Notice::AcksWithdrawn(name) => self.store_withdrawal(host, &name),
@@ -707,9 +708,9 @@ impl Shell for Browser {
             };
             return self.core.node().is_refused(name).then_some(error.code);
         }
-        let &(code, is_told) = self.errors.get(name)?;
+        let &(code, told) = self.errors.get(name)?;
         // The core does not report a refusal of changes that were made under other grants, because it is expected.
         let is_expected = |entry: &OutboxEntry| entry.document == *name && entry.has_other_grants;
-        (is_told || self.outbox_entries(host).iter().any(is_expected)).then_some(code)
+        (told == Some(code) || self.outbox_entries(host).iter().any(is_expected)).then_some(code)
     }
 }

@@ -235,8 +235,8 @@ pub(crate) fn retry_soon(cx: &mut Context, key: DocumentKey, from_relay: bool) {
             }
             subscription.retry_at = Some(subscription.refused_at + RETRY_AFTER_CHANGE);
             subscription.retry_delay = Duration::ZERO;
-            // Clear the relay's refusal, because it applied to the document before this change.
-            peer.refused = None;
+            // Clear the relay's refusal, because it applied to the document before this change. No change gains a right.
+            peer.refused.take_if(|code| *code != ErrorCode::Forbidden);
         }
     }
     if moved {

@@ -22,7 +22,12 @@ impl Browser {
             }
             Read::Copies => {
                 let is_complete = !self.is_failing();
-                self.core.copies_listed(host.disk.names(user), is_complete);
+                let names = host.disk.names(user);
+                let mut copies = names.iter().filter_map(|name| host.disk.copy(user, name));
+                if copies.any(|copy| copy.is_from_first_release) {
+                    self.core.open_all_copies();
+                }
+                self.core.copies_listed(names, is_complete);
             }
         }
         self.pump(host);

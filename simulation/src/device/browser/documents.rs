@@ -339,7 +339,7 @@ impl Browser {
                 // The error that the app gets for this names the document.
                 self.errors
                     .entry(name.clone())
-                    .and_modify(|(_, is_told)| *is_told = true);
+                    .and_modify(|(code, told)| *told = Some(*code));
             }
             self.storage.written.insert(name.clone());
         }

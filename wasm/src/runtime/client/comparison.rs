@@ -31,7 +31,13 @@ pub(super) fn read(client: &Client, request: Request) {
                 // Reading the outbox or a document fails too, and reports the cause.
                 (Err(_), _) => core.comparison_failed(client.driver.now()),
                 (Ok(()), Request::State) => core.comparison_read(state),
-                (Ok(()), Request::Copies { .. }) => core.copies_listed(names, is_complete),
+                (Ok(()), Request::Copies { is_first }) => {
+                    // A device's first list holds the copies with unsent edits of version 0.1.0.
+                    if is_first {
+                        core.open_all_copies();
+                    }
+                    core.copies_listed(names, is_complete);
+                }
             });
         }
         client.lifetime.release();
