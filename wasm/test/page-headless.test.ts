@@ -1,5 +1,5 @@
 /** Editing a page without a DOM: through transforms, through JSON and as plain text. */
-import { Node } from "prosemirror-model";
+import { Node, Schema } from "prosemirror-model";
 import { EditorState } from "prosemirror-state";
 import { Transform } from "prosemirror-transform";
 import { afterEach, describe, expect, test, vi } from "vitest";
@@ -67,7 +67,141 @@ describe("applyToPage", () => {
   });
 });
 
+/** The position of the first occurrence of some words. */
+function at(page: Node, words: string): number {
+  const found: number[] = [];
+  page.descendants((block, pos) => {
+    if (block.isTextblock && block.textContent.includes(words)) found.push(pos + 1 + block.textContent.indexOf(words));
+  });
+  return found[0]!;
+}
+
+describe("applyToPage, after a user's edits have arrived", () => {
+  type Edit = (transform: Transform) => Transform;
+  const CONFLICT = "EDIT_CONFLICT";
+  const table = (...rows: string[]): Node => node("table", ...rows.map((cells) => row(...cells.split("|"))));
+  const type = (before: string, words: string, offset = 0): Edit => (tr) => tr.insert(at(tr.doc, before) + offset, schema.text(words));
+  const erase = (words: string): Edit => (tr) => tr.delete(at(tr.doc, words), at(tr.doc, words) + words.length);
+  const setAll = (...blocks: Node[]): Edit => (tr) => tr.replaceWith(0, tr.doc.content.size, blocks);
+  const removeFirst: Edit = (tr) => tr.delete(0, tr.doc.child(0).nodeSize);
+  const moveDown: Edit = (tr) => removeFirst(tr).insert(tr.doc.child(0).nodeSize, tr.before.child(0));
+  const set: Edit = (tr) => tr.replaceWith(at(tr.doc, "100"), at(tr.doc, "100") + 3, schema.text("250"));
+  const prefix = type("100", "EUR ");
+  const link = schema.mark("link", { href: "x" });
+  const mark: Edit = (tr) => tr.addMark(at(tr.doc, "100"), at(tr.doc, "100") + 3, link);
+  const align: Edit = (tr) => tr.setNodeAttribute(0, "align", "right");
+  const [ann, bob, end] = [p("Ann owes 100"), p("Bob owes 100"), p("end")];
+  const many = Array.from({ length: 300 }, () => type("end", "x"));
+
+  /** The page after the bot's edit, or the code of its error. `copy` stands for what the bot does to the page that it read. */
+  async function outcome(blocks: Node[], edits: Edit[], edit: Edit, copy = (page: Node): Node => page): Promise<string> {
+    const [bot, user] = [await replica(...blocks), await replica()];
+    meet(bot, user);
+    const transform = edit(new Transform(copy(nodeOf(schema, bot.text))));
+    for (const each of edits) {
+      applyToPage(user.doc, user.text, each(begin(user)));
+      meet(bot, user);
+    }
+    const version = bot.doc.version();
+    try {
+      applyToPage(bot.doc, bot.text, transform);
+    } catch (error) {
+      expect(bot.doc.version()).toEqual(version);
+      return (error as { code?: string }).code ?? String(error);
+    }
+    meet(bot, user);
+    return read(user);
+  }
+
+  test.each<[string, Node[], Edit[], Edit, Node[]]>([
+    ["replaces in a paragraph that was swapped with a similar one", [ann, bob], [moveDown], set, [bob, p("Ann owes 250")]],
+    ["inserts in a moved paragraph", [ann, p("second"), end], [moveDown], prefix, [p("second"), p("Ann owes EUR 100"), end]],
+    ["marks in a moved paragraph", [ann, bob], [moveDown], mark, [bob, p("Ann owes ", schema.text("100", [link]))]],
+    ["replaces in a paragraph that was moved and edited", [ann, end], [moveDown, type("owes", "still ")], set, [end, p("Ann still owes 250")]],
+    ["replaces between two insertions", [ann], [type("100", "about "), type("100", " now", 3)], set, [p("Ann owes about 250 now")]],
+    ["replaces after another word was corrected", [p("Ann stil owes 100")], [erase("stil"), type(" owes", "now")], set, [p("Ann now owes 250")]],
+    ["replaces the original of repeated words", [ann], [type("Ann", "Ann owes 100. ")], set, [p("Ann owes 100. Ann owes 250")]],
+    ["replaces in the second half of a split paragraph", [ann], [(tr) => tr.split(5)], set, [p("Ann "), p("owes 250")]],
+    ["replaces in a joined paragraph", [end, ann], [(tr) => tr.join(5)], set, [p("endAnn owes 250")]],
+    ["replaces after a long burst of typing", [ann, end], [type("owes", "still "), ...many, type("100", "!", 3)], set, [p("Ann still owes 250!"), p(`${"x".repeat(300)}end`)]],
+    ["replaces in a row whose other cell was extended", [table("Ann|100", "Bob|100")], [type("Ann", "ie", 3)], set, [table("Annie|250", "Bob|100")]],
+    ["keeps an insertion with its word", [ann], [type("100", "about ")], prefix, [p("Ann owes about EUR 100")]],
+    ["applies steps that build on each other", [ann, bob], [moveDown], (tr) => erase("UR")(prefix(set(tr).insert(1, schema.text("100 ")))), [bob, p("E 100 Ann owes 250")]],
+    ["changes the type of a moved paragraph", [ann, bob], [moveDown], (tr) => tr.setBlockType(1, 1, schema.nodes["heading"]!), [bob, node("heading", "Ann owes 100")]],
+    ["wraps a paragraph that was edited", [ann], [type("owes", "still ")], (tr) => tr.wrap(tr.doc.resolve(1).blockRange()!, [{ type: schema.nodes["quote"]! }]), [node("quote", p("Ann still owes 100"))]],
+    ["appends a block", [ann], [type("100", "!", 3)], (tr) => tr.insert(tr.doc.content.size, end), [p("Ann owes 100!"), end]],
+    ["adds a row to a table that was typed in", [table("a|b")], [type("a", "x")], (tr) => tr.insert(tr.doc.content.size - 1, row("c", "d")), [table("xa|b", "c|d")]],
+  ])("%s", async (_, blocks, edits, edit, wanted) => {
+    expect(await outcome(blocks, edits, edit)).toBe(shows(...wanted));
+  });
+
+  describe.each<[string, Edit]>([["a replacement", set], ["an insertion", prefix], ["a mark", mark]])("%s", (_, edit) => {
+    test.each<[string, Node[], Edit[]]>([
+      ["its paragraph was deleted and a similar one was written", [ann, end], [removeFirst, (tr) => tr.insert(0, p("Bob paid 100"))]],
+      ["its paragraph was overwritten in one step", [ann, end], [setAll(p("Bob paid 100"), end)]],
+      ["its paragraph was deleted before a similar one", [ann, bob], [removeFirst]],
+      ["its row was deleted", [table("Ann|100", "Bob|200")], [(tr) => tr.delete(1, 1 + tr.doc.child(0).child(0).nodeSize)]],
+      ["its word was deleted", [ann], [erase("100")]],
+    ])("is refused if %s", async (_name, blocks, edits) => {
+      expect(await outcome(blocks, edits, edit)).toBe(CONFLICT);
+    });
+
+    test.each<[string, (value: Node) => Node[], (value: Node) => Node[]]>([
+      ["paragraphs", (value) => [p("Ann still owes ", ...value.children), p("Bob still owes 100")], (value) => [p("Bob still owes 100"), p("Ann still owes ", ...value.children)]],
+      ["rows", (value) => [node("table", cells(p("Ann"), value), row("Bob", "100"))], (value) => [node("table", row("Bob", "100"), cells(p("Ann"), value))]],
+      ["columns", (value) => [node("table", row("Owes", "Paid"), cells(value, p("100")))], (value) => [node("table", row("Paid", "Owes"), cells(p("100"), value))]],
+    ])("follows its value or is refused if %s were swapped by setting the whole page", async (_name, before, after) => {
+      const edited = edit(new Transform(node("doc", p("100")))).doc.child(0);
+      expect([CONFLICT, shows(...after(edited))]).toContain(await outcome(before(p("100")), [setAll(...after(p("100")))], edit));
+    });
+  });
+
+  function cells(...blocks: Node[]): Node {
+    return node("table_row", ...blocks.map((block) => node("table_cell", block)));
+  }
+
+  test.each<[string, Node[], Edit[], Edit]>([
+    ["a replacement of a number that has grown", [ann], [type("100", "0", 3)], set],
+    ["an insertion before a number that has grown", [ann], [type("100", "2")], prefix],
+    ["a mark on a number that has grown", [ann], [type("100", "0", 3)], mark],
+    ["an attribute of a deleted block", [ann, bob], [removeFirst], align],
+    ["the deletion of a block that was typed in", [ann, end], [type("100", "!", 3)], removeFirst],
+    ["a block between two blocks that were swapped", [ann, bob], [moveDown], (tr) => tr.insert(ann.nodeSize, end)],
+    ["a row for a table that has gained a column", [table("a|b")], [setAll(table("a|new|b"))], (tr) => tr.insert(tr.doc.content.size - 1, row("c", "d"))],
+  ])("refuses %s", async (_, blocks, edits, edit) => {
+    expect(await outcome(blocks, edits, edit)).toBe(CONFLICT);
+  });
+
+  test("refuses an edit of a block that was overwritten by one with another ID", async () => {
+    const withIds = new Schema({ nodes: { doc: { content: "paragraph+" }, paragraph: { content: "text*", attrs: { id: { default: null } } }, text: {} } });
+    const page = (id: string, words: string): Node => withIds.node("doc", null, withIds.node("paragraph", { id }, withIds.text(words)));
+    const { doc, text } = await replica();
+    const transform = new Transform(updatePage(doc, text, withIds, page("a", "Ann still owes 100"))).replaceWith(16, 19, withIds.text("250"));
+    updatePage(doc, text, withIds, page("b", "Bob still owes 100"));
+    expect(() => applyToPage(doc, text, transform)).toThrow(expect.objectContaining({ code: CONFLICT }));
+  });
+
+  test("follows a transform that began from a copy of the page", async () => {
+    expect(await outcome([ann, bob], [moveDown, type("Ann", "So ")], set, (page) => schema.nodeFromJSON(page.toJSON()))).toBe(shows(bob, p("So Ann owes 250")));
+  });
+
+  test("edits only unchanged blocks if the transform began from a node of unknown origin", async () => {
+    const unknown = (): Node => node("doc", ann, bob);
+    expect(await outcome([ann, bob, end], [moveDown], set, unknown)).toBe(shows(bob, p("Ann owes 250"), end));
+    expect(await outcome([ann, bob, end], [removeFirst], set, unknown)).toBe(CONFLICT);
+  });
+});
+
 describe("updatePage", () => {
+  test.each<[string, Node, RegExp]>([
+    ["half a surrogate pair", p("a\ud800"), /^the edit was refused and nothing was written, because its text contains half a surrogate pair; repair/],
+    ["a value that is too large", p(schema.node("icon", { src: "x".repeat(600_000) })), /^the edit was refused and nothing was written, because node "icon" cannot be stored/],
+  ])("says that it refused content with %s", async (_, block, message) => {
+    const one = await replica(p("x"));
+    expect(() => updatePage(one.doc, one.text, schema, node("doc", block))).toThrow(message);
+    expect(read(one)).toBe(shows(p("x")));
+  });
+
   test("fills an empty page from JSON, and writes nothing the second time", async () => {
     const one = await replica();
     updatePage(one.doc, one.text, schema, PAGE.toJSON() as object);

@@ -7,7 +7,7 @@ import type { EditorOptions } from "./editors/options.js";
 import { binding } from "./prosemirror/binding.js";
 import { sharedCursors } from "./prosemirror/cursors.js";
 import { applyTransform, update } from "./prosemirror/headless.js";
-import { Page } from "./prosemirror/page.js";
+import { read } from "./prosemirror/readings.js";
 import { seed } from "./prosemirror/seed.js";
 import { sharedUndo } from "./prosemirror/undo.js";
 import type { Doc, DocText } from "./types.js";
@@ -41,7 +41,7 @@ export function driftwood(doc: Doc<any, any>, text: DocText, options: EditorOpti
 
 /** What a text says, as a document of a schema: to begin with in an editor, or to be rendered without one. */
 export function nodeOf(schema: Schema, text: DocText): Node {
-  return Page.read(schema, text);
+  return read(schema, text);
 }
 
 /**

@@ -7,8 +7,9 @@ import { DriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
 import type { Doc, DocText, Unsubscribe } from "../types.js";
 import { Page } from "./page.js";
+import { pairWithPage, remember } from "./readings.js";
+import { relocate } from "./relocate.js";
 import { parsePage } from "./seed.js";
-import { rebase } from "./show.js";
 import { store } from "./store.js";
 
 /** The page of each text that was edited this way. It follows its text, so that the next edit need not read all of it. */
@@ -27,12 +28,15 @@ function pageOf(schema: Schema, text: DocText): Page {
 }
 
 function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): Node {
-  if (page.doc.eq(edited)) return page.doc;
-  doc.transact(() => store(page, edited, maps, (error) => {
-    throw error;
-  }));
+  if (!page.doc.eq(edited)) doc.transact(() => store(page, edited, maps, refuse));
   page.refresh();
-  return page.doc;
+  return remember(page, page.doc.eq(edited) ? edited : page.doc);
+}
+
+/** An editor repairs an edit and reports what it left out. Here the same loss refuses the whole edit, and the message must say so. */
+function refuse({ code, message }: DriftwoodError): never {
+  const problem = message.endsWith("U+FFFD") ? "its text contains half a surrogate pair; repair the text with toWellFormed()" : message.replace(" was not stored", " cannot be stored");
+  throw new DriftwoodError(code, `the edit was refused and nothing was written, because ${problem}`);
 }
 
 /** Implements `applyToPage`. */
@@ -45,10 +49,7 @@ export function applyTransform(doc: Doc, text: DocText, transform: Transform): N
   }
   const page = pageOf(transform.doc.type.schema, text);
   if (page.doc.eq(transform.before)) page.adopt(transform.before);
-  const conflict = (): never => {
-    throw new DriftwoodError("EDIT_CONFLICT", "the edit was not stored because the content it applied to has changed; read the page again and repeat the edit");
-  };
-  const edit = page.doc === transform.before ? transform : rebase(transform, page.doc, conflict, conflict);
+  const edit = page.doc === transform.before ? transform : relocate(transform, page.doc, pairWithPage(transform.before, page));
   return commit(doc, page, edit.doc, edit.mapping.maps);
 }
 

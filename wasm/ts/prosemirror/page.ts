@@ -57,10 +57,10 @@ export class Page {
   }
 
   /** Reads a text in full. An editor that starts with the result takes the page over, instead of reading the text again. */
-  static read(schema: Schema, text: DocText): Node {
+  static read(schema: Schema, text: DocText): Page {
     const page = new Page(schema, text);
     unclaimed.set(page.doc, { page, delta: text.toDelta() });
-    return page.doc;
+    return page;
   }
 
   /** The page for an editor that starts with `doc`. */
