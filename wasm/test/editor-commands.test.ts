@@ -20,6 +20,11 @@ const pressBefore = (words: string, key: string): Edit<User> => (user) => {
   press(user, key);
 };
 const caretBefore = (words: string): Edit<User> => (user) => select(user, before(user, words));
+const typeBefore = (words: string, typed: string): Edit<User> => (user) => {
+  select(user, before(user, words));
+  type(user, typed);
+};
+const deleteWords = (words: string): Edit<User> => (user) => user.view.dispatch(user.view.state.tr.delete(before(user, words), after(user, words)));
 const pasteOver = (words: string, pasted: string): Edit<User> => (user) => {
   select(user, before(user, words), after(user, words));
   user.view.pasteText(pasted, {} as ClipboardEvent);
@@ -70,6 +75,8 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["two moves, with typing before and after the losing one", THREE, all(typeAfter("two", " long"), drag("two"), typeAfter("words", " here")), dragToStart("two"), ["two long words here", "one", "three"]],
   ["two moves, and a deletion in the winner", THREE, drag("two"), all(dragToStart("two"), pasteOver("words", "things")), ["two things", "one", "three"]],
   ["an undone move, and a move of the block with much more text", THREE, all(drag("two"), (user) => press(user, "Mod-z")), all(typeAfter("words", " and a great many more"), dragToStart("two")), ["two words and a great many more", "one", "three"]],
+  ["two moves, with typing at the start of the losing one", THREE, all(typeBefore("two", "just "), drag("two")), all(typeAfter("words", "!"), dragToStart("two")), ["just two words!", "one", "three"]],
+  ["two moves, with a word extended and the one before it deleted", THREE, all(typeAfter("words", "mith"), deleteWords("two "), drag("words")), dragToStart("two"), ["two wordsmith", "one", "three"]],
   ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
   ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
 ])("Tiptap merges %s", async (_, html, first, second, lines) => {
@@ -123,6 +130,67 @@ test.each<[string, Edit, string[]]>([
   press(ada!, "Mod-z");
   const text = (await merged(ada!, bob!)).join(" ");
   for (const word of words) expect(text.split(word), text).toHaveLength(2);
+});
+
+test("a moved block stays once when an undone move restores it behind a line whose end was joined away", async () => {
+  for (const seed of SEEDS) {
+    seedRandomness(seed);
+    const [ada, bob, cy] = await tiptaps("<p>one two</p><p>moved</p><p>three</p><p>end</p>", 3);
+    all(drag("moved"), (user) => press(user, "Mod-z"))(ada!);
+    drag("moved")(bob!);
+    await sync(bob!, cy!);
+    pressBefore("two", "Enter")(bob!);
+    pressBefore("three", "Backspace")(cy!);
+    const text = (await merged(ada!, bob!, cy!)).join(" ");
+    for (const word of ["one", "two", "moved", "three", "end"]) expect(text.split(word), `seed ${seed}: ${text}`).toHaveLength(2);
+  }
+});
+
+describe("beside a table", () => {
+  const page = "<p>top</p><p>intro</p><table><tr><td>tea</td></tr><tr><td>milk</td></tr></table><p>end</p>";
+  const moveAndUndo = (words: string): Edit<User> => all(dragToStart(words), (user) => press(user, "Mod-z"));
+  const deleteRow = (words: string): Edit => all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands.deleteRow());
+  const splitLastCell = all(typeAfter("mi", ""), (user) => press(user, "Enter"), (user) => type(user, "new"));
+
+  test.each<[string, Edit]>([
+    ["is deleted", all(moveAndUndo("tea"), deleteRow("milk"))],
+    ["stays", moveAndUndo("tea")],
+  ])("the next paragraph stays outside the table when a move of the table is undone, the last cell is split and its row %s", async (_, edit) => {
+    for (const seed of SEEDS) {
+      seedRandomness(seed);
+      const [ada, bob] = await tiptaps(page);
+      edit(ada!);
+      splitLastCell(bob!);
+      await merged(ada!, bob!);
+      expect(ada!.view.state.doc.lastChild!.toString(), `seed ${seed}`).toBe('paragraph("end")');
+    }
+  });
+
+  const deleteIntro: Edit = (user) => user.editor.commands.deleteRange({ from: before(user, "intro") - 1, to: after(user, "intro") + 1 });
+
+  test.each<[string, Edit, Edit]>([
+    ["its move is undone and the cell is split", all(moveAndUndo("intro"), deleteRow("tea")), all(typeBefore("intro", "typed"), typeAfter("te", ""), (user) => press(user, "Enter"))],
+    ["its move is undone and the typing is at its start", all(moveAndUndo("intro"), deleteRow("tea")), typeBefore("intro", "typed")],
+    ["its move is undone and the typing is inside it", all(moveAndUndo("intro"), deleteRow("tea")), typeAfter("in", "typed")],
+    ["it is deleted first", all(deleteIntro, deleteRow("tea")), typeAfter("in", "typed")],
+    ["it is deleted afterwards", all(deleteRow("tea"), deleteIntro), typeAfter("in", "typed")],
+    ["it is moved", all(drag("intro"), deleteRow("tea")), typeAfter("in", "typed")],
+  ])("typing in the previous paragraph is not hidden with the deleted first row when %s", async (_, edit, typing) => {
+    for (const seed of SEEDS) {
+      seedRandomness(seed);
+      const [ada, bob] = await tiptaps(page);
+      edit(ada!);
+      typing(bob!);
+      expect((await merged(ada!, bob!)).join(" "), `seed ${seed}`).toContain("typed");
+    }
+  });
+
+  test.each([typeBefore("tea", "typed"), typeAfter("te", "typed")])("typing in the first row is deleted with it", async (typing) => {
+    const [ada, bob] = await tiptaps(page);
+    deleteRow("tea")(ada!);
+    typing(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["top", "intro", "milk", "end"]);
+  });
 });
 
 test("a rule that two users moved is still there after the winning move is undone", async () => {
@@ -268,6 +336,19 @@ describe("BlockNote", () => {
     type(users[2]!, " pole");
     expect(await merged(...users)).toEqual(["north", "south pole", "east", "west"]);
     expect(ids(users[0]!)).toEqual(["north", "south", "east", "west"]);
+  });
+
+  test("displays what only the losing copy of a moved table has as whole words in a paragraph", async () => {
+    const users = await blockNotes([compass[0]!, { type: "table", content: { type: "tableContent", rows: [{ cells: ["boat"] }] } }, ...compass.slice(1)]);
+    const [ada, bob] = users;
+    typeBefore("boat", "big banana")(ada!);
+    ada!.editor.moveBlocksDown();
+    caretBefore("boat")(bob!);
+    bob!.editor.moveBlocksUp();
+    bob!.doc.import(ada!.doc.export());
+    expect(linesOf(bob!)).toEqual(["boat", "north", "east", "big banana", "south", "west"]);
+    expect(bob!.editor.document.filter((block) => block.type === "table")).toHaveLength(1);
+    await merged(...users);
   });
 
   test("has unique IDs after two users pressed Enter at the start of one block", async () => {

@@ -65,15 +65,45 @@ const LETTERS = /^[\p{Lu}\p{Ll}\p{N}]+$/u;
 export function wholeWords(a: string, b: string, hunks: readonly Hunk[], isStrict = false): Hunk[] {
   let end = 0;
   return hunks.map((hunk, i) => {
-    let { fromA, toA, fromB, toB } = hunk;
-    const [removed, added] = [a.slice(fromA, toA), b.slice(fromB, toB)];
-    if ((WORD.test(removed) && WORD.test(added)) || (isStrict && LETTERS.test(removed + added))) {
-      const isWord = (inA: number, inB: number): boolean => WORD.test(a.charAt(inA) + b.charAt(inB));
-      for (; fromA > end && isWord(fromA, fromB) && isWord(fromA - 1, fromB - 1); fromB -= 1) fromA -= 1;
-      for (; toA < (hunks[i + 1]?.fromA ?? a.length) && isWord(toA - 1, toB - 1) && isWord(toA, toB); toB += 1) toA += 1;
+    const [removed, added] = [a.slice(hunk.fromA, hunk.toA), b.slice(hunk.fromB, hunk.toB)];
+    const isInWord = (WORD.test(removed) && WORD.test(added)) || (isStrict && LETTERS.test(removed + added));
+    const whole = isInWord ? widen(a, b, hunk, end, hunks[i + 1]?.fromA) : hunk;
+    end = whole.toA;
+    return whole;
+  });
+}
+
+/** Moves both ends of a hunk out of words, but not beyond `start..end` of `a`. */
+function widen(a: string, b: string, { fromA, toA, fromB, toB }: Hunk, start: number, end = a.length): Hunk {
+  const isWord = (inA: number, inB: number): boolean => WORD.test(a.charAt(inA) + b.charAt(inB));
+  for (; fromA > start && isWord(fromA, fromB) && isWord(fromA - 1, fromB - 1); fromB -= 1) fromA -= 1;
+  for (; toA < end && isWord(toA - 1, toB - 1) && isWord(toA, toB); toB += 1) toA += 1;
+  return { fromA, toA, fromB, toB };
+}
+
+/** A shorter word is too likely to begin or end an unrelated one. */
+const LONG_WORDS = /[\p{Lu}\p{Ll}\p{N}]{3,}/gu;
+/** The search for extended words is quadratic, so a longer change is taken as it is. */
+const SEARCHED_MAX = 1_000;
+
+/** The ranges of `b` that `a` lacks. If `b` only adds letters at one end of a word, the range holds just these letters. */
+export function addedRanges(a: string, b: string): [from: number, to: number][] {
+  let end = 0;
+  return wholeWords(a, b, diffText(a, b)).flatMap((hunk, i, hunks): [number, number][] => {
+    const whole = widen(a, b, hunk, end, hunks[i + 1]?.fromA);
+    end = whole.toA;
+    const ranges: [number, number][] = [];
+    let from = whole.fromB;
+    for (const word of (whole.toB - from <= SEARCHED_MAX && a.slice(whole.fromA, end).match(LONG_WORDS)) || []) {
+      const added = b.slice(from, whole.toB);
+      const isInside = (at: number): boolean => WORD.test(added.charAt(at - 1)) && WORD.test(added.charAt(at + word.length));
+      let found = added.indexOf(word);
+      while (found >= 0 && isInside(found)) found = added.indexOf(word, found + 1);
+      if (found < 0) continue;
+      ranges.push([from, from + found]);
+      from += found + word.length;
     }
-    end = toA;
-    return { fromA, toA, fromB, toB };
+    return ranges.length > 0 ? [...ranges, [from, whole.toB]] : [[hunk.fromB, hunk.toB]];
   });
 }
 

@@ -4,13 +4,13 @@
  * A move deletes a block's lines and writes them elsewhere under the same IDs, with a {@link Move} among their properties. Of the lines
  * that share an ID, the latest move is displayed. Another copy is hidden, except for the words that only it contains.
  */
-import { diffText } from "../text-diff.js";
-import { wholeWords } from "./align.js";
+import { addedRanges } from "./align.js";
 import { MOVE, moveOf } from "./format.js";
 import type { Move } from "./format.js";
 import type { Extent, Leaf } from "./leaves.js";
 import { sliceSegment } from "./lines.js";
 import type { Segment } from "./lines.js";
+import { slotOf } from "./tables.js";
 import { digest } from "./values.js";
 
 const moveOfLeaf = ({ descriptor }: Leaf): Move | undefined => moveOf(descriptor.path.at(-1)!.props);
@@ -35,7 +35,7 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   const clock = moveOfLeaf(loser)?.[0];
   const [isOlder, wasCopied] = [move?.[0] !== clock, move?.[2] === digest(text)];
   if (wasCopied && !isOlder) return { repeated: [...loser.segments], extra: [] };
-  let hunks = wholeWords(shown, text, diffText(shown, text)).map(({ fromB, toB }) => [fromB, toB] as const);
+  let hunks = addedRanges(shown, text);
   const common = hunks.reduce((length, [from, to]) => length - (to - from), text.length);
   // A winner that lacks most of the text it copied may be what a concurrent edit has kept of an undone move. The older line is then the only copy.
   if (wasCopied && common * 2 >= text.length) return { repeated: [...loser.segments], extra: [] };
@@ -66,6 +66,8 @@ export function leftoverOf(loser: Leaf, extra: readonly Segment[], id: string): 
   const { descriptor } = loser;
   const token = moveOfLeaf(loser)?.[1];
   const ancestors = descriptor.path.slice(0, -1).filter(({ props }) => token === undefined || moveOf(props)?.[1] !== token);
-  const props = Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
+  // The type of a cell's line may require a table around it.
+  const hasLeftTable = descriptor.path.some(slotOf) && !ancestors.some(slotOf);
+  const props = hasLeftTable ? {} : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
   return { ...loser, segments: extra, descriptor: { ...descriptor, path: [...ancestors, { id, props }] }, isLeftover: true };
 }

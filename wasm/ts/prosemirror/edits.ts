@@ -16,6 +16,7 @@ interface Splice {
   readonly pieces: { insert: DeltaInsert["insert"]; readonly attributes: Attributes }[];
   deleted: number;
   deletion?: Deletion | undefined;
+  gap?: Deletion;
 }
 
 export class Edits {
@@ -57,6 +58,11 @@ export class Edits {
     this.lastDelete = { end: at + length, splice };
   }
 
+  /** Gives the lines that are deleted at `at` a second mark, which covers only what others insert just before them. */
+  markGap(at: number, gap: Deletion): void {
+    this.spliceAt(at).gap = gap;
+  }
+
   private spliceAt(at: number): Splice {
     if (!this.splices.has(at)) this.splices.set(at, { pieces: [], deleted: 0 });
     return this.splices.get(at)!;
@@ -66,12 +72,12 @@ export class Edits {
     const { text } = this;
     for (const [name, ranges] of this.marks) for (const { from, to, value } of ranges) text.mark(from, to, name, value);
     let growth = 0;
-    for (const [offset, { pieces, deleted, deletion }] of [...this.splices].sort(([a], [b]) => a - b)) {
+    for (const [offset, { pieces, deleted, deletion, gap }] of [...this.splices].sort(([a], [b]) => a - b)) {
       const [only] = pieces;
       if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK]) this.type(offset + growth, only!.insert, only!.attributes);
       else if (only) text.applyDelta([{ retain: offset + growth }, ...pieces]);
       for (const piece of pieces) growth += lengthOf(piece);
-      if (deletion) this.deleteLines(offset + growth, deleted, deletion);
+      if (deletion) this.deleteLines(offset + growth, deleted, deletion, gap);
       else if (deleted > 0) text.delete(offset + growth, deleted);
       growth -= deleted;
     }
@@ -92,7 +98,7 @@ export class Edits {
    * Deletes lines under a mark that tells readers which concurrent text was typed in them. The engine drops a mark that covers nothing,
    * so this one includes live characters: the two before it, as a concurrent join deletes the first of them, or else the one after it.
    */
-  private deleteLines(at: number, length: number, deletion: Deletion): void {
+  private deleteLines(at: number, length: number, deletion: Deletion, gap: Deletion | undefined): void {
     const { text } = this;
     const marksOn = (from: number, to: number): string[] => text.toDelta(from, to).flatMap(({ attributes = {} }) => Object.keys(attributes));
     // An earlier mark is about to lose its live characters. A placeholder lands behind its range and extends the new mark over it.
@@ -102,7 +108,9 @@ export class Edits {
     const names = Array.from({ length: DELETIONS_MAX }, (_, i) => DELETED + i);
     const free = names.filter((name) => !used.includes(name));
     // A random name makes it unlikely that a concurrent deletion hides this one.
-    text.mark(from, to, free[Math.floor(Math.random() * free.length)] ?? names[0]!, deletion);
+    const [name = names[0]!] = free.splice(Math.floor(Math.random() * free.length), 1);
+    text.mark(from, to, name, deletion);
+    if (gap && free[0]) text.mark(from, this.boundary(at + 1, 1), free[0], gap);
     text.delete(at, length);
   }
 

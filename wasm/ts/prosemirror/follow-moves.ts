@@ -42,7 +42,7 @@ export function followMoves(page: Page, former: readonly FormerBlock[], patches:
   const { text } = page;
   const leftovers = page.blocks.lines.filter(({ source }) => source?.leaf?.isLeftover);
   const edits = new Edits(page.schema, text);
-  const deletions: [Part, Block][] = [];
+  const deletions: [Omit<Part, "index">, Block][] = [];
   for (const { id, token, text: old, ranges } of former) {
     const target = page.byId.get(id);
     if (!target?.extent || !target.node.inlineContent || tokenOf(target) === token) continue;
@@ -58,9 +58,13 @@ export function followMoves(page: Page, former: readonly FormerBlock[], patches:
       for (const { start, end, replica: author } of text.blame(part.at, part.at + part.length)) {
         if (author !== replica) continue;
         copy(edits, text, [start, end], offsetIn(target.extent, index), index === 0 ? id : undefined);
-        deletions.push([{ at: start, index, length: end - start }, line]);
+        deletions.push([{ at: start, length: end - start }, line]);
       }
     }
+  }
+  // The hidden rest of a losing copy goes too. Without the carried text, a reader might no longer recognise it as a copy.
+  for (const line of new Set(deletions.map(([, line]) => line))) {
+    for (const segment of line.source!.leaf!.repeated ?? []) deletions.push([{ at: startOf(segment), length: segment.length }, line]);
   }
   for (const [{ at, length }, line] of deletions.sort(([a], [b]) => a.at - b.at)) {
     // Another replica may be giving the leftover text a terminator. The mark hides the empty line that would remain.

@@ -3,17 +3,19 @@
  *
  * A segment normally belongs to the line in which it is stored. There are two exceptions. A *stray* segment was typed at the start of a
  * block while lines were inserted at the same offset; it returns to its block. An *orphan* was typed in a block that was deleted
- * or moved concurrently; it becomes a block of its own.
+ * or moved concurrently; it becomes a block of its own. Other text that has lost its terminator runs into the next block, unless that
+ * would take it across the edge of a table cell or disguise a copy of a moved block.
  */
 import type { Schema } from "prosemirror-model";
 
-import type { DocText } from "../types.js";
+import type { DeltaInsert, DocText } from "../types.js";
 import { divideCopy, leftoverOf, rankCopies } from "./copies.js";
-import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId } from "./format.js";
+import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId, moveOf } from "./format.js";
 import type { Deletion, Descriptor } from "./format.js";
 import { inContainerOf, withIds } from "./legacy.js";
-import { characterId, startOf } from "./lines.js";
+import { characterId, sliceSegment, startOf } from "./lines.js";
 import type { Segment, StoredLine } from "./lines.js";
+import { hasDeletedSlot, slotOf } from "./tables.js";
 
 /** Where a leaf block is stored. */
 export interface Extent {
@@ -28,6 +30,8 @@ export interface Leaf extends Extent {
   readonly parent?: string | undefined;
   /** Whether it is an orphan, or the rest of a copy that lost to another move. */
   readonly isLeftover?: boolean;
+  /** For the rest of a copy, the parts that are hidden because the winner displays them. */
+  readonly repeated?: readonly Segment[];
 }
 
 export interface Hidden extends Extent {
@@ -58,7 +62,7 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
   const addCopy = (leaf: Leaf, [winner, loser]: readonly [Leaf, Leaf]): void => {
     const id = idOf(leaf.descriptor);
     const { repeated, extra } = divideCopy(winner, loser, id);
-    const rest = extra.length > 0 ? [leftoverOf(loser, extra, unique(characterId(text, startOf(extra[0]!))))] : [];
+    const rest = extra.length > 0 ? [{ ...leftoverOf(loser, extra, unique(characterId(text, startOf(extra[0]!)))), repeated }] : [];
     if (loser === leaf) leaves.push(...rest);
     else leaves.splice(leaves.indexOf(loser), 1, ...rest);
     if (winner === leaf) leaves.push(leaf);
@@ -83,6 +87,19 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
   let lastLines: Map<string, StoredLine> | undefined;
   const lastLineOf = (id: string): StoredLine | undefined => (lastLines ??= new Map(lines.map((other) => [ownId(other), other]))).get(id);
   const endsLater = (id: string, line: StoredLine): boolean => id !== ownId(line) && (lastLineOf(id)?.at ?? -1) > line.at;
+  let tableParts: Set<string> | undefined;
+  let copied: Set<string> | undefined;
+  /** Whether a line's own text must stay apart from that of the block `first`, which has run into it. */
+  const staysApart = (first: Descriptor, own: Descriptor): boolean => {
+    const cell = first.path.filter(slotOf).at(-1);
+    if (cell && !own.path.some(({ id }) => id === cell.id) && (!first.joined || hasDeletedSlot(first.path, deleted))) return true;
+    return (copied ??= copiedIds(lines)).has(idOf(own));
+  };
+  /** Whether a segment of a displayed block has run into a line that is hidden with its row or column. */
+  const isInForeignCell = ({ id, line }: Segment): boolean => {
+    const home = id !== undefined && id !== ownId(line) && hasDeletedSlot(line.descriptor.path, deleted) && lastLineOf(id);
+    return home ? !hasDeletedSlot(home.descriptor.path, deleted) : false;
+  };
   /** The index of the next line that has a descriptor. */
   let described = 0;
   /** By block ID. A joined block stays at the `index` of its first half. */
@@ -95,18 +112,21 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
     for (const segment of line.segments) {
       const { id, descriptor } = segment;
       const isTerminated = line.terminator && (segment === line.segments.at(-1) || id === ownId(line));
-      const deletion = isTerminated ? undefined : deletionOf(segment, deleted, lastLineOf);
+      const found = isTerminated ? undefined : deletionOf(segment, deleted, lastLineOf);
+      const deletion = found && (deletionBeside(segment, found, (tableParts ??= tablesAndRows(lines))) ?? found);
       if (!isTerminated && id !== undefined && endsLater(id, line)) {
         if (!strays.has(id)) strays.set(id, { segments: [], index: descriptor?.joined ? leaves.length : undefined });
         (stray = strays.get(id)!.segments).push(segment);
       } else if (stray && !isTerminated && !deletion && !lastLineOf(id!)) {
         // The segment's own block was joined to the stray one.
         stray.push(segment);
-      } else if (deletion) {
+      } else if (deletion || (!descriptor && isInForeignCell(segment))) {
         const previous = leaves.at(-1);
-        const after = isId(deletion.after) ? deletion.after : previous && idOf(previous.descriptor);
+        const after = isId(deletion?.after) ? deletion.after : previous && idOf(previous.descriptor);
         const plain = { path: [{ id: characterId(text, startOf(segment)), props: {} }], shared: 0, after };
-        add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion.parent, isLeftover: true });
+        add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion?.parent, isLeftover: true });
+        // The terminator stays with its deleted cell.
+        if (isTerminated) segments.push(sliceSegment(segment, segment.length, segment.length));
       } else segments.push(segment);
     }
     if (segments.length === 0) continue;
@@ -118,12 +138,27 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
       const id = unique(ownId(line));
       const inside = described > number ? inContainerOf(schema, lines[described]?.descriptor, id, segments, leaves.at(-1)) : undefined;
       descriptor = inside ?? withIds(schema, descriptor, id, line.terminator, leaves.at(-1));
+    } else if (marker && idOf(marker) !== idOf(descriptor) && !used.has(idOf(marker))) {
+      const start = segments.findIndex(({ id }) => id === ownId(line));
+      if (start > 0 && staysApart(marker, descriptor)) add({ segments: segments.splice(0, start), end: undefined, descriptor: marker }, index);
+      // Concurrent splits and joins compete for one terminator, but each block has its own start. One in a deleted cell would hide the line.
+      else if (!hasDeletedSlot(marker.path, deleted)) descriptor = marker;
     }
-    // Concurrent splits and joins compete for one terminator, but each block has its own start.
-    else if (marker && idOf(marker) !== idOf(descriptor) && !used.has(idOf(marker))) descriptor = marker;
     add({ segments, end: line.terminator && line, descriptor }, index);
   }
   return { leaves, hidden, losers, deleted };
+}
+
+/** The IDs of the blocks that are stored more than once because of a move. */
+function copiedIds(lines: readonly StoredLine[]): Set<string> {
+  const [tokens, copied] = [new Map<string, string | undefined>(), new Set<string>()];
+  for (const { descriptor } of lines) {
+    const { id, props } = descriptor.path.at(-1)!;
+    const token = moveOf(props)?.[1];
+    if (tokens.has(id) && tokens.get(id) !== token) copied.add(id);
+    tokens.set(id, token);
+  }
+  return copied;
 }
 
 /** The deletion that removed a segment's terminator. Without one, another kind of editor joined the lines on purpose. */
@@ -132,6 +167,19 @@ function deletionOf({ id, descriptor, pieces }: Segment, deleted: ReadonlyMap<st
   // A moved block without a terminator has lost it since the move. Only the segment's own marks then say whether it is an orphan.
   const isOutdated = named?.isMove && deleted.has(id!) && !lastLineOf(id!);
   if (!isOutdated && (named || (id !== undefined && !descriptor))) return named;
-  const marks = Object.entries(pieces[0]?.attributes ?? {});
-  return marks.flatMap(([name, value]) => (name.startsWith(DELETED) && isDeletion(value) ? value : []))[0];
+  return deletionsOn(pieces[0])[0];
 }
+
+/** The mark of a deleted row or column can also cover text that was typed beside the table. Such text must not be hidden with the cells. */
+function deletionBeside({ id, pieces }: Segment, deletion: Deletion, tableParts: ReadonlySet<string>): Deletion | undefined {
+  if (!tableParts.has(deletion.parent)) return undefined;
+  const others = pieces.flatMap(deletionsOn).filter(({ parent }) => !tableParts.has(parent));
+  // The mark on the gap before a table has no IDs. It also covers what was typed at the start of the first cell, which has a start marker.
+  return others.find(({ ids }) => ids.length > 0) ?? (id === undefined ? others[0] : undefined);
+}
+
+const deletionsOn = (piece: DeltaInsert | undefined): Deletion[] =>
+  Object.entries(piece?.attributes ?? {}).flatMap(([name, value]) => (name.startsWith(DELETED) && isDeletion(value) ? value : []));
+
+const tablesAndRows = (lines: readonly StoredLine[]): Set<string> =>
+  new Set(lines.flatMap(({ descriptor: { path } }) => path.flatMap(({ id }, depth) => (slotOf(path[depth + 1]) ? id : []))));

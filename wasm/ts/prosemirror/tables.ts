@@ -32,8 +32,12 @@ export const spanOf = (span: unknown): number => (typeof span === "number" && sp
 export function isDeletedCell(path: readonly StoredNode[], leaf: Leaf, deleted: ReadonlyMap<string, unknown>): boolean {
   if (deleted.size === 0) return false;
   if (leaf.parent !== undefined && ["table", "row"].includes(roleOf(path.at(-2)?.type)!)) return true;
-  return path.some((node) => slotOf(node)?.every((key) => deleted.has(key)));
+  return hasDeletedSlot(path, deleted);
 }
+
+/** Whether a path leads through a deleted row or column. */
+export const hasDeletedSlot = (path: readonly Pick<TreeNode, "props">[], deleted: ReadonlyMap<string, unknown>): boolean =>
+  path.some((node) => slotOf(node)?.every((key) => deleted.has(key)));
 
 /** The columns of each cell when cells are placed in order, as in HTML. */
 function place<Cell>(rows: readonly { children: readonly Cell[] }[], span: (cell: Cell, name: string) => unknown): { columns: Map<Cell, [from: number, to: number]>; width: number } {

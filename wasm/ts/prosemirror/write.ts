@@ -289,6 +289,7 @@ class Writer {
       const [after, isMove] = [lines[i - 1]?.id, copied.has(line)];
       if (run?.end !== startOffset(extent) || run.deletion.parent !== parent || !run.deletion.isMove === isMove) {
         run = { end: 0, deletion: { ids: [], parent, ...(after && { after }), ...(isMove && { isMove }) } };
+        this.markGapBeforeTable(line, lines[i - 1], survivors);
       }
       run.end = endOffset(extent);
       const { ids } = run.deletion;
@@ -297,6 +298,17 @@ class Writer {
       this.deleteExtent(extent, run.deletion);
     }
     for (const hidden of this.page.hidden) this.deleteExtent(hidden, hidden.deletion);
+  }
+
+  /**
+   * Text that was typed in the block before a table can end up just before the first cell, if that block has been written anew since.
+   * When the cell is deleted with its row or column, a mark keeps such text from being hidden too.
+   */
+  private markGapBeforeTable(line: Block, previous: Block | undefined, survivors: ReadonlySet<Block>): void {
+    const path = pathOf(line).filter((block) => survivors.has(block));
+    if (!previous || !["table", "row"].includes(roleOf(path.at(-1)?.node.type)!)) return;
+    const shared = pathOf(previous).filter((block) => path.includes(block)).at(-1);
+    if (!shared || !roleOf(shared.node.type)) this.edits.markGap(startOffset(line.extent!), { ids: [], parent: shared?.id ?? ROOT, after: previous.id });
   }
 
   private deleteExtent({ segments, end }: Extent, deletion?: Deletion): void {
