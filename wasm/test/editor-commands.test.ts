@@ -57,6 +57,14 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["two joins into a list item", ROPE, pressBefore("ten", "Backspace"), pressBefore("ten", "Backspace"), ["rope:ten metres", "end"]],
   ["a join into a list item, and typing", ROPE, pressBefore("ten", "Backspace"), typeAfter("ten", " long"), ["rope:ten long metres", "end"]],
   ["two numbers pasted over one", "<p>pay 1500 now</p>", pasteOver("1500", "1200"), pasteOver("1500", "1800"), /^pay (12001800|18001200) now$/],
+  [
+    "a word pasted over a selection across blocks, and typing in the selection", "<p>starting</p><p>running late</p>",
+    (user) => {
+      select(user, before(user, "starting"), after(user, "running"));
+      user.view.pasteText("sting", {} as ClipboardEvent);
+    },
+    typeAfter("start", "X"), /^(stingX|Xsting) late$/,
+  ],
   ["two numbers changed by setContent", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (12001800|18001200) now$/],
   ["a digit added by setContent, and another number", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 15000 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (150001800|180015000) now$/],
   ["a line break, and a change to code", "<p>a;b</p>", all(typeAfter("a;", ""), ({ editor }) => editor.commands.setHardBreak()), ({ editor }) => editor.commands.toggleCodeBlock(), ["a;", "b"]],

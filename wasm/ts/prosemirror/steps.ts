@@ -1,7 +1,7 @@
 /**
  * Finds what an edit replaced, from its steps.
  *
- * A step says what the user did, so it is taken literally where it replaces text within one block. Steps that replace whole blocks, as
+ * A step says what the user did, so it is taken literally where it replaces a selection with inline content. Steps that replace whole blocks, as
  * setting a page's content does, are narrowed by a diff.
  */
 import type { Node } from "prosemirror-model";
@@ -47,7 +47,12 @@ function replacedBy(maps: readonly StepMap[]): Hunk[] {
 function isLiteral(before: Node, after: Node, { fromA, toA, fromB, toB }: Hunk): boolean {
   if (fromA === toA || fromB === toB) return true;
   const [$old, $new] = [before.resolve(fromA), after.resolve(fromB)];
-  if (!$old.parent.isTextblock || !$new.parent.isTextblock || toA > $old.end() || toB > $new.end()) return false;
+  if (!$old.parent.isTextblock || !$new.parent.isTextblock || toB > $new.end()) return false;
+  if (toA > $old.end()) {
+    // Text was typed or pasted over a selection across blocks. A step that reaches the end of the last block may only relocate its text.
+    const $end = before.resolve(toA);
+    return $end.parent.isTextblock && toA < $end.end() && textOf(before, fromA, toA) !== textOf(after, fromB, toB);
+  }
   const old = contentOf($old.parent, $old.parentOffset, $old.parentOffset + toA - fromA);
   if (toA - fromA === $old.parent.content.size && /[\s\p{Lo}]/u.test(old)) return false;
   return old !== contentOf($new.parent, $new.parentOffset, $new.parentOffset + toB - fromB);
