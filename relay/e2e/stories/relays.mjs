@@ -68,6 +68,12 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
     relays[index].process = undefined;
   }
 
+  /** Whether a relay has exited, or is about to after a failed write. @param {import("../support.mjs").Relay} process */
+  async function isEnding(process) {
+    const answers = await process.request("/healthz").then(() => true, () => false);
+    return !answers || process.log().includes("fatal storage error");
+  }
+
   /** @param {number} index */
   const isHealthy = (index) => relays[index].process !== undefined && !sharing(index).some((it) => relays[it].isDiskFull);
 
@@ -108,7 +114,7 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
       if (database) await server.start();
       else if (!relays[index].process.hasExited()) limitFiles(relays[index].process.pid, false);
       for (const it of sharing(index)) {
-        if (relays[it].process.hasExited() || relays[it].quota !== quota) await kill(it).then(() => start(it));
+        if ((await isEnding(relays[it].process)) || relays[it].quota !== quota) await kill(it).then(() => start(it));
       }
     },
     /** @param {number} index */
