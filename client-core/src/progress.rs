@@ -1,7 +1,7 @@
 //! How far an open document is stored, uploaded and downloaded.
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{Level, ProtocolError};
+use driftwood_sync::{ErrorCode, Level, ProtocolError};
 
 /// The versions of a document that relays have acknowledged.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -117,7 +117,12 @@ impl Progress {
 
     /// Forgets what an earlier upload has shown, because the document or the relay's copy has changed.
     pub(crate) fn reconsider_upload(&mut self) {
-        (self.upload, self.abandoned) = (Upload::Unknown, None);
+        self.upload = Upload::Unknown;
+        // The node offers a changed document again after a quota's refusal, but not without the right to write.
+        let refusal = self.abandoned.take();
+        if let Some(error) = refusal.filter(|it| it.code == ErrorCode::Forbidden) {
+            self.fault = Some(Fault::Protocol(error));
+        }
     }
 
     /// Returns the version that is durable at a level.

@@ -88,7 +88,7 @@ fn random_stories_keep_the_promises() {
 #[test]
 fn stories_with_rare_combinations_of_faults_keep_the_promises() {
     let seeds = [
-        10_613, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
+        10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
     ];
     for seed in seeds {
         let violations = run(&Story::generate(seed), false).violations;

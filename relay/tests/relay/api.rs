@@ -166,9 +166,9 @@ async fn texts_are_returned_with_their_marks_on_request() -> anyhow::Result<()> 
     body.embed(Unit::Chars, 7, picture)?;
     edit.map("meta").set("title", "Trip")?;
     edit.map("meta").create("empty", Kind::Text)?;
-    let node = edit.tree("notes").create(None, 0)?;
+    let parent = edit.tree("notes").create(None, 0)?;
     let mut notes = edit.tree("notes");
-    let mut data = notes.data(node);
+    let mut data = notes.data(parent);
     let mut note = data.text("note");
     note.insert(0, "Hut")?;
     note.mark(Unit::Chars, 0..3, "italic", true, Expand::None)?;
