@@ -41,7 +41,7 @@ use crate::batch::Batch;
 use crate::folder::paths::LayoutCache;
 use crate::note;
 
-/// What the mirror knows about the relay at the start of a pass.
+/// The state of the relay at the start of a pass.
 pub(crate) enum Relay {
     /// No relay is configured, so the local notes are all there is.
     None,
@@ -113,7 +113,7 @@ impl Pass<'_> {
     }
 }
 
-/// What a pass has done, and what it needs before it can do more.
+/// The result of a pass, and the requests that must be served before the next one.
 #[derive(Default)]
 pub(crate) struct Outcome {
     /// Whether another scan and pass should follow.

@@ -40,7 +40,7 @@ pub(super) struct Damage {
     pub(super) excess: Vec<Range<usize>>,
     /// Whether the note lacks the file's version of a line, even after the repair.
     pub(super) is_conflict: bool,
-    /// What others typed into the lines that the file's user removed.
+    /// The text that other users typed into lines that this file no longer has.
     pub(super) fragments: Vec<String>,
 }
 

@@ -38,7 +38,7 @@ const NOTE_PATHS: [&str; 7] = [
 ];
 const PICTURE_PATHS: [&str; 2] = ["p.png", "sub/q.png"];
 
-/// What a user's editor holds.
+/// The buffer of a user's editor.
 #[derive(Default)]
 struct Editor {
     /// The lineage of an open file, and its text when it was opened.
