@@ -206,11 +206,32 @@ impl IndexedDb {
     /// # Errors
     /// `STORAGE_FAILED`, also for a timeout.
     pub(crate) async fn read(&self, ranges: &[IdbKeyRange]) -> Result<Rows, Failure> {
-        let (transaction, store) = self.begin()?;
-        let requests = request_rows(&store, ranges)?;
-        commit(&transaction);
-        self.queued(transaction).complete(0.0).await?;
-        rows(&requests)
+        let start = |store: &IdbObjectStore| request_rows(store, ranges);
+        self.query(start, |requests| rows(requests)).await
+    }
+
+    /// Runs the requests that `start` makes, and passes them to `finish` once they have their results.
+    ///
+    /// Chromium can complete an explicitly committed transaction before it has delivered a large result. The requests are then
+    /// repeated in a transaction that commits by itself, which waits for them.
+    async fn query<R, T>(
+        &self,
+        start: impl Fn(&IdbObjectStore) -> Result<R, Failure>,
+        finish: impl Fn(&R) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut commits = true;
+        loop {
+            let (transaction, store) = self.begin()?;
+            let requests = start(&store)?;
+            if commits {
+                commit(&transaction);
+            }
+            self.queued(transaction).complete(0.0).await?;
+            match finish(&requests) {
+                Err(_) if commits => commits = false,
+                result => return result,
+            }
+        }
     }
 
     fn queued(&self, transaction: IdbTransaction) -> Transaction {
@@ -233,13 +254,12 @@ impl IndexedDb {
     /// # Errors
     /// As [`Self::read`].
     pub(crate) async fn keys(&self, range: &IdbKeyRange) -> Result<Vec<JsValue>, Failure> {
-        let (transaction, store) = self.begin()?;
-        let keys = store
-            .get_all_keys_with_key(range)
-            .map_err(|error| failure(&error))?;
-        commit(&transaction);
-        self.queued(transaction).complete(0.0).await?;
-        Ok(result(&keys)?.iter().collect())
+        let start = |store: &IdbObjectStore| {
+            let keys = store.get_all_keys_with_key(range);
+            keys.map_err(|error| failure(&error))
+        };
+        self.query(start, |keys| Ok(result(keys)?.iter().collect()))
+            .await
     }
 }
 
