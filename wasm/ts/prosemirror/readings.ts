@@ -119,7 +119,7 @@ function pairWords(before: Node, after: Node): Pair[] {
   const [x, y] = [before, after].map((node) => spell(node, 0, END, () => "\ufffc")) as [string, string];
   const diff = (a: string, b: string): Pair[] => within(keptBy(new StepMap(diffText(a, b).flatMap(({ fromA, toA, fromB, toB }) => [fromA, toA - fromA, toB - fromB]))), 0, a.length);
   if (x === y) return diff(x, y);
-  const reversed = (text: string): string => [...text].reverse().join("");
+  const reversed = (text: string): string => Array.from(text).reverse().join("");
   const backward = pairing(diff(reversed(x), reversed(y)).map(({ a, b, length }) => ({ a: x.length - a - length, b: y.length - b - length, length })));
   return diff(x, y).flatMap(({ a, b, length }) => within(backward, a, a + length).filter((part) => part.b - part.a === b - a));
 }
