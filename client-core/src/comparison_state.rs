@@ -1,4 +1,4 @@
-//! What a shell stores about the comparison of its documents with a relay's.
+//! The stored progress of comparing a device's documents with a relay's.
 
 use driftwood_sync::DocumentName;
 

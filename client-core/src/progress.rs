@@ -57,7 +57,7 @@ pub enum Fault {
     Storage,
 }
 
-/// What is known about the upload of a deleted document.
+/// Whether a deleted document needs an upload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Upload {
     /// The document has changed since it was last encoded for a relay.

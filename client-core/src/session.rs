@@ -45,7 +45,7 @@ struct Document {
     progress: Progress,
     deferred: Deferred,
     exports: Vec<Export>,
-    /// What was acknowledged before the document was opened on the newest link to a relay. The relay must still have it.
+    /// The acknowledged version when the document was opened on the newest link to a relay. The relay must still have it.
     expected: VersionVector,
     /// The acknowledgements that were withdrawn since the document was opened.
     withdrawn: VersionVector,
