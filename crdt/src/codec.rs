@@ -25,7 +25,7 @@ pub use compact::header::OpHeader;
 pub(crate) use compact::keystroke::{Keystroke, RemovalBuffer};
 pub(crate) use compact::read::DecodedOp;
 pub(crate) use compact::{CompactOp, CreatedContainers, OpContent};
-pub(crate) use delta::{read_unchunked, FullDelta, KEYSTROKE_BYTES};
+pub(crate) use delta::{earliest_minute, read_unchunked, FullDelta, KEYSTROKE_BYTES};
 pub(crate) use map_chunk::write_map_chunk;
 pub(crate) use size::SizeLimit;
 pub use size::{exceeds_decoded_size, DECODED_PER_BYTE_MAX};

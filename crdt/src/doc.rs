@@ -6,6 +6,7 @@ mod diff;
 mod edit;
 mod fast_path;
 mod gc;
+mod inspect;
 mod read;
 mod seed;
 #[cfg(feature = "serde")]
@@ -231,6 +232,11 @@ impl Doc {
     /// content and only the tombstones that it depends on.
     pub fn canonical(&self) -> Vec<u8> {
         snapshot::prune(self.whole(), &DotSet::new()).canonical()
+    }
+
+    /// Encodes the whole state as a delta, without the tombstones that only later edits could need.
+    pub fn encode_for_reading(&self) -> Vec<u8> {
+        snapshot::prune(self.whole(), &DotSet::new()).encode()
     }
 
     /// Returns the whole state as one delta, without removal records.

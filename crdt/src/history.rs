@@ -1,6 +1,10 @@
-//! Optional document history, kept as a log of deltas.
+//! Optional document history: a journal of every delta, or a timeline of coarse versions.
 
+mod compare;
 mod redact;
+mod removers;
+mod restorations;
+mod timeline;
 
 use std::collections::VecDeque;
 
@@ -11,7 +15,10 @@ use crate::model::{DotSet, MergeError, Minute, Path, ReplicaId, Timestamp, Versi
 use crate::replica::Delta;
 use crate::util::checksum::crc32;
 use crate::util::ordered::BTreeSet;
+pub use compare::{Comparison, PathStep, VersionChange, VersionOp};
 use redact::Redaction;
+pub use removers::Author;
+pub use timeline::{Timeline, TimelineVersion};
 
 /// The history of a document: a base state and every later delta. A [`Doc`] holds only its current
 /// state.

@@ -47,7 +47,7 @@
 //!
 //! - Rich text, movable lists and trees: [`TextEdit::mark`], [`ListEdit::move_to`], [`TreeEdit`]
 //! - Stable positions and undo: [`Cursor`], [`UndoManager`]
-//! - History: [`Doc::changes_since`], [`Journal`], [`Edit::erase`]
+//! - History: [`Doc::changes_since`], [`Journal`], [`Timeline`], [`Edit::erase`]
 //! - Initial content: [`Doc::seed`]
 //! - Standalone CRDTs: [`primitives`]
 //!
@@ -86,7 +86,8 @@ pub use doc::{ChangesSince, CounterEdit, CounterRef, Cursor, DeltaError, DeltaOp
 pub use doc::{Doc, Edit, Item, ItemRef, ListEdit, ListRef, MapEdit, MapRef, NodeEdit, NodeRef};
 pub use doc::{SeedError, SetEdit, SetRef, TextDelta, TextEdit, TextRef, TreeEdit, TreeRef};
 pub use doc::{UndoManager, UndoOptions, Undone};
-pub use history::{Journal, JournalError, NamedVersion};
+pub use history::{Author, Comparison, Journal, JournalError, NamedVersion, PathStep};
+pub use history::{Timeline, TimelineVersion, VersionChange, VersionOp};
 pub use model::{Dot, DotRun, DotSet, EditError, ImportError, Key, Kind, LoadError, Marks};
 pub use model::{MergeError, Minute, Path, PathSegment, ReplicaId, Side, Timestamp, Value};
 pub use model::{ValueMap, VersionVector};

@@ -2,6 +2,7 @@
 
 pub(crate) mod dot;
 mod dot_map;
+mod dot_sorter;
 mod error;
 mod local_id;
 mod mark;
@@ -12,6 +13,7 @@ pub(crate) mod version_vector;
 
 pub use dot::{Dot, DotRun, DotSet, Interval, ReplicaId};
 pub(crate) use dot_map::{DotMap, Insert};
+pub(crate) use dot_sorter::DotSorter;
 pub use error::{EditError, ImportError, LoadError, MergeError};
 pub(crate) use local_id::{Agent, Agents, LocalId};
 pub(crate) use mark::{Anchor, MarkSpan};

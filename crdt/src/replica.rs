@@ -435,6 +435,10 @@ impl<S: DotStore> Replicated<S> {
         }
     }
 
+    pub(crate) fn rewind_clock(&mut self) {
+        self.stamp = Timestamp::default();
+    }
+
     /// Advances the clock to one of this replica's own timestamps.
     pub(crate) fn note_stamp(&mut self, stamp: Option<Timestamp>) {
         // Merging this replica's own changes, as on a reload, restores its clock. Remote timestamps never advance the clock.
@@ -469,10 +473,6 @@ impl<S: DotStore> Replicated<S> {
             return;
         }
         let alive_there = S::dots_of(&delta.items);
-        for dot in self.store.live_in(overlap).dots() {
-            if !alive_there.contains(dot) {
-                removed.insert(dot);
-            }
-        }
+        removed.extend(&self.store.live_in(overlap).difference(&alive_there));
     }
 }

@@ -293,6 +293,14 @@ pub(super) fn mentioned(full: &FullDelta<'_>) -> (Option<Minute>, Vec<ReplicaId>
     (first, names)
 }
 
+/// Returns the earliest minute of a delta's items and removals.
+pub(crate) fn earliest_minute(delta: &Delta) -> Option<Minute> {
+    let items = delta.items.bodies().map(PayloadView::from);
+    let removals = delta.removals.values().map(|removal| removal.minute);
+    let items = items.filter_map(|payload| payload::min_minute(&payload));
+    removals.chain(items).min()
+}
+
 /// Writes a version vector, with each entry as a difference from `after`. No entry may be lower than in `after`.
 fn write_version(
     out: &mut Writer,

@@ -51,7 +51,7 @@ impl Cell {
     }
 
     /// Returns the parent that this cell gives a tree node, or `None` for the top level.
-    pub(super) fn under(&self) -> Option<Dot> {
+    pub(crate) fn under(&self) -> Option<Dot> {
         match self {
             Self::Node { under } => *under,
             Self::Place(moved) => moved.under,

@@ -317,6 +317,11 @@ impl<T: Ord> Touched<T> {
 
     /// Inserts an element and returns whether it is new.
     pub(crate) fn insert(&mut self, one: T) -> bool {
+        // Elements usually arrive in ascending order.
+        if self.all.last() < Some(&one) {
+            self.all.push(one);
+            return true;
+        }
         let place = self.all.seek(|other| *other < one);
         let is_new = self.all.get(place) != Some(&one);
         if is_new {

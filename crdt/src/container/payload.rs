@@ -4,10 +4,10 @@ use super::cell::{Cell, Cells};
 use super::text::TextPayload;
 use super::Body;
 use crate::causal::DotStore;
-use crate::model::VersionVector;
-use crate::model::{dot, Dot, DotRun, DotSet, Key, Kind, PathSegment, ReplicaId, Timestamp, Value};
+use crate::model::{Dot, DotRun, DotSet, Key, Kind, PathSegment, ReplicaId, Timestamp, Value};
+use crate::model::{DotSorter, VersionVector};
 use crate::sequence::{Content, RunItem, RunItems, Sequence};
-use crate::types::{LwwMap, MapItem, OrSet, PnCounter, Tally};
+use crate::types::{LwwMap, MapItem, OrSet, Tally};
 use crate::util::ordered::BTreeMap;
 use crate::util::{ordered, plain, KeyString};
 
@@ -248,9 +248,10 @@ impl BodyPayload {
     /// Returns the live dots.
     pub(crate) fn live(&self) -> DotSet {
         match self {
-            Self::Map { values, children } => {
-                let mut live = LwwMap::dots_of(values);
-                live.extend(&LwwMap::dots_of(children));
+            Self::Map { .. } | Self::Set(_) | Self::Counter(_) => {
+                // These have no tombstones. Sorted dots join into runs, which are far fewer to insert.
+                let mut live = DotSet::new();
+                self.for_each_sorted_run(&mut |run| live.insert_run(run));
                 live
             }
             Self::List(runs) | Self::Tree(runs) => Sequence::dots_of(runs),
@@ -259,8 +260,6 @@ impl BodyPayload {
                 live.extend(&LwwMap::dots_of(&text.marks));
                 live
             }
-            Self::Set(items) => OrSet::dots_of(items),
-            Self::Counter(tallies) => PnCounter::dots_of(tallies),
         }
     }
 
@@ -349,10 +348,9 @@ impl BodyPayload {
             Self::List(_) | Self::Tree(_) | Self::Counter(_) => self.for_each_run(&mut join),
             Self::Text(text) if text.marks.is_empty() => self.for_each_run(&mut join),
             _ => {
-                let mut all = Vec::with_capacity(self.run_count());
-                self.for_each_run(&mut |run| all.push(run));
-                dot::sort_dots(&mut all, |run| run.start);
-                all.into_iter().for_each(join);
+                let mut sorter = DotSorter::new(self.run_count());
+                self.for_each_run(&mut |run| sorter.add(run));
+                sorter.finish().into_iter().for_each(join);
             }
         }
         last.into_iter().for_each(each);

@@ -164,7 +164,7 @@ impl Doc {
     }
 
     /// Returns the tombstones that neither live content nor `pins` depend on.
-    fn unneeded(&self, pins: &DotSet) -> DotSet {
+    pub(super) fn unneeded(&self, pins: &DotSet) -> DotSet {
         let whole = self.whole();
         let all = whole.items.element_dots();
         all.difference(&snapshot::prune(whole, pins).items.element_dots())

@@ -6,7 +6,7 @@ use super::cursor::Cursor;
 use crate::causal::Sibling;
 use crate::container::{Body, Element, LazyList, LazyText, MapBody, Segment, TreeBody};
 use crate::limits;
-use crate::model::{Anchor, Dot, EditError, KeyRef, Kind, Path, Side, Value, ValueMap};
+use crate::model::{Anchor, Dot, EditError, KeyRef, Kind, Minute, Path, Side, Value, ValueMap};
 use crate::sequence::{Blame, Extent, Unit};
 use crate::state::{ChildCursor, ContainerId, DocState, Visible, ROOT};
 use crate::types::{LwwMap, OrSet};
@@ -57,7 +57,7 @@ impl<'a> NodeRef<'a> {
         }
     }
 
-    pub(super) fn at_id(state: &'a DocState, at: Option<ContainerId>) -> Self {
+    pub(crate) fn at_id(state: &'a DocState, at: Option<ContainerId>) -> Self {
         Self { state, at }
     }
 
@@ -641,6 +641,15 @@ impl<'a> TextRef<'a> {
         let chars = &self.text().unwrap_or(&empty).chars;
         let (start, end) = chars.resolve_range(unit, range)?;
         Ok(chars.blame(start, end))
+    }
+
+    /// Visits the visible characters in order, in runs with consecutive IDs. Passes the ID of a run's first character, its text
+    /// and the minute of its insertion.
+    pub fn for_each_run(&self, visit: &mut dyn FnMut(Dot, &str, Minute)) {
+        let Some(text) = self.text() else { return };
+        for (dot, chars) in text.chars.shown() {
+            visit(dot, chars, text.chars.minute_of(dot).unwrap_or_default());
+        }
     }
 
     /// Splits the text into segments with uniform marks. O(text + marks · log marks).

@@ -202,7 +202,7 @@ pub(super) fn dots_at(delta: &Delta, map: &Path, key: &str, dots: &mut DotSet) {
 }
 
 /// Returns the path of each container, by container index.
-fn paths(items: &DeltaPayload) -> Vec<Path> {
+pub(super) fn paths(items: &DeltaPayload) -> Vec<Path> {
     let mut paths = vec![Path::from_segments(Vec::new())];
     for TableEntry { parent, segment } in &items.table {
         paths.push(paths[*parent as usize].child(segment.clone()));

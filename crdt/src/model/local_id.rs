@@ -28,7 +28,14 @@ pub(crate) struct Agents {
     replicas: Vec<ReplicaId>,
     /// The replica indexes, sorted by replica ID.
     sorted: Vec<Agent>,
+    /// For each hash of a replica ID, the latest index that was assigned to an ID with that hash. A lookup checks this guess
+    /// before it searches. The length is a power of two, or zero for fewer than [`HINTS_MIN`] replicas.
+    hints: Box<[Agent]>,
 }
+
+/// The number of replicas from which [`Agents`] keeps hints. It must be a power of two. Small in debug builds, so that
+/// small tests use hints.
+const HINTS_MIN: usize = if cfg!(debug_assertions) { 4 } else { 16 };
 
 impl Agents {
     pub(crate) fn replica(&self, agent: Agent) -> ReplicaId {
@@ -64,11 +71,19 @@ impl Agents {
 
     #[inline(never)]
     fn find_later(&self, replica: ReplicaId) -> Option<Agent> {
-        // Check the most recently added replica first, because it is often looked up several times in a row.
-        if self.replicas.last() == Some(&replica) {
-            return Some((self.replicas.len() - 1) as Agent);
+        // Without hints, guess the most recently added replica, because it is often looked up several times in a row.
+        let last = self.replicas.len().checked_sub(1)? as Agent;
+        let guess = *self.hints.get(self.hint_slot(replica)).unwrap_or(&last);
+        if self.replica(guess) == replica {
+            return Some(guess);
         }
         Some(self.sorted[self.search(replica).ok()?])
+    }
+
+    /// Returns the index in `hints` for a replica. It is out of bounds only if `hints` is empty.
+    fn hint_slot(&self, replica: ReplicaId) -> usize {
+        let hash = replica.get().wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40;
+        hash as usize & self.hints.len().wrapping_sub(1)
     }
 
     pub(crate) fn id(&self, dot: Dot) -> Option<LocalId> {
@@ -97,6 +112,17 @@ impl Agents {
         }
         self.replicas.push(replica);
         self.sorted.insert(at, agent);
+        let count = self.replicas.len();
+        if count >= HINTS_MIN {
+            let mut unhinted = count - 1;
+            if count.is_power_of_two() {
+                // The table stays at most half full until it is rebuilt at the next power of two.
+                (self.hints, unhinted) = (vec![0; 4 * count].into(), 0);
+            }
+            for index in unhinted..count {
+                self.hints[self.hint_slot(self.replicas[index])] = index as Agent;
+            }
+        }
         agent
     }
 
@@ -112,5 +138,34 @@ impl Agents {
     /// Iterates over the replica indexes in replica ID order.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = Agent> + '_ {
         plain(self.sorted.iter().copied())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::testing::test;
+    use proptest::prelude::*;
+
+    proptest! {
+        #![proptest_config(crate::testing::cases(64))]
+
+        /// Covers replicas whose hints collide, and several rebuilds of the hints.
+        #[test]
+        fn replicas_keep_the_index_of_their_first_use(ids in prop::collection::vec(0..200u64, 0..120)) {
+            let (mut agents, mut model) = (Agents::default(), Vec::new());
+            for id in ids {
+                if !model.contains(&id) {
+                    model.push(id);
+                }
+                let expected = |id| model.iter().position(|&other| other == id);
+                let added = agents.add(ReplicaId::new(id));
+                prop_assert_eq!(Some(usize::from(added)), expected(id));
+                for id in 0..200 {
+                    prop_assert_eq!(agents.find(ReplicaId::new(id)).map(usize::from), expected(id));
+                }
+            }
+        }
     }
 }

@@ -160,7 +160,8 @@ impl Path {
     /// Returns this path extended by one segment.
     #[must_use]
     pub fn child(&self, segment: PathSegment) -> Self {
-        let mut steps = self.steps.clone();
+        let mut steps = Vec::with_capacity(self.steps.len() + 1);
+        steps.extend_from_slice(&self.steps);
         steps.push(segment);
         Self { steps }
     }

@@ -64,7 +64,8 @@ impl VersionVector {
     pub fn get(&self, replica: ReplicaId) -> u64 {
         match self.first {
             Some((first, seq)) if first == replica => seq,
-            _ => self.of_other(replica),
+            Some(_) => self.of_other(replica),
+            None => 0,
         }
     }
 

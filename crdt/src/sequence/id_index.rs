@@ -157,19 +157,28 @@ impl ReplicaLeaves {
         let mut at = dot_index.seek(|home| home.seq < start);
         let before = at.before().and_then(|at| dot_index.get(at));
         let before = before.map(|home| home.leaf);
-        // Remember the leaf of the elements from `end` on. The loop may remove their index entry, but their leaf must not
-        // change.
+        // Remember the leaf of the elements from `end` on. Their index entry may be overwritten or removed, but their
+        // leaf must not change.
         let mut rest = before;
+        if before != Some(leaf) {
+            let new = LeafRange { seq: start, leaf };
+            // Overwriting an entry of the range saves shifting the later entries twice.
+            at = match dot_index.get_mut(at).filter(|home| home.seq < end) {
+                Some(home) => {
+                    rest = Some(std::mem::replace(home, new).leaf);
+                    dot_index.at(at).after()
+                }
+                None => dot_index.insert(at, new).after(),
+            };
+        }
         while let Some(home) = dot_index.get(at).filter(|home| home.seq < end) {
             rest = Some(home.leaf);
+            let seq = home.seq;
             dot_index.remove(at);
-            at = dot_index.seek(|home| home.seq < start);
+            at = dot_index.seek(|home| home.seq < seq);
         }
         let is_continuation = end < self.end && dot_index.get(at).is_none_or(|home| home.seq > end);
         self.end = self.end.max(end);
-        if before != Some(leaf) {
-            at = dot_index.insert(at, LeafRange { seq: start, leaf }).after();
-        }
         if let Some(rest) = rest.filter(|&rest| is_continuation && rest != leaf) {
             let leaf = rest;
             dot_index.insert(at, LeafRange { seq: end, leaf });

@@ -66,6 +66,11 @@ impl<C: Content> Sequence<C> {
             let (place, _) = self.index.find(Unit::Chars, offset)?;
             Some(self.index.span(place).start())
         });
+        // `left` has a right child here, so the next element is its descendant. If that is a recent tombstone, it is the
+        // parent, as a visible element would be.
+        if right == next_id {
+            return (next_id, Side::Left, here);
+        }
         let (parent, side) = self.anchor(left, next_id, right, start);
         let saved = self.idle * STEPS_PER_IDLE_RUN;
         let mut steps = LOCAL_STEPS + saved;

@@ -71,8 +71,9 @@ impl<C: Content> Sequence<C> {
                     return None;
                 }
                 // A peer drops the tombstones of an erased container at once, however new its elements are.
-                let is_new = !change.has_erasures && is_recent(self.runs.run(span.start()).minute);
-                if is_new || holds(deleted) {
+                let is_new =
+                    || !change.has_erasures && is_recent(self.runs.run(span.start()).minute);
+                if holds(deleted) || is_new() {
                     return Some(span.start());
                 }
             }

@@ -17,7 +17,7 @@ pub(crate) struct RunStore {
     /// The child index, sorted by parent and child. It is built on demand, as most insertions do
     /// not need it.
     children: OnceLock<Chunks<ChildEntry>>,
-    /// The position of the last lookup, as a hint. An edit looks up the same run several times.
+    /// The position of the last lookup or appended run, as a hint. An edit looks up the same run several times.
     near: Position,
 }
 
@@ -182,7 +182,7 @@ impl RunStore {
         }
         let runs = &mut self.of[usize::from(agent)];
         if runs.last().is_none_or(|last| last.seq < new.seq) {
-            runs.push(new);
+            self.near = runs.push(new);
         } else {
             runs.insert(runs.seek(|run| run.seq < new.seq), new);
         }

@@ -442,8 +442,13 @@ impl DotStore for DocState {
         });
         events.defer_empty();
         for of_one in parts.chunk_by(|(one, _), (other, _)| one == other) {
-            let dots = of_one.iter().map(|&(_, run)| run).collect();
-            self.remove_from(of_one[0].0, &dots, events);
+            let (id, runs) = (of_one[0].0, of_one.iter().map(|&(_, run)| run));
+            // Usually one container holds all the dots, and they need not be copied.
+            if runs.clone().eq(dots.runs()) {
+                self.remove_from(id, dots, events);
+            } else {
+                self.remove_from(id, &runs.collect(), events);
+            }
         }
         self.erasures.remove(dots, &mut ());
     }

@@ -101,6 +101,21 @@ impl PnCounter {
             .sum()
     }
 
+    /// Adds the totals of an earlier state to the tallies that cannot have continued them, because a deletion has reset them since.
+    pub(crate) fn add_deleted_totals(&mut self, earlier: &Self) {
+        for new in &mut self.tallies {
+            let old = earlier
+                .tally_of(new.dot.replica)
+                .filter(|it| it.dot != new.dot);
+            let has_grown = |old: &Tally| {
+                new.up >= old.up && new.down >= old.down && new.up + new.down > old.up + old.down
+            };
+            if let Some(old) = old.filter(|it| !has_grown(it)) {
+                (new.up, new.down) = (new.up + old.up, new.down + old.down);
+            }
+        }
+    }
+
     /// Returns the tallies whose dots are in `dots`.
     pub(crate) fn tallies_of(&self, dots: &DotSet) -> Vec<Tally> {
         let own = |run: DotRun| {

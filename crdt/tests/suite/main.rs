@@ -29,6 +29,8 @@ mod saved_lists;
 mod since;
 mod snapshot_vectors;
 #[cfg(not(target_arch = "wasm32"))]
+mod timeline;
+#[cfg(not(target_arch = "wasm32"))]
 mod tombstones;
 mod undo;
 mod vectors;

@@ -26,7 +26,7 @@ impl Doc {
     /// [`Journal`](crate::Journal), and returns the delta of that edit.
     ///
     /// Deleted list elements and tree nodes return under their original IDs. The call traverses
-    /// both documents but writes only the differences.
+    /// both documents but writes only the differences. The root `driftwood:schema`, which holds an app's schema versions, stays as it is.
     ///
     /// # Errors
     /// [`EditError::Limit`] if a counter would exceed its limit. Writes made before the error
@@ -50,7 +50,22 @@ impl Edit<'_> {
         };
         self.at(&Path::top()).restore(then)
     }
+
+    /// Like [`Self::restore`], for the root containers with one name.
+    ///
+    /// # Errors
+    /// See [`Doc::revert_to`].
+    pub fn restore_root(&mut self, name: &str, old: &Doc) -> Result<(), EditError> {
+        let then = PastContainer {
+            state: old.inner.store(),
+            at: Some(ROOT),
+        };
+        self.at(&Path::top()).restore_key(name, then)
+    }
 }
+
+/// The root set in which clients record their schema versions. Reverting it would let outdated clients write again.
+const SCHEMA_VERSIONS: &str = "driftwood:schema";
 
 /// How many candidates to compare when looking for an equal element or node with a different ID.
 const LOOK_AHEAD: usize = 16;
@@ -128,6 +143,9 @@ impl NodeEdit<'_> {
     }
 
     fn restore_key(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
+        if then.at == Some(ROOT) && key == SCHEMA_VERSIONS {
+            return Ok(());
+        }
         let wanted = match then.visible_at(key) {
             None => {
                 let there = self.now().visible_at(key).is_some();

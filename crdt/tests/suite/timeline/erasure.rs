@@ -1,0 +1,191 @@
+//! Erased content leaves every version, and other content stays.
+
+use driftwood_crdt::{Doc, Edit, Value};
+
+use super::{device, Keeper, Rng, SEEDS};
+
+const MARKER: &str = "n33dle";
+
+impl Keeper {
+    fn holds(&self, text: &str) -> bool {
+        let mut is_found = false;
+        let search =
+            |bytes: &[u8]| is_found |= bytes.windows(text.len()).any(|it| it == text.as_bytes());
+        self.timeline.scan(search).unwrap();
+        is_found
+    }
+}
+
+/// Writes the marker into one of five places.
+fn write(edit: &mut Edit<'_>, place: usize, round: usize) {
+    let secret = format!("{MARKER}{round}");
+    match place {
+        0 => edit.map("m").set("secret", secret),
+        1 => edit.set("s").add(MARKER),
+        2 => edit.text("t").insert(0, &secret),
+        3 => edit
+            .list("l")
+            .insert_map(0)
+            .and_then(|mut it| it.text(MARKER).insert(0, &secret)),
+        _ => edit.map("m").map("inner").map(MARKER).set("k", secret),
+    }
+    .unwrap();
+}
+
+fn erase(doc: &mut Doc, place: usize) {
+    let (text, list) = (doc.text("t").len(), doc.list("l").len());
+    let mut edit = doc.edit(0);
+    match place {
+        0 => edit.map("m").erase("secret").map(drop),
+        1 => edit.set("s").erase(&MARKER.into()).map(drop),
+        2 => edit.text("t").erase(0..text),
+        3 => edit.list("l").erase(0..list),
+        _ => edit.map("m").erase("inner").map(drop),
+    }
+    .unwrap();
+}
+
+/// Removes the marker without erasing it.
+fn delete(edit: &mut Edit<'_>, place: usize) {
+    match place {
+        0 => edit.map("m").set("secret", "harmless"),
+        1 => edit.set("s").delete(&MARKER.into()).map(drop),
+        4 => edit.map("m").delete("inner").map(drop),
+        _ => Ok(()),
+    }
+    .unwrap();
+}
+
+#[test]
+fn an_erased_marker_is_in_no_version_even_if_the_eraser_was_long_offline() {
+    for seed in 0..SEEDS {
+        let (mut rng, mut keeper, [mut ann, mut eraser]) =
+            (Rng::new(seed), Keeper::new(), [1, 2].map(device));
+        let place = rng.below(5);
+        let pass_time = |keeper: &mut Keeper, ann: &mut Doc, rng: &mut Rng| {
+            keeper.edit(ann, |it| it.text("diary").insert(0, "day ").unwrap());
+            if rng.one_in(2) {
+                keeper.record(!rng.one_in(4));
+            }
+            if rng.one_in(4) {
+                keeper.thin(rng);
+            }
+        };
+        for round in 0..rng.between(1, 8) {
+            keeper.edit(&mut ann, |it| write(it, place, round));
+            pass_time(&mut keeper, &mut ann, &mut rng);
+        }
+        eraser.merge(&keeper.doc.whole()).unwrap();
+        for round in 0..rng.below(3) {
+            write(&mut eraser.edit(0), place, 100 + round);
+        }
+        if rng.one_in(2) {
+            // A restart forgets which values the current one has replaced.
+            eraser = Doc::load(eraser.replica(), &eraser.save()).unwrap();
+        }
+        erase(&mut eraser, place);
+        if rng.one_in(2) {
+            keeper.edit(&mut ann, |it| delete(it, place));
+        }
+        for _ in 0..rng.below(8) {
+            pass_time(&mut keeper, &mut ann, &mut rng);
+        }
+        keeper.receive(&eraser.encode_since(keeper.doc.version()));
+        keeper.record(rng.one_in(2));
+        for _ in 0..3 {
+            assert!(!keeper.holds(MARKER), "seed {seed}, place {place}");
+            let newest = keeper.timeline.versions().len() - 1;
+            assert_eq!(
+                keeper
+                    .timeline
+                    .at(newest)
+                    .unwrap()
+                    .to_value()
+                    .as_map()
+                    .unwrap()
+                    .get("m"),
+                keeper.doc.to_value().as_map().unwrap().get("m")
+            );
+            assert!(keeper
+                .diff(None, newest)
+                .iter()
+                .all(|it| !format!("{:?}", it.op).contains(MARKER)));
+            pass_time(&mut keeper, &mut ann, &mut rng);
+        }
+    }
+}
+
+#[test]
+fn an_erasure_keeps_the_old_values_of_other_keys() {
+    let (mut keeper, mut ann) = (Keeper::new(), device(1));
+    for (title, secret) in [("first", "s3cret1"), ("second", "s3cret2")] {
+        keeper.edit(&mut ann, |it| it.map("m").set("title", "typing").unwrap());
+        keeper.edit(&mut ann, |it| it.map("m").set("title", title).unwrap());
+        keeper.edit(&mut ann, |it| it.map("m").set("secret", secret).unwrap());
+        keeper.record(true);
+    }
+    keeper.edit(&mut ann, |it| assert!(it.map("m").delete("title").unwrap()));
+    keeper.edit(&mut ann, |it| it.map("m").set("new", "s3cret3").unwrap());
+    keeper.edit(&mut ann, |it| {
+        drop((it.map("m").erase("secret"), it.map("m").erase("new")));
+    });
+    keeper.record(false);
+    keeper.edit(&mut ann, |it| it.map("m").set("later", 1).unwrap());
+    keeper.record(true);
+    assert!(!keeper.holds("s3cret"));
+    let title = |index| {
+        keeper
+            .timeline
+            .at(index)
+            .unwrap()
+            .map("m")
+            .get("title")
+            .and_then(|it| it.as_value().cloned())
+    };
+    assert_eq!(
+        [0, 1, 2].map(title),
+        [Some(Value::from("first")), Some("second".into()), None]
+    );
+}
+
+#[test]
+fn erasing_a_tree_node_removes_its_deleted_descendants_but_not_those_that_moved_away() {
+    let (mut keeper, mut ann) = (Keeper::new(), device(1));
+    let mut nodes = Vec::new();
+    keeper.edit(&mut ann, |it| {
+        for (parent, title) in [
+            (None, "s3cret"),
+            (Some(0), "s3cret"),
+            (Some(1), "s3cret"),
+            (Some(0), "moved"),
+        ] {
+            let node = it
+                .tree("t")
+                .create(parent.map(|index| nodes[index]), 0)
+                .unwrap();
+            it.tree("t").data(node).set("title", title).unwrap();
+            nodes.push(node);
+        }
+    });
+    keeper.record(true);
+    keeper.edit(&mut ann, |it| {
+        it.tree("t").move_to(nodes[3], None, 0).unwrap();
+    });
+    keeper.record(true);
+    for node in [nodes[1], nodes[3]] {
+        keeper.edit(&mut ann, |it| assert!(it.tree("t").delete(node).unwrap()));
+    }
+    keeper.record(true);
+    keeper.edit(&mut ann, |it| {
+        assert!(it.tree("t").erase(nodes[0]).unwrap());
+    });
+    keeper.record(true);
+    assert_eq!(
+        [keeper.holds("s3cret"), keeper.holds("moved")],
+        [false, true]
+    );
+    assert_eq!(
+        keeper.timeline.at(0).unwrap().tree("t").children(None),
+        [nodes[3]]
+    );
+}
