@@ -1,14 +1,15 @@
 //! The WebSocket transport, for both accepted and outgoing connections.
 
+mod batch;
 mod metered;
 mod multiplex;
 
 use std::future::Future;
 use std::net::IpAddr;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use driftwood_sync::{Input, LinkId, LinkKind};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
@@ -21,6 +22,7 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::WebSocketStream;
 
+use self::batch::Batch;
 use self::metered::Metered;
 use self::multiplex::Sublinks;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
@@ -29,6 +31,9 @@ use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 /// A relay appends this to the `agent` field of its `Hello` message to announce that clients may multiplex several
 /// logical connections over one WebSocket.
 pub const MULTIPLEX_SUFFIX: &str = " multiplex/1";
+
+/// A relay puts this before [`MULTIPLEX_SUFFIX`] to announce that a WebSocket frame may hold several messages.
+pub const BATCH_SUFFIX: &str = " batch/1";
 
 /// How far the WebSocket library's size limit exceeds the protocol's, so that a slightly oversized message reaches
 /// the sync `Node`, which reports the error.
@@ -120,6 +125,8 @@ impl Links {
             };
 
             let sublinks = Sublinks::default();
+            // A client shows that it understands batches by sending one.
+            let batches = AtomicBool::new(false);
             let (mut close, mut remote_code) = (None, None);
             {
                 let closing = async {
@@ -132,8 +139,8 @@ impl Links {
                     std::future::pending::<()>().await;
                 };
                 tokio::select! {
-                    code = self.read(link, kind, address, &sublinks, &mut stream) => remote_code = code,
-                    sent = self.write(link, &outbox, &sublinks, &mut sink) => close = sent,
+                    code = self.read(link, kind, address, &sublinks, &batches, &mut stream) => remote_code = code,
+                    sent = self.write(link, &outbox, &sublinks, &batches, &mut sink) => close = sent,
                     late = closing => close = Some(late),
                     () = stopped => {}
                 }
@@ -159,22 +166,37 @@ impl Links {
         kind: LinkKind,
         address: Option<IpAddr>,
         sublinks: &Sublinks,
+        batches: &AtomicBool,
         stream: &mut SplitStream<WebSocketStream<S>>,
     ) -> Option<u16>
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let mut batch: Option<Batch> = None;
         loop {
             let mut permit = None;
             let mut lost = false;
-            let input = match stream.next().await {
+            let message = if let Some(bytes) = batch.as_mut().and_then(Batch::next) {
+                Some(Ok(Message::Binary(bytes)))
+            } else {
+                batch = None;
+                stream.next().await
+            };
+            let input = match message {
                 Some(Ok(Message::Binary(bytes))) => {
+                    let is_client_frame = kind == LinkKind::Down && batch.is_none();
+                    if let Some(received) = Batch::parse(&bytes).filter(|_| is_client_frame) {
+                        batches.store(true, Ordering::Relaxed);
+                        batch = Some(received);
+                        continue;
+                    }
                     if let Some(redial) = &self.redial {
                         redial.observe(&bytes);
                     }
-                    let routed = match kind {
-                        LinkKind::Down => sublinks.route(self, link, address, bytes).await,
-                        _ => Some((link, bytes)),
+                    let routed = if is_client_frame {
+                        sublinks.route(self, link, address, bytes).await
+                    } else {
+                        Some((link, bytes))
                     };
                     let Some((link, bytes)) = routed else {
                         continue;
@@ -225,6 +247,7 @@ impl Links {
         link: LinkId,
         outbox: &Outbox,
         sublinks: &Sublinks,
+        batches: &AtomicBool,
         sink: &mut SplitSink<WebSocketStream<S>, Message>,
     ) -> Option<Close>
     where
@@ -240,12 +263,9 @@ impl Links {
             };
             match next {
                 Next::Frames(frames) => {
-                    let mut bytes = 0;
-                    for (_, frame) in frames {
-                        bytes += frame.len();
-                        sink.feed(Message::Binary(Bytes::from_owner(frame)))
-                            .await
-                            .ok()?;
+                    let bytes = frames.iter().map(|(_, frame)| frame.len()).sum();
+                    for frame in batch::frames(frames, batches.load(Ordering::Relaxed)) {
+                        sink.feed(Message::Binary(frame)).await.ok()?;
                     }
                     sink.flush().await.ok()?;
                     if outbox.sent(bytes) {

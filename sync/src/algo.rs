@@ -6,3 +6,5 @@ pub(crate) mod rate_limit;
 pub(crate) mod reassembly;
 pub(crate) mod riblt;
 pub(crate) mod timer;
+pub(crate) mod version_patch;
+pub(crate) mod version_sketch;

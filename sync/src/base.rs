@@ -3,8 +3,10 @@
 pub(crate) mod backoff;
 pub(crate) mod capacity;
 pub(crate) mod config;
+pub(crate) mod credit;
 pub mod deletion;
 pub(crate) mod error;
+pub mod expiry;
 pub(crate) mod hash;
 pub(crate) mod ids;
 pub(crate) mod limits;
@@ -12,4 +14,5 @@ pub(crate) mod memory;
 pub(crate) mod purge_record;
 pub(crate) mod revocation;
 pub(crate) mod rights;
+pub(crate) mod shares;
 pub(crate) mod time;

@@ -1,9 +1,11 @@
 //! [`Node`]: the public API, and the handlers that coordinate several of its components.
 
+mod anchors;
 mod connection;
 mod epoch;
 mod ingest;
 mod memory;
+mod packed;
 mod purge;
 mod shared;
 mod subscribe;
@@ -13,6 +15,7 @@ use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
 
+pub use self::anchors::AnchorCheck;
 use crate::algo::rate_limit::RateLimiter;
 use crate::algo::reassembly::Reassembly;
 use crate::algo::timer::Alarm;
@@ -24,6 +27,7 @@ use crate::base::memory::Growth;
 use crate::base::purge_record::{PurgeRecord, RelayId};
 use crate::base::revocation::RevocationEntry;
 use crate::base::rights::Right;
+use crate::base::shares::Shares;
 use crate::base::time::Time;
 use crate::protocol::control::{NOTICE_BYTES_MAX, VERSION_OF_STATED_TIME};
 use crate::protocol::event::Event;
@@ -32,8 +36,10 @@ use crate::protocol::output::{Level, Output};
 use crate::protocol::shared::Broadcast;
 use crate::protocol::workspace::DocumentLog;
 use crate::relay::admission::{Admission, Arrival};
+use crate::relay::anchors::Anchors;
 use crate::relay::change_feed::Feed;
 use crate::relay::listings::{Listings, PrefixAccess};
+use crate::relay::loans::Loans;
 use crate::relay::notice::Notices;
 use crate::relay::purge::Purges;
 use crate::relay::revocations::Revocations;
@@ -55,6 +61,8 @@ pub struct Node {
     reassembly: Reassembly,
     rate_limiter: RateLimiter,
     admission: Admission,
+    anchors: Anchors,
+    loans: Loans,
     /// Tracks the memory of each user's connections. Set only on a relay that limits its memory.
     state_budget: Option<Box<StateBudget>>,
     feed: Feed,
@@ -102,6 +110,8 @@ impl Node {
             reassembly: Reassembly::default(),
             rate_limiter: RateLimiter::default(),
             admission: Admission::default(),
+            anchors: Anchors::default(),
+            loans: Loans::default(),
             state_budget: None,
             feed: Feed::default(),
             purges: Purges::default(),
@@ -412,13 +422,11 @@ impl Node {
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         let (bytes, decoded_bytes) = (growth, 0);
-        self.release_held(
-            document,
-            Growth {
-                bytes,
-                decoded_bytes,
-            },
-        );
+        let growth = Growth {
+            bytes,
+            decoded_bytes,
+        };
+        self.release_held(document, Some(Arrival::Measured(growth)));
         self.finish_call()
     }
 
@@ -688,9 +696,22 @@ impl Node {
         prefix: &str,
         right: Option<Right>,
     ) -> impl Iterator<Item = Output> + '_ {
+        self.set_workspace_shares(now, link, prefix, right, None)
+    }
+
+    /// As [`Node::set_workspace_access`], and the client may also list and download the documents in `shares`. Opening one
+    /// still needs [`Node::set_access`]. With empty shares, a client without any right gets an empty listing instead of a refusal.
+    pub fn set_workspace_shares(
+        &mut self,
+        now: Time,
+        link: LinkId,
+        prefix: &str,
+        right: Option<Right>,
+        shares: Option<Shares>,
+    ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.listings
-            .set_access(&mut self.cx, link, prefix, PrefixAccess::Decided(right));
+        let access = PrefixAccess::Decided(right, shares);
+        self.listings.set_access(&mut self.cx, link, prefix, access);
         self.finish_call()
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod event;
 pub(crate) mod input;
 pub(crate) mod message;
 pub(crate) mod output;
+pub(crate) mod packed;
 pub mod shared;
 pub(crate) mod wire;
 pub(crate) mod workspace;

@@ -2,13 +2,16 @@
 
 pub(crate) mod access;
 pub(crate) mod admission;
+pub(crate) mod anchors;
 pub(crate) mod anti_entropy;
 pub(crate) mod change_feed;
 pub(crate) mod clock;
+pub(crate) mod credits;
 pub(crate) mod exchanges;
 pub(crate) mod idle;
 pub(crate) mod index_budget;
 pub(crate) mod listings;
+pub(crate) mod loans;
 pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;

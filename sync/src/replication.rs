@@ -7,6 +7,7 @@ pub(crate) mod fork_detection;
 pub(crate) mod forward;
 pub(crate) mod incoming;
 pub(crate) mod opens;
+pub(crate) mod packing;
 pub(crate) mod presence;
 pub(crate) mod transfer;
 pub(crate) mod uplink;

@@ -122,13 +122,13 @@ pub(crate) fn solve(ours: &[Symbol], theirs: &[Symbol]) -> Option<BTreeSet<u64>>
 }
 
 /// The ascending indexes of the symbols that contain an item. The first is always 0.
-struct SymbolIndexes {
+pub(super) struct SymbolIndexes {
     state: u64,
     next: u64,
 }
 
 impl SymbolIndexes {
-    fn of(item: u64) -> Self {
+    pub(super) fn of(item: u64) -> Self {
         Self {
             state: item,
             next: 0,

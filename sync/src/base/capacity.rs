@@ -98,7 +98,7 @@ impl Quota {
         self
     }
 
-    /// Limits the number of documents that have been written to.
+    /// Limits the number of documents that have been written to and are not discarded.
     #[must_use]
     pub fn with_documents(mut self, documents: u64) -> Self {
         self.documents = documents;
@@ -127,6 +127,14 @@ pub(crate) struct Gauge<'a> {
     pub(crate) limit: u64,
     /// The prefix of a quota; `None` for the document size limit.
     pub(crate) prefix: Option<&'a str>,
+}
+
+/// A document's size, without its attachments.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Charge {
+    pub(crate) stored: u64,
+    /// The bytes that count towards quotas: all of them, or none if the document is discarded.
+    pub(crate) counted: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -304,16 +312,20 @@ impl Usage {
         std::iter::once(document).chain(quotas.flatten())
     }
 
-    /// The limits that a document of `size` bytes would exceed if it grew by `growth` bytes.
+    /// The limits that a document would exceed if it grew by `growth` bytes.
     pub(crate) fn exceeded<'a>(
         &'a self,
         name: &'a DocumentName,
-        size: u64,
+        size: Charge,
         growth: u64,
     ) -> impl Iterator<Item = Gauge<'a>> {
-        self.gauges(name, size).filter(move |gauge| {
+        self.gauges(name, size.stored).filter(move |gauge| {
             let more = match gauge.code {
-                ErrorCode::QUOTA_DOCUMENTS => u64::from(size == 0 && self.attached(name) == 0),
+                ErrorCode::QUOTA_DOCUMENTS => {
+                    u64::from(size.counted == 0 && self.attached(name) == 0)
+                }
+                // A write makes a discarded document count again.
+                ErrorCode::QUOTA_BYTES => growth.saturating_add(size.stored - size.counted),
                 _ => growth,
             };
             more > 0 && gauge.used.saturating_add(more) > gauge.limit

@@ -3,31 +3,91 @@
 //! A deletion is a delta without content. It adds one *marker* to the version vector: a replica ID that
 //! consists of a fixed tag and a digest of the other entries. A document is deleted while one of its markers
 //! matches. Any edit that the deleter had not seen changes the digest, and so restores the whole document.
+//! A second marker states that the content was *discarded*.
 //!
-//! Merge the delta, store it, and pass it to [`Input::Local`](crate::Input::Local). Each deletion and each
-//! explicit restoration takes one of the document's replica IDs.
+//! Each marker takes one of the document's replica IDs. A document that is deleted often therefore uses a *counted* deletion,
+//! which raises the sequence number of one fixed ID. Only peers of protocol version 6 recognize it.
+//!
+//! Merge the delta, store it, and pass it to [`Input::Local`](crate::Input::Local).
 
-use driftwood_crdt::codec::Writer;
+use driftwood_crdt::limits::SEQ_MAX;
 use driftwood_crdt::{Delta, Doc, EditError, MapEdit, Path, ReplicaId, VersionVector};
 
+pub(super) const RECOVERY_TAG: u64 = 0x00de_1e7c;
+pub(super) const EXPIRY_TAG: u64 = 0x00de_1e7d;
 const MARKER_TAG: u64 = 0x00de_1e7e;
-const RESTORE_TAG: u64 = MARKER_TAG + 1;
-const DIGEST_BITS: u32 = 40;
+const RESTORE_TAG: u64 = 0x00de_1e7f;
+pub(super) const DIGEST_BITS: u32 = 40;
+
+/// The replica ID whose sequence number counts a document's restorations.
+const RESTORATIONS: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS);
+
+/// The replica ID of counted deletions.
+pub(crate) const COUNTED: ReplicaId = ReplicaId::new(RESTORE_TAG << DIGEST_BITS | 1);
+
+/// A document takes this many markers before its deletions are counted.
+const MARKERS_MAX: usize = 8;
+
+/// A deletion's effect on the content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// The content stays, and the document can be restored.
+    Kept,
+    /// The content was removed with [`clear`]. A relay frees the document's space.
+    Discarded,
+}
 
 /// Whether a document at this version is deleted. O(replicas).
 pub fn is_deleted(version: &VersionVector) -> bool {
-    version.iter().any(is_marker) && version.get(tagged_id(MARKER_TAG, version)) == 1
+    state(version).is_some()
+}
+
+/// Whether a document at this version is deleted, and its content was discarded. O(replicas).
+pub fn is_discarded(version: &VersionVector) -> bool {
+    state(version) == Some(Content::Discarded)
+}
+
+/// Whether a delta that raises these entries may delete, restore, expire or recover its document. O(entries).
+pub fn may_change_state(to: &VersionVector) -> bool {
+    let tags = RECOVERY_TAG..=RESTORE_TAG;
+    to.iter()
+        .any(|(replica, _)| tags.contains(&tag_of(replica)))
 }
 
 /// The delta that deletes a document at this version; `None` if it is empty or already deleted.
-/// The content stays stored. Call [`clear`] and commit first to discard it.
+/// The content stays stored.
 pub fn delete(version: &VersionVector) -> Option<Delta> {
-    (!version.is_empty() && !is_deleted(version)).then(|| marker_delta(MARKER_TAG, version))?
+    delete_with(version, Content::Kept, false)
+}
+
+/// The delta that deletes a document at this version; `None` if it is empty or already deleted in that way. Call [`clear`] and
+/// commit first to discard the content. `may_count` is [`Node::may_count_deletions`](crate::Node::may_count_deletions).
+pub fn delete_with(version: &VersionVector, content: Content, may_count: bool) -> Option<Delta> {
+    let before = state(version);
+    if version.is_empty() || before == Some(content) || before == Some(Content::Discarded) {
+        return None;
+    }
+    let counts = match before {
+        Some(_) => marked_state(version).is_none(),
+        None => may_count && version.iter().filter(|&it| is_marker(it)).count() >= MARKERS_MAX,
+    };
+    let seq = counted_seq(version, content);
+    Some(
+        if counts && (version.get(COUNTED) + 1..=SEQ_MAX).contains(&seq) {
+            raise(version, COUNTED, seq)
+        } else {
+            markers(version, content)
+        },
+    )
 }
 
 /// The delta that restores a deleted document; `None` if it is not deleted.
 pub fn restore(version: &VersionVector) -> Option<Delta> {
-    is_deleted(version).then(|| marker_delta(RESTORE_TAG, version))?
+    let seq = version.get(RESTORATIONS) + 1;
+    is_deleted(version).then(|| match seq {
+        ..=SEQ_MAX => raise(version, RESTORATIONS, seq),
+        _ => raise(version, tagged_id(RESTORE_TAG, version), 1),
+    })
 }
 
 /// Removes all content from a document with an ordinary edit, which is left uncommitted.
@@ -43,40 +103,86 @@ pub fn clear(doc: &mut Doc, now_ms: u64) -> Result<(), EditError> {
     Ok(())
 }
 
-fn is_marker((replica, seq): (ReplicaId, u64)) -> bool {
-    replica.get() >> DIGEST_BITS == MARKER_TAG && seq == 1
+/// The delta that repeats a counted deletion as a marker, for a peer below protocol version 6; `None` if it needs none.
+pub(crate) fn mark_counted(version: &VersionVector) -> Option<Delta> {
+    let content = counted_state(version).filter(|_| marked_state(version).is_none())?;
+    Some(markers(version, content))
 }
 
-/// The marker replica ID for a version: `tag` plus a digest of the version. Existing deletion markers are left out
+/// Whether every user may write under a replica ID, so that it must get no owner.
+pub(crate) fn is_shared_id(replica: ReplicaId) -> bool {
+    replica == RESTORATIONS || replica == COUNTED
+}
+
+fn state(version: &VersionVector) -> Option<Content> {
+    match (marked_state(version), counted_state(version)) {
+        (Some(Content::Kept), Some(content)) => Some(content),
+        (marked, counted) => marked.or(counted),
+    }
+}
+
+fn marked_state(version: &VersionVector) -> Option<Content> {
+    if !version.iter().any(is_marker) {
+        return None;
+    }
+    let [deleted, discarded] = marker_ids(version).map(|id| version.get(id) == 1);
+    deleted.then_some(if discarded {
+        Content::Discarded
+    } else {
+        Content::Kept
+    })
+}
+
+fn counted_state(version: &VersionVector) -> Option<Content> {
+    let seq = Some(version.get(COUNTED)).filter(|&it| it > 0)?;
+    let all = [Content::Kept, Content::Discarded];
+    all.into_iter().find(|&it| counted_seq(version, it) == seq)
+}
+
+/// The sequence number of a counted deletion. It follows the number of edits, so it matches only while no edit is added. Of two
+/// concurrent deletions, the one that has seen more edits has the higher number.
+fn counted_seq(version: &VersionVector, content: Content) -> u64 {
+    let edits = version.iter();
+    let edits = edits.filter(|&entry| !is_marker(entry) && entry.0 != COUNTED);
+    let count = edits.fold(0, |sum: u64, (_, seq)| sum.saturating_add(seq));
+    count.saturating_mul(2).saturating_add(1 + content as u64)
+}
+
+pub(super) fn tag_of(replica: ReplicaId) -> u64 {
+    replica.get() >> DIGEST_BITS
+}
+
+pub(super) fn is_marker((replica, seq): (ReplicaId, u64)) -> bool {
+    tag_of(replica) == MARKER_TAG && seq == 1
+}
+
+/// The markers that state that a document at this version is deleted, and that it is discarded.
+fn marker_ids(version: &VersionVector) -> [ReplicaId; 2] {
+    let deleted = tagged_id(MARKER_TAG, version);
+    [deleted, ReplicaId::new(deleted.get() ^ 1)]
+}
+
+/// The replica ID for a version: `tag` plus a digest of the version. Existing deletion markers are left out
 /// of the digest, so that concurrent deletions do not cancel each other.
-fn tagged_id(tag: u64, version: &VersionVector) -> ReplicaId {
+pub(super) fn tagged_id(tag: u64, version: &VersionVector) -> ReplicaId {
     let edits: VersionVector = version.iter().filter(|&entry| !is_marker(entry)).collect();
     ReplicaId::new(tag << DIGEST_BITS | edits.digest() >> (64 - DIGEST_BITS))
 }
 
-/// Builds a delta in the general encoding (see docs/reference/encoding.md) that starts at `version`, adds one dot
-/// for the marker replica ID, and changes no content.
-fn marker_delta(tag: u64, version: &VersionVector) -> Option<Delta> {
-    const GENERAL_COMPLETE: u8 = 0x09;
-    let marker = tagged_id(tag, version);
-    let mut table = version.clone();
-    table.advance(marker, 1);
-    let mut out = Writer::new();
-    out.byte(GENERAL_COMPLETE);
-    out.varint(table.len() as u64);
-    for (replica, _) in table.iter() {
-        out.u64_le(replica.get());
-    }
-    for (count, is_end) in [(version.len(), false), (1, true)] {
-        out.varint(count as u64);
-        for (index, (replica, seq)) in table.iter().enumerate() {
-            if (replica == marker) == is_end {
-                out.varint(index as u64);
-                out.varint(seq);
-            }
+/// The delta that adds the markers which a version lacks.
+fn markers(version: &VersionVector, content: Content) -> Delta {
+    let mut to = VersionVector::new();
+    for &id in &marker_ids(version)[..=content as usize] {
+        if version.get(id) == 0 {
+            to.advance(id, 1);
         }
     }
-    // The delta's body: one container (the root map) with no items, and no removals.
-    out.raw(&[1, 0, 0]);
-    Delta::decode(&out.into_vec()).ok()
+    Delta::without_content(version.clone(), to)
+}
+
+/// The delta that starts at `version`, raises one entry and changes no content.
+pub(super) fn raise(version: &VersionVector, replica: ReplicaId, seq: u64) -> Delta {
+    let mut to = VersionVector::new();
+    to.advance(replica, seq);
+    Delta::without_content(version.clone(), to)
 }

@@ -17,6 +17,7 @@ use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::{Hello, Message, PROTOCOL_VERSIONS};
 use crate::protocol::output::Output;
+use crate::protocol::packed::Packed;
 use crate::protocol::wire::{WireError, AGENT_BYTES_MAX};
 use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
 use crate::relay::admission::Arrival;
@@ -26,6 +27,7 @@ use crate::replication::opens::BATCH_PING;
 use crate::replication::{acks, catch_up, fork_detection, opens, presence, transfer, uplink};
 use crate::state::document::Document;
 use crate::state::link::Link;
+use crate::state::link_access::ParkedOpen;
 
 /// The `number` field of a `Ping` that is sent as a heartbeat.
 const HEARTBEAT: u64 = 0;
@@ -94,6 +96,13 @@ impl Node {
             match WorkspaceMessage::decode(bytes) {
                 Ok(None) => {}
                 Ok(Some(message)) => return self.on_workspace(link, message, bytes.len()),
+                Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
+            }
+        }
+        if session.packs() {
+            match Packed::decode(bytes) {
+                Ok(None) => {}
+                Ok(Some(message)) => return self.on_packed(link, message, bytes.len()),
                 Err(error) => return self.fail(link, ErrorCode::BadFrame, error.offset() as u64),
             }
         }
@@ -200,6 +209,7 @@ impl Node {
                 let number = LOGIN_PING;
                 self.cx.outbox.send(link, &Message::Ping { number });
             }
+            self.ask_for_loans(link);
             // The link may be short-lived, so open the documents with unsent changes first.
             let waits = |key: &DocumentKey| {
                 self.cx
@@ -301,7 +311,7 @@ impl Node {
                 version,
                 own,
             } => {
-                self.on_open(link, channel, &document, version, own);
+                self.open_within_budget(link, &document, ParkedOpen::new(channel, version, own));
             }
             Message::Shut { channel } => self.on_shut(link, channel),
             Message::Delta { channel, delta } => {
@@ -538,7 +548,12 @@ impl Node {
         self.resume(link);
     }
 
-    fn within_rate(&mut self, link: LinkId, message: Option<&Message>, bytes: usize) -> bool {
+    pub(super) fn within_rate(
+        &mut self,
+        link: LinkId,
+        message: Option<&Message>,
+        bytes: usize,
+    ) -> bool {
         let limits = &self.cx.config.limits;
         let Some(session) = self.cx.links.get_mut(&link) else {
             return false;

@@ -9,6 +9,7 @@ use driftwood_crdt::{DecodeError, Delta, Dot, ReplicaId, VersionVector};
 use crate::algo::reassembly::{Assembled, TransferId};
 use crate::base::capacity::is_near_limit;
 use crate::base::config::{Role, RELAY};
+use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{counted_bytes, Growth};
@@ -20,7 +21,7 @@ use crate::protocol::message::{Message, Part};
 use crate::protocol::output::{Level, Output};
 use crate::relay::admission::{Arrival, HeldDelta};
 use crate::relay::state_budget::ENTRY_BYTES;
-use crate::relay::{clock, exchanges, ownership, recovery};
+use crate::relay::{clock, credits, exchanges, ownership, recovery};
 use crate::replication::{
     ack_requests, acks, catch_up, fork_detection, forward, incoming, opens, uplink,
 };
@@ -44,6 +45,16 @@ fn limit_code(limit: Option<Limit>) -> ErrorCode {
 }
 
 impl Node {
+    /// Makes a relay store a [`Credit`](crate::Credit) for the uploader of each change to the documents under these prefixes.
+    pub fn record_authors(&mut self, prefixes: Vec<Arc<str>>) {
+        self.cx.credited = prefixes;
+    }
+
+    /// Names the user who made the next [`Input::Local`](crate::Input::Local) or [`Node::commit`] of a relay.
+    pub fn set_local_user(&mut self, user: Option<Arc<str>>) {
+        self.cx.local_user = user;
+    }
+
     /// Validates a peer's delta and accepts it if it has new changes.
     pub(super) fn delta_arrived(
         &mut self,
@@ -110,7 +121,8 @@ impl Node {
             let max = replicas_max as u64;
             return self.cx.reject(link, key, ErrorCode::LimitReplicas, max);
         }
-        if !self.has_room(link, key, (&delta, &bytes, decoded_bytes), came)
+        if !self.has_anchors(link, key, (&delta, &bytes), came)
+            || !self.has_room(link, key, (&delta, &bytes, decoded_bytes), came)
             || !self.check_ownership(link, key, to)
         {
             return;
@@ -126,6 +138,9 @@ impl Node {
         fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
         self.admission
             .count_decoded(&mut self.cx, key, to, decoded_bytes);
+        if RELAY {
+            self.anchors.note(&mut self.cx, key, &delta);
+        }
         self.accept_delta(key, (from, to), bytes, Some(link));
     }
 
@@ -146,7 +161,7 @@ impl Node {
         };
         let growth = match came {
             Arrival::Measured(growth) => growth,
-            Arrival::Whole | Arrival::InParts | Arrival::Early => Growth {
+            _ => Growth {
                 bytes: counted_bytes(bytes),
                 decoded_bytes,
             },
@@ -155,8 +170,7 @@ impl Node {
             && self.admission.wants_measurement(&self.cx, &name, growth)
             && self.has_upload_room(link, &name, bytes.len() as u64)
         {
-            self.admission
-                .hold(&mut self.cx, (link, key), name, (bytes, growth));
+            self.measure((link, key), name, (bytes, growth));
             return false;
         }
         let user = self.cx.user(link).flatten();
@@ -171,17 +185,28 @@ impl Node {
         } else if self.admission.can_hold(&self.cx)
             && self.has_upload_room(link, &name, bytes.len() as u64)
         {
-            self.admission
-                .hold(&mut self.cx, (link, key), name, (bytes, growth));
+            self.measure((link, key), name, (bytes, growth));
         } else {
             self.reassembly.wait(link, key);
         }
         false
     }
 
-    /// Processes the delta that was held back while the I/O layer computed how much it grows the document. Then
+    fn measure(
+        &mut self,
+        peer: (LinkId, DocumentKey),
+        document: DocumentName,
+        (delta, growth): (&Arc<[u8]>, Growth),
+    ) {
+        self.admission
+            .hold(&self.cx, peer, document.clone(), (delta, growth));
+        let delta = Arc::clone(delta);
+        self.cx.events.push(Event::Measure { document, delta });
+    }
+
+    /// Processes the delta that was held back while the I/O layer merged it into a copy, unless `came` is `None`. Then
     /// requests again the document's other deltas, which were dropped in the meantime.
-    pub(super) fn release_held(&mut self, document: &DocumentName, growth: Growth) {
+    pub(super) fn release_held(&mut self, document: &DocumentName, came: Option<Arrival>) {
         let Some(HeldDelta {
             link,
             key,
@@ -192,9 +217,10 @@ impl Node {
         else {
             return;
         };
-        if let Some(channel) = self.cx.peer_mut(link, key).and_then(|it| it.their_channel) {
+        let channel = self.cx.peer_mut(link, key).and_then(|it| it.their_channel);
+        if let Some((channel, came)) = channel.zip(came) {
             // Every check runs again: access and versions may have changed meanwhile.
-            self.delta_arrived(link, channel, delta, Arrival::Measured(growth));
+            self.delta_arrived(link, channel, delta, came);
         }
         if let Some(key) = self.cx.documents.key(document) {
             for link in waiting {
@@ -235,6 +261,11 @@ impl Node {
     ) {
         self.admission
             .count_stored(&mut self.cx, key, &bytes, origin);
+        let (mut credits, mut local_user) = (Vec::new(), None);
+        if RELAY {
+            local_user = self.cx.local_user.take().filter(|_| origin.is_none());
+            credits = credits::assign(&mut self.cx, key, to, (origin, local_user.as_ref()));
+        }
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
@@ -243,9 +274,22 @@ impl Node {
             .resumable_upload
             .take_if(|_| Delta::is_erasing(&bytes));
         document.version.merge(to);
+        if RELAY && (document.size.is_discarded || deletion::may_change_state(to)) {
+            self.admission.recount(&mut self.cx, key);
+        }
         if self.cx.is_shared() {
-            exchanges::enqueue(&mut self.cx, key, (from, to), bytes, origin);
+            let authorship = (credits, local_user);
+            exchanges::enqueue(&mut self.cx, key, (from, to), bytes, origin, authorship);
         } else {
+            if let Some(document) = self.cx.documents.get(key).filter(|_| RELAY) {
+                for (replica, principal) in credits {
+                    self.cx.outbox.push(Output::Bind {
+                        document: document.name.clone(),
+                        replica,
+                        principal,
+                    });
+                }
+            }
             self.store_delta(key, (from, to), bytes, origin);
         }
         if let Some(link) = origin {
@@ -441,9 +485,13 @@ impl Node {
         let behind = document.peers.iter();
         let behind = behind.filter(|(_, peer)| peer.stalled || lacks(peer));
         let behind: Vec<LinkId> = behind.map(|(&link, _)| link).collect();
+        let is_counted = RELAY && raised.contains(&deletion::COUNTED);
         acks::queue_batch(&mut self.cx, key, raised);
         for link in behind {
             catch_up::schedule(&mut self.cx, link, key);
+        }
+        if is_counted {
+            self.mark_counted_deletion(key);
         }
     }
 
@@ -462,10 +510,18 @@ impl Node {
         }
         document.version = document.durable.clone();
         document.unsent.clear();
+        if RELAY {
+            credits::distrust_all(document);
+        }
         if RELAY && document.durable.is_empty() && !document.lost {
             // The failed write would have created the document, so its replica IDs have no owner yet. Otherwise no other user
             // could refill an emptied relay with those changes.
             document.authors.clear();
+        }
+        if let Some(recovery) = document.recovery.as_mut().filter(|_| RELAY) {
+            // The failed write may have been the note, so it is stored again.
+            recovery.lacks_tombstones |= std::mem::take(&mut recovery.notes.lacks_tombstones);
+            self.anchors.forget(key);
         }
         document.failed_until = Some(self.cx.now + self.cx.config.limits.store_retry_time);
         for (&link, peer) in &document.peers {
@@ -474,6 +530,7 @@ impl Node {
                 self.cx.outbox.send_error(link, Some(key), (code, about, 0));
             }
         }
+        self.admission.recount(&mut self.cx, key);
         self.cx.arm_document(key);
     }
 
@@ -484,6 +541,7 @@ impl Node {
         }
         let key = self.cx.documents.key(name);
         if let Some(document) = key.and_then(|key| self.cx.documents.get_mut(key)) {
+            credits::distrust_all(document);
             document.durable = VersionVector::new();
             document.lost = true;
             if let Some(entry) = document.listed.take() {
@@ -567,6 +625,7 @@ impl Node {
             }
         }
         let own = own.filter(|own| is_news(*own) && !document.authors.contains_key(own));
+        let own = own.filter(|&own| !deletion::is_shared_id(own));
         if let Some(replica) = own.filter(|_| !rights.principal.starts_with(NOTE_PREFIX)) {
             let principal = rights.principal.clone();
             ownership::bind(&mut self.cx, &name, replica, principal.clone());

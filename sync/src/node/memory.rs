@@ -15,11 +15,13 @@ use crate::node::Node;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
 use crate::protocol::workspace::{ListingStatus, WorkspaceMessage};
+use crate::relay::admission::Arrival;
 use crate::relay::index_budget::{entry_bytes, ATTACHMENT_BYTES};
 use crate::relay::listings;
 use crate::relay::state_budget::{Pressure, StateBudget, ENTRY_BYTES, OPEN_BYTES, PRESENCE_BYTES};
 use crate::replication::{acks, catch_up, forward, uplink};
 use crate::state::download_budget::DownloadBudget;
+use crate::state::link_access::ParkedOpen;
 
 /// How long a client that was refused for lack of memory must wait to reconnect. Also the minimum interval between
 /// two `LIMIT_MEMORY` errors on a link.
@@ -100,7 +102,7 @@ impl Node {
         growth: Growth,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.release_held(document, growth);
+        self.release_held(document, Some(Arrival::Measured(growth)));
         self.finish_call()
     }
 
@@ -248,6 +250,36 @@ impl Node {
         }
     }
 
+    /// Handles an `Open` message, unless its user has no room for the state that it would create.
+    pub(super) fn open_within_budget(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        open: ParkedOpen,
+    ) {
+        if !RELAY || self.state_budget.is_none() || self.cx.user(link).is_none() {
+            return self.on_open(link, name, open);
+        }
+        let known = self.cx.documents.by_name(name);
+        let stored = known.map_or(0, |it| it.version.len());
+        let lingers = u64::from(known.is_none() && self.cx.is_shared()) * OPEN_BYTES;
+        if !self.has_open(link, name) && !self.has_state_room(link, lingers) {
+            // Send the current number of open documents as the error's value, because a client treats that
+            // value as its document limit.
+            let count = self.cx.links.get(&link).map_or(0, |it| it.channels.len());
+            let (code, max) = (ErrorCode::LimitDocuments, count.max(1) as u64);
+            return self.cx.refuse(link, name, open.channel, code, max);
+        }
+        // An `Open` message makes the relay keep three version vectors for the peer: the peer's version, the
+        // version at which syncing is complete, and the acknowledgements that the peer awaits.
+        let theirs = open.entries() + open.packed.as_ref().map_or(0, |_| stored);
+        self.on_open(link, name, open);
+        self.add_state(
+            link,
+            OPEN_BYTES + ENTRY_BYTES * (2 * stored + 3 * theirs) as u64,
+        );
+    }
+
     /// Dispatches a client's message unless its user has no room for the state that it would create.
     pub(super) fn dispatch_within_budget(&mut self, link: LinkId, message: Message) {
         let user = self.state_budget.as_ref().and_then(|_| self.cx.user(link));
@@ -256,26 +288,6 @@ impl Node {
         };
         let entries = |version: &VersionVector| ENTRY_BYTES * version.len() as u64;
         let added = match &message {
-            Message::Open {
-                channel,
-                document,
-                version,
-                ..
-            } => {
-                let known = self.cx.documents.by_name(document);
-                let stored = known.map_or(0, |it| entries(&it.version));
-                let lingers = u64::from(known.is_none() && self.cx.is_shared()) * OPEN_BYTES;
-                if !self.has_open(link, document) && !self.has_state_room(link, lingers) {
-                    // Send the current number of open documents as the error's value, because a client treats that
-                    // value as its document limit.
-                    let open = self.cx.links.get(&link).map_or(0, |it| it.channels.len());
-                    let (code, max) = (ErrorCode::LimitDocuments, open.max(1) as u64);
-                    return self.cx.refuse(link, document, *channel, code, max);
-                }
-                // An `Open` message makes the relay keep three version vectors for the peer: the peer's version, the
-                // version at which syncing is complete, and the acknowledgements that the peer awaits.
-                OPEN_BYTES + stored + 3 * entries(version)
-            }
             Message::Presence {
                 channel,
                 peer,

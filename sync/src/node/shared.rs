@@ -126,7 +126,7 @@ impl Node {
     /// the usage of the document's quotas as outdated, so the I/O layer can compact that prefix and then call
     /// [`refresh`](Self::refresh) to read the new usage.
     pub fn recheck_quotas(&mut self, document: &DocumentName, growth: u64) -> Option<Box<str>> {
-        let size = self.cx.size(document);
+        let size = self.cx.charge(document);
         let usage = self.admission.usage_mut()?;
         usage.expire(document);
         let exceeded = usage.exceeded(document, size, growth);

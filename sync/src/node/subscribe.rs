@@ -7,6 +7,7 @@ use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::algo::peer_version::PeerVersion;
 use crate::algo::timer::Alarm;
+use crate::algo::version_patch::Base;
 use crate::base::config::{Role, RELAY};
 use crate::base::error::{Denial, ErrorCode};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
@@ -53,6 +54,7 @@ impl Node {
         document.durable.merge(version);
         let new_id = document.own != own;
         document.own = own;
+        self.admission.recount(&mut self.cx, key);
         self.feed.list(&mut self.cx, key);
         self.warn_of_replicas(key);
         if again && new_id {
@@ -114,15 +116,9 @@ impl Node {
             .by_name(name)
             .and_then(|it| it.peers.get(&link));
         let open = peer.and_then(|peer| {
-            Some(ParkedOpen {
-                channel: peer.their_channel?,
-                version: peer
-                    .theirs
-                    .as_ref()
-                    .map(PeerVersion::version)
-                    .unwrap_or_default(),
-                own: peer.own,
-            })
+            let version = peer.theirs.as_ref().map(PeerVersion::version);
+            let version = version.unwrap_or_default();
+            Some(ParkedOpen::new(peer.their_channel?, version, peer.own))
         });
         if let Some(open) = open {
             self.on_shut(link, open.channel);
@@ -189,7 +185,7 @@ impl Node {
                 access::forbid(&mut self.cx, link, name, channel, Denial::Unspecified);
             }
         } else if let Some(open) = access.unpark(name) {
-            self.on_open(link, open.channel, name, open.version, open.own);
+            self.on_open(link, name, open);
             access::forget_unless_open(&mut self.cx, link, name);
         }
     }
@@ -215,14 +211,8 @@ impl Node {
         }
     }
 
-    pub(super) fn on_open(
-        &mut self,
-        link: LinkId,
-        channel: Channel,
-        name: &DocumentName,
-        version: VersionVector,
-        own: Option<ReplicaId>,
-    ) {
+    pub(super) fn on_open(&mut self, link: LinkId, name: &DocumentName, mut open: ParkedOpen) {
+        let channel = open.channel;
         if self.is_outdated(link, channel, name) {
             return;
         }
@@ -265,11 +255,6 @@ impl Node {
                 .refuse(link, name, channel, ErrorCode::LimitDocuments, max as u64);
         }
         let may_read = session.may(name, Right::Read);
-        let mut open = ParkedOpen {
-            channel,
-            version,
-            own,
-        };
         if access::needs_decision(&self.cx, link, name) {
             access::park(&mut self.cx, link, name, open);
             return access::request_access(&mut self.cx, link, name);
@@ -287,12 +272,8 @@ impl Node {
     }
 
     /// Checks an authorized `Open` message against the document's state.
-    pub(super) fn finish_open(&mut self, link: LinkId, name: &DocumentName, open: ParkedOpen) {
-        let ParkedOpen {
-            channel,
-            version,
-            own,
-        } = open;
+    pub(super) fn finish_open(&mut self, link: LinkId, name: &DocumentName, mut open: ParkedOpen) {
+        let (channel, own) = (open.channel, open.own);
         if self.is_purged(name) {
             return self.cx.refuse(link, name, channel, ErrorCode::Purged, 0);
         }
@@ -301,18 +282,20 @@ impl Node {
                 return self.forged(link, name, Some(channel));
             }
         }
-        self.accept_open(link, channel, name, version, own);
+        if let Ok(base) = self.unpack_open(link, name, &mut open) {
+            self.accept_open(link, name, open, base);
+        }
     }
 
-    /// Subscribes a peer whose `Open` message has passed the checks.
+    /// Subscribes a peer whose `Open` message has passed the checks. `base` is the one that the message offers for packing.
     fn accept_open(
         &mut self,
         link: LinkId,
-        channel: Channel,
         name: &DocumentName,
-        version: VersionVector,
-        own: Option<ReplicaId>,
+        open: ParkedOpen,
+        base: Option<Base>,
     ) {
+        let (channel, version, own) = (open.channel, open.version, open.own);
         let known = self.cx.documents.key(name);
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
@@ -334,6 +317,10 @@ impl Node {
         document.open |= self.cx.config.role() == Role::Relay;
         let peer = document.peers.entry(link).or_default();
         session.documents.insert(key);
+        // A relay's base changes only with its own `Open` message.
+        if session.kind == LinkKind::Up || !peer.open_sent {
+            peer.set_base(base);
+        }
         let previous = peer.their_channel.replace(channel);
         if previous != Some(channel) {
             previous.map(|previous| session.channels.remove(&previous));
@@ -382,6 +369,10 @@ impl Node {
                     ErrorCode::StoreCorrupt
                 };
                 self.cx.reject(link, key, code, 0);
+            }
+            if RELAY && previous.is_none() {
+                self.loans.lend(&mut self.cx, link, key, channel);
+                self.mark_counted_deletion(key);
             }
             opens::open_once(&mut self.cx, link, key);
             if is_retry {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{Dot, VersionVector};
 
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
@@ -101,6 +101,22 @@ pub enum Event {
         document: DocumentName,
         /// The delta, which has not been stored.
         delta: Arc<[u8]>,
+    },
+    /// A delta may refer to tombstones that the document's log lacks. Merge it into a copy of the document, and answer with
+    /// [`Node::anchors_checked`](crate::Node::anchors_checked). Only after [`Node::check_anchors`](crate::Node::check_anchors).
+    CheckAnchors {
+        /// The document.
+        document: DocumentName,
+        /// The delta, which has not been stored.
+        delta: Arc<[u8]>,
+    },
+    /// A relay has lent a replica ID to this client, which may write under it once the document has exactly the changes up to `last`.
+    /// Pass it to [`Node::return_replica_id`](crate::Node::return_replica_id) when it is no longer needed.
+    Lent {
+        /// The document.
+        document: DocumentName,
+        /// The last change under the ID.
+        last: Dot,
     },
     /// The status or the entries of a workspace may have changed.
     Workspace {

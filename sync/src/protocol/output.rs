@@ -49,8 +49,8 @@ pub enum Output {
     },
     /// Store a replica ID's owner, durably no later than the next `Store`. Restore it at start-up with
     /// [`Input::Bound`](crate::Input::Bound). Authenticating relays only. A relay also uses this output, with
-    /// unused replica IDs, to store evidence that its store has lost changes; `principal` then starts with a NUL
-    /// character.
+    /// unused replica IDs, to store [credits](crate::Credit) and evidence that its store has lost changes; `principal` then
+    /// starts with a NUL character.
     Bind {
         /// The document.
         document: DocumentName,

@@ -339,7 +339,7 @@ const fn level_byte(level: Level) -> u8 {
     }
 }
 
-fn read_level(input: &mut Reader<'_>) -> Result<Level, DecodeError> {
+pub(super) fn read_level(input: &mut Reader<'_>) -> Result<Level, DecodeError> {
     match input.byte()? {
         0 => Ok(Level::Local),
         1 => Ok(Level::Relay),
@@ -355,14 +355,18 @@ pub(crate) fn read_code(input: &mut Reader<'_>) -> Result<ErrorCode, DecodeError
         .map_err(|_| input.error("error code over 16 bits"))
 }
 
-fn write_option<T>(value: Option<&T>, out: &mut Writer, write: impl FnOnce(&T, &mut Writer)) {
+pub(super) fn write_option<T>(
+    value: Option<&T>,
+    out: &mut Writer,
+    write: impl FnOnce(&T, &mut Writer),
+) {
     out.byte(u8::from(value.is_some()));
     if let Some(value) = value {
         write(value, out);
     }
 }
 
-fn read_option<'a, T>(
+pub(super) fn read_option<'a, T>(
     input: &mut Reader<'a>,
     read: impl FnOnce(&mut Reader<'a>) -> Result<T, DecodeError>,
 ) -> Result<Option<T>, DecodeError> {

@@ -14,11 +14,11 @@ use driftwood_crdt::{Delta, VersionVector};
 
 use crate::base::capacity::{is_near_limit, Capacity, Gauge, Usage};
 use crate::base::config::{Role, RELAY};
+use crate::base::deletion;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{counted_bytes, Growth, User};
 use crate::protocol::control::Control;
-use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::relay::index_budget::{self, IndexBudget};
 use crate::state::context::Context;
@@ -57,6 +57,10 @@ pub(crate) enum Arrival {
     Whole,
     /// The delta was reassembled from parts, which other messages may have overtaken.
     InParts,
+    /// The delta arrived in one packed message, which does not affect header compression.
+    Packed,
+    /// The delta arrived earlier, and was held back until the I/O layer had found all of its anchors.
+    Checked,
     /// The delta came from another tab through `Node::receive_early`, outside the link's message order.
     Early,
     /// The delta arrived earlier, and was held back until the I/O layer had measured how much it grows the document.
@@ -66,7 +70,7 @@ pub(crate) enum Arrival {
 impl Admission {
     pub(crate) fn set_attachment_bytes(&mut self, cx: &Context, name: &DocumentName, bytes: u64) {
         if let Some(usage) = &mut self.usage {
-            usage.attach(name, cx.size(name), bytes);
+            usage.attach(name, cx.charge(name).counted, bytes);
         }
     }
 
@@ -77,7 +81,7 @@ impl Admission {
         name: &DocumentName,
         growth: u64,
     ) -> Option<(ErrorCode, u64)> {
-        let mut exceeded = self.usage.as_ref()?.exceeded(name, cx.size(name), growth);
+        let mut exceeded = self.usage.as_ref()?.exceeded(name, cx.charge(name), growth);
         exceeded
             .find(|it| it.prefix.is_some())
             .map(|it| (it.code, it.limit))
@@ -92,6 +96,10 @@ impl Admission {
             self.held_by_user.insert(held.user.clone(), left);
         }
         Some(held)
+    }
+
+    pub(crate) fn held_peer(&self, document: &DocumentName) -> Option<(LinkId, DocumentKey)> {
+        self.held.get(document).map(|it| (it.link, it.key))
     }
 
     pub(crate) fn held_growth(&self, document: &DocumentName) -> Option<Growth> {
@@ -118,11 +126,10 @@ impl Admission {
         growth: Growth,
     ) -> Option<(ErrorCode, u64)> {
         let size = cx.documents.by_name(name).map(|it| &it.size);
-        let stored = size.map_or(0, |it| it.bytes);
         if let Some(gauge) = self
             .usage
             .as_ref()?
-            .exceeded(name, stored, growth.bytes)
+            .exceeded(name, cx.charge(name), growth.bytes)
             .next()
         {
             return Some((gauge.code, gauge.limit));
@@ -193,7 +200,7 @@ impl Admission {
             usage.inherit_attachments(earlier);
         }
         for document in cx.documents.all() {
-            usage.resize(&document.name, 0, document.size.bytes);
+            usage.resize(&document.name, 0, document.size.charge().counted);
         }
         self.usage = Some(usage);
     }
@@ -220,6 +227,13 @@ impl Admission {
             .documents
             .key(document)
             .and_then(|key| cx.documents.get_mut(key));
+        let revives = known.as_ref().is_some_and(|it| {
+            it.size.is_discarded && {
+                let mut version = it.version.clone();
+                version.merge(delta.to());
+                !deletion::is_discarded(&version)
+            }
+        });
         let size = known.map_or(&mut absent, |it| &mut it.size);
         let Some((code, value)) = exceeded else {
             if growth.bytes > 0 {
@@ -230,6 +244,7 @@ impl Admission {
         let overdraft = size.overdraft.saturating_add(growth.bytes);
         let decoded_overdraft = size.decoded.overdraft.saturating_add(growth.decoded_bytes);
         if size.bytes > 0
+            && !revives
             && overdraft <= OVERDRAFT_BYTES_MIN.max(size.bytes / 8)
             && decoded_overdraft <= decoded_max / 8
             && !delta.adds_content()
@@ -250,7 +265,7 @@ impl Admission {
         document: &DocumentName,
         growth: u64,
     ) -> Vec<DocumentName> {
-        let size = cx.size(document);
+        let size = cx.charge(document);
         let exceeded = self
             .usage
             .iter()
@@ -291,10 +306,28 @@ impl Admission {
         let Some(document) = cx.documents.get_mut(key).filter(|_| RELAY) else {
             return;
         };
-        let before = document.size.bytes;
-        document.size.bytes = bytes(before);
+        let before = document.size.charge();
+        document.size.bytes = bytes(before.stored);
         if let Some(usage) = &mut self.usage {
-            usage.resize(&document.name, before, document.size.bytes);
+            let after = document.size.charge().counted;
+            usage.resize(&document.name, before.counted, after);
+        }
+    }
+
+    /// Takes a document that has become discarded out of its quotas, with its attachments, or counts a revived one again. O(replicas).
+    pub(crate) fn recount(&mut self, cx: &mut Context, key: DocumentKey) {
+        let document = cx.documents.get_mut(key);
+        let Some(document) = document.filter(|_| cx.config.role() == Role::Relay) else {
+            return;
+        };
+        let (name, size) = (&document.name, &mut document.size);
+        let (before, is_discarded) = (size.charge(), deletion::is_discarded(&document.version));
+        let has_changed = std::mem::replace(&mut size.is_discarded, is_discarded) != is_discarded;
+        if let Some(usage) = self.usage.as_mut().filter(|_| has_changed) {
+            usage.resize(name, before.counted, size.charge().counted);
+            if is_discarded {
+                usage.attach(name, 0, 0);
+            }
         }
     }
 
@@ -390,10 +423,10 @@ impl Admission {
         self.held_bytes <= cx.config.limits.assembly_bytes
     }
 
-    /// Holds back a delta until the I/O layer has measured how much it grows the document.
+    /// Holds back a delta until the I/O layer has merged it into a copy of the document.
     pub(crate) fn hold(
         &mut self,
-        cx: &mut Context,
+        cx: &Context,
         (link, key): (LinkId, DocumentKey),
         document: DocumentName,
         (delta, growth): (&Arc<[u8]>, Growth),
@@ -409,9 +442,7 @@ impl Admission {
             growth,
             user,
         };
-        self.held.insert(document.clone(), held);
-        let delta = Arc::clone(delta);
-        cx.events.push(Event::Measure { document, delta });
+        self.held.insert(document, held);
     }
 
     /// The longest delta that is accepted on a link. A client may upload a whole document at once, up to the document

@@ -12,7 +12,7 @@ use crate::protocol::shared::{Append, Exchange};
 use crate::relay::admission::Admission;
 use crate::state::context::Context;
 use crate::state::document::Document;
-use crate::state::shared::{Queued, Running, Tracking};
+use crate::state::shared::{Binding, Queued, Running, Tracking};
 
 /// How often every tracked document is read, in case the announcement of a change was lost.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -66,6 +66,7 @@ pub(crate) fn enqueue(
     (from, to): (&VersionVector, &VersionVector),
     delta: Arc<[u8]>,
     origin: Option<LinkId>,
+    (credits, local_user): (Vec<Binding>, Option<Arc<str>>),
 ) {
     let mut queued = Queued {
         delta,
@@ -73,6 +74,8 @@ pub(crate) fn enqueue(
         to: to.clone(),
         origin,
         claim: None,
+        credits,
+        local_user,
         only_at: None,
         accepted: cx.now,
     };
@@ -153,6 +156,7 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         }
         deltas.push(Arc::clone(&queued.delta));
         owners.extend(queued.claim.clone());
+        owners.extend(queued.credits.iter().cloned());
         raises.merge(&queued.to);
     }
     owners.extend(notes.iter().map(|it| (it.id, it.note.encode())));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
+use driftwood_crdt::{Delta, VersionVector};
 
 use crate::algo::riblt::{solve, Sketch, Symbol};
 use crate::algo::timer::Alarm;
@@ -18,6 +19,7 @@ use crate::base::error::ErrorCode;
 use crate::base::hash::HashKey;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::{Right, Scope};
+use crate::base::shares::Shares;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
@@ -44,17 +46,20 @@ const ANSWER_BYTES_MAX: u64 = 2 * FETCH_BYTES;
 const SUBSCRIPTION_BYTES: usize = 2 << 10;
 const BACKLOG_NAME_BYTES: usize = 48;
 const FETCH_NAME_BYTES: usize = 304;
+/// The estimated memory of an individually shared document's name and right.
+const SHARE_BYTES: usize = 96;
 /// The growth of a subscription's queue of unsent names is charged to the user's memory budget in steps of this
 /// many names.
 const GROWTH_STEP_NAMES: usize = 64;
 
-/// The I/O layer's decision on a client's access to all documents under a prefix.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// The I/O layer's decision on a client's access to the documents under a prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PrefixAccess {
     #[default]
     NotRequested,
     Requested,
-    Decided(Option<Right>),
+    /// The right to all documents, and the rights to individual ones if the I/O layer knows them.
+    Decided(Option<Right>, Option<Shares>),
     Unavailable,
 }
 
@@ -97,7 +102,7 @@ pub(crate) struct Listings {
     by_prefix: BTreeMap<Arc<str>, BTreeSet<LinkId>>,
     /// The links that may have a subscription that waits for a listing from the shared store.
     waiting: BTreeSet<LinkId>,
-    /// For each link, the memory in bytes that document changes have added to its queues of unsent listing entries.
+    /// For each link, the memory in bytes that document changes and new shares have added to its subscriptions.
     growth: Vec<(LinkId, u64)>,
 }
 
@@ -183,6 +188,7 @@ impl Listings {
         };
         let bytes = |it: &Subscription| {
             SUBSCRIPTION_BYTES * (1 + it.scopes.len() / 8)
+                + it.access.bytes()
                 + it.backlog.as_ref().map_or(0, backlog_bytes)
         };
         subscriptions.map(bytes).sum::<usize>() as u64
@@ -243,7 +249,10 @@ impl Listings {
     ) {
         let subscriber = self.subscribers.get_mut(&link);
         if let Some(subscription) = subscriber.and_then(|it| it.subscriptions.get_mut(prefix)) {
-            if std::mem::replace(&mut subscription.access, access) != access {
+            if subscription.access != access {
+                let added = access.bytes().saturating_sub(subscription.access.bytes());
+                self.growth.push((link, added as u64));
+                subscription.access = access;
                 subscription.restart(cx, link);
             }
         }
@@ -339,11 +348,13 @@ impl Listings {
             return;
         };
         let mut room = ANSWER_BYTES_MAX;
+        let is_old = cx.links.get(&link).is_some_and(|it| !it.packs());
         // Rights may have ended, or a purge begun, during the read.
         documents.retain(|(name, deltas)| {
             let bytes = deltas.iter().map(|delta| delta.len() as u64).sum();
             subscription.fetch_bytes(cx, link, prefix, name).is_some()
                 && deltas.len() <= FETCH_DELTAS_MAX
+                && !(is_old && needs_marker(cx, name, deltas))
                 && take_room(&mut room, bytes)
         });
         let request = subscription.request;
@@ -376,10 +387,16 @@ impl Subscription {
             PrefixAccess::Unavailable if granted.is_none() => {
                 return Err(ListingStatus::Unavailable)
             }
-            PrefixAccess::Unavailable | PrefixAccess::Decided(_) => {}
+            PrefixAccess::Unavailable | PrefixAccess::Decided(..) => {}
         }
         let scopes = if granted.or(self.access.decided()).is_some() {
             vec![Scope::Prefix((*prefix).into())]
+        } else if let Some(shares) = self.access.shares() {
+            let mut scopes = granted_scopes(cx, link, &prefix).unwrap_or_default();
+            let names = shares.names().map(DocumentName::as_str);
+            let within = names.filter(|name| name.starts_with(&*prefix));
+            scopes.extend(within.map(|name| Scope::Name(name.into())));
+            scopes
         } else {
             granted_scopes(cx, link, &prefix).ok_or(ListingStatus::Forbidden)?
         };
@@ -499,20 +516,33 @@ impl Subscription {
 }
 
 impl PrefixAccess {
-    fn decided(self) -> Option<Right> {
+    fn decided(&self) -> Option<Right> {
         match self {
-            Self::Decided(right) => right,
+            Self::Decided(right, _) => *right,
             _ => None,
         }
     }
 
+    fn shares(&self) -> Option<&Shares> {
+        match self {
+            Self::Decided(_, shares) => shares.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The estimated memory of the shares.
+    fn bytes(&self) -> usize {
+        self.shares().map_or(0, |it| SHARE_BYTES * it.names().len())
+    }
+
     /// A client's right to a name under the prefix. Access that was granted to a single open document does not
     /// count, because the listing would then change with every `Open` message.
-    fn right(self, cx: &Context, link: LinkId, name: &DocumentName) -> Option<Right> {
+    fn right(&self, cx: &Context, link: LinkId, name: &DocumentName) -> Option<Right> {
         let rights = cx.links.get(&link)?.rights.as_ref();
         rights
             .map_or(Some(Right::Write), |it| it.to(name))
             .max(self.decided())
+            .max(self.shares().and_then(|it| it.right(name)))
     }
 }
 
@@ -572,6 +602,23 @@ fn stored_here(cx: &Context, name: &DocumentName) -> Option<Summary> {
         deleted: deletion::is_deleted(&document.durable),
         read_only: false,
     })
+}
+
+/// Whether a document has a counted deletion. An older client must open it, so that the relay adds a marker.
+fn needs_marker(cx: &Context, name: &DocumentName, deltas: &[Arc<[u8]>]) -> bool {
+    let is_deleted = matches!(
+        summary(cx, name, Right::Read),
+        Summary::Stored { deleted: true, .. }
+    );
+    let mut version = VersionVector::new();
+    for (_, to) in deltas
+        .iter()
+        .filter(|_| is_deleted)
+        .flat_map(|it| Delta::span(it))
+    {
+        version.merge(&to);
+    }
+    deletion::mark_counted(&version).is_some()
 }
 
 fn take_room(room: &mut u64, bytes: u64) -> bool {

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::config::RELAY;
+use crate::base::credit::Credit;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
-use crate::relay::recovery;
+use crate::relay::{credits, recovery};
 use crate::state::context::Context;
 use crate::state::recovery::Note;
 
-/// Records a replica ID's owner. If `principal` is an encoded recovery `Note` and not a user, applies that note
+/// Records a replica ID's owner. If `principal` is an encoded recovery `Note` or [`Credit`] and not a user, applies that
 /// instead.
 pub(crate) fn bind(cx: &mut Context, name: &DocumentName, replica: ReplicaId, principal: Arc<str>) {
     let key = cx.documents.key(name).filter(|_| RELAY);
@@ -24,6 +25,8 @@ pub(crate) fn bind(cx: &mut Context, name: &DocumentName, replica: ReplicaId, pr
     };
     if let Some(note) = Note::decode(&principal) {
         document.recovery.get_or_insert_default().notes.add(note);
+    } else if let Some(credit) = Credit::decode(&principal) {
+        credits::restore(document, credit);
     } else {
         document.authors.insert(replica, principal);
     }

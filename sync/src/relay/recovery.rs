@@ -120,11 +120,16 @@ pub(crate) fn testify(cx: &mut Context, link: LinkId, key: DocumentKey) {
 /// committed. Pending notes are recomputed after each store request, because other relays' records can make them
 /// false or redundant.
 pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
-    if !RELAY || !cx.config.is_guarded() {
+    let recovery = cx.documents.get(key).and_then(|it| it.recovery.as_ref());
+    if !RELAY || !cx.config.is_guarded() && recovery.is_none() {
         return;
     }
-    let mut notes = rollback_notes(cx, key);
-    notes.extend(testimony_notes(cx, key));
+    let is_due = recovery.is_some_and(|it| it.lacks_tombstones && !it.notes.lacks_tombstones);
+    let mut notes = Vec::from_iter(is_due.then_some(Note::Collected));
+    if cx.config.is_guarded() {
+        notes.extend(rollback_notes(cx, key));
+        notes.extend(testimony_notes(cx, key));
+    }
     let (secret, is_shared) = (cx.config.secret().0, cx.is_shared());
     let Some(document) = cx.documents.get_mut(key) else {
         return;

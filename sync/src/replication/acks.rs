@@ -17,6 +17,7 @@ use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::{Level, Output};
+use crate::replication::packing;
 use crate::state::context::Context;
 
 /// On a relay, sends the initial acknowledgements right after its `Open` message for a document.
@@ -35,15 +36,9 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
     };
     for &level in levels {
         let version = document.saved_version(Role::Relay, level);
-        if !version.is_empty() {
-            cx.outbox.send(
-                link,
-                &Message::Ack {
-                    channel: key,
-                    level,
-                    version,
-                },
-            );
+        if let Some(peer) = document.peers.get(&link).filter(|_| !version.is_empty()) {
+            let frame = packing::ack(peer, key, level, version);
+            cx.outbox.send_frame(link, Some(key), frame);
         }
     }
 }
@@ -117,14 +112,8 @@ pub(crate) fn send_owed(cx: &mut Context, key: DocumentKey) {
             if let Some(own) = peer.own {
                 peer.told.note(own, level, &version);
             }
-            cx.outbox.send(
-                link,
-                &Message::Ack {
-                    channel: key,
-                    level,
-                    version,
-                },
-            );
+            let frame = packing::ack(peer, key, level, version);
+            cx.outbox.send_frame(link, Some(key), frame);
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
 use crate::protocol::output::Output;
+use crate::replication::packing::Outgoing;
 use crate::replication::{acks, transfer};
 use crate::state::context::Context;
 use crate::state::header_compression::{HeaderTable, LastWrite};
@@ -149,6 +150,12 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
             break;
         }
         progress = true;
+        let mut outgoing = Outgoing::new(bytes, &from, cx.config.limits.chunk_bytes);
+        if let Some(frame) = outgoing.pack(peer, key) {
+            cx.outbox.send_frame(link, Some(key), frame);
+            peer.sent(&to, false);
+            continue;
+        }
         if bytes.len() > session.whole_bytes(&cx.config.limits) {
             let bytes = Arc::clone(bytes);
             let transfer = if session.kind == LinkKind::Up {
@@ -279,18 +286,11 @@ pub(crate) fn request_missing(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    for (&link, peer) in &document.peers {
-        if peer.is_subscribed()
-            && !peer
-                .theirs
-                .as_ref()
-                .is_some_and(|theirs| document.version.includes(&theirs.version()))
-        {
-            let gap = Message::Gap {
-                channel: key,
-                version: document.version.clone(),
-            };
-            cx.outbox.send(link, &gap);
-        }
+    let ahead = document.peers.iter().filter(|(_, peer)| {
+        let theirs = peer.theirs.as_ref().filter(|_| peer.open_sent);
+        theirs.is_some_and(|theirs| !document.version.includes(&theirs.version()))
+    });
+    for link in ahead.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
+        cx.send_gap(link, key);
     }
 }

@@ -10,6 +10,7 @@ use driftwood_crdt::VersionVector;
 use crate::base::config::Role;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::output::Frame;
+use crate::replication::packing::Outgoing;
 use crate::replication::{acks, catch_up, opens};
 use crate::state::context::Context;
 use crate::state::header_compression;
@@ -39,6 +40,7 @@ pub(crate) fn broadcast(
     let step = LastWrite::of(delta, to);
     // Encode the frame at most once with its header and once without, and share it among all recipients.
     let (mut with_header, mut headerless): (Option<Frame>, Option<Frame>) = (None, None);
+    let mut outgoing = Outgoing::new(delta, from, cx.config.limits.chunk_bytes);
     let mut late = Vec::new();
     for (&link, peer) in &mut document.peers {
         let Some(session) = cx.links.get(&link) else {
@@ -53,11 +55,17 @@ pub(crate) fn broadcast(
         if theirs.includes(to) {
             continue;
         }
-        if session.is_busy_with(key) || !fits || needs_order || !theirs.includes(from) {
+        let is_ready = !session.is_busy_with(key) && !needs_order && theirs.includes(from);
+        let packed = is_ready.then(|| outgoing.pack(peer, key)).flatten();
+        if !is_ready || !fits && packed.is_none() {
             late.push(link);
             continue;
         }
         peer.sent(to, session.is_mesh());
+        if let Some(frame) = packed {
+            cx.outbox.send_frame(link, Some(key), frame);
+            continue;
+        }
         let step = step.filter(|_| session.compresses_headers());
         let frame = if step.is_some_and(|step| peer.headers_sent.note(step)) {
             headerless.get_or_insert_with(|| header_compression::next(key, delta))

@@ -4,30 +4,18 @@
 //! The client sends a `Ping` after each batch of `Open` messages and keeps at most two batches in flight. It waits
 //! for the `Pong`, not for the answers to the `Open` messages, because a relay may defer those.
 
-use std::sync::Arc;
-
 use crate::base::config::RELAY;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
-use crate::replication::acks;
+use crate::replication::{acks, packing};
 use crate::state::context::Context;
-use crate::state::document::Document;
 
 const BATCH_OPENS: usize = 256;
 
 /// The `number` field of the `Ping` that follows each batch of `Open` messages.
 pub(crate) const BATCH_PING: u64 = 1;
-
-fn open(key: DocumentKey, document: &Document) -> Message {
-    Message::Open {
-        channel: key,
-        document: document.name.clone(),
-        version: document.declared().clone(),
-        own: document.own,
-    }
-}
 
 pub(crate) fn retry_refused(cx: &mut Context, link: LinkId) {
     let Some(session) = cx.links.get(&link) else {
@@ -56,16 +44,8 @@ pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     if std::mem::replace(&mut peer.open_sent, true) {
         return;
     }
-    let open = open(key, document);
-    cx.outbox.send(link, &open);
+    packing::send_open(cx, link, key);
     acks::send_first_acks(cx, link, key);
-}
-
-/// Repeats our `Open` message on one link.
-pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
-    if let Some(document) = cx.documents.get(key) {
-        cx.outbox.send(link, &open(key, document));
-    }
 }
 
 /// Repeats the `Open` message on all links, with the current version and replica ID.
@@ -73,10 +53,9 @@ pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
         return;
     };
-    let open = open(key, document).encode();
-    let peers = document.peers.iter();
-    for (&link, _) in peers.filter(|(_, peer)| peer.open_sent) {
-        cx.outbox.send_frame(link, Some(key), Arc::clone(&open));
+    let peers = document.peers.iter().filter(|(_, peer)| peer.open_sent);
+    for link in peers.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
+        packing::send_open(cx, link, key);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::output::Output;
-use crate::replication::{opens, transfer};
+use crate::replication::{packing, transfer};
 use crate::state::context::Context;
 use crate::state::document::Document;
 use crate::state::peer::Peer;
@@ -100,6 +100,14 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
 
 pub(crate) fn is_synced(cx: &Context, document: &DocumentName) -> bool {
     relay_peers(cx, document).any(|peer| peer.synced)
+}
+
+/// Whether a relay denies all access to an open document.
+pub(crate) fn is_forbidden(cx: &Context, document: &DocumentName) -> bool {
+    relay_peers(cx, document).any(|peer| {
+        let status = peer.subscription.as_ref();
+        peer.refused == Some(ErrorCode::Forbidden) && status.is_some_and(|it| it.right.is_none())
+    })
 }
 
 pub(crate) fn relay_peers<'a>(
@@ -273,6 +281,6 @@ pub(crate) fn retry_due(cx: &mut Context, key: DocumentKey) {
         }
     }
     for link in due {
-        opens::send_open(cx, link, key);
+        packing::send_open(cx, link, key);
     }
 }

@@ -1,8 +1,11 @@
 //! The state that a node passes to each of its components, with the lookups and replies that all of them need.
 
+use std::sync::Arc;
+
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 
 use crate::algo::timer::{Alarm, Timers};
+use crate::base::capacity::Charge;
 use crate::base::config::{Config, Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
@@ -12,6 +15,7 @@ use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::Message;
+use crate::protocol::packed::Packed;
 use crate::protocol::shared::Broadcast;
 use crate::state::document::Documents;
 use crate::state::download_budget::DownloadBudget;
@@ -24,6 +28,7 @@ use crate::state::shared::SharedStore;
 
 /// A node's settings, clock, links, documents and pending outputs.
 #[derive(Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Context {
     pub(crate) config: Config,
     pub(crate) now: Time,
@@ -41,8 +46,14 @@ pub(crate) struct Context {
     pub(crate) defers_opens: bool,
     /// Whether a client asks each relay that it connects to for a sign that the login was accepted.
     pub(crate) confirms_login: bool,
+    /// Whether a client asks its relays for loans of replica IDs.
+    pub(crate) borrows: bool,
     /// Set on a relay that shares its store with others.
     pub(crate) shared: Option<Box<SharedStore>>,
+    /// The prefixes of the documents whose uploaders a relay records.
+    pub(crate) credited: Vec<Arc<str>>,
+    /// The user who made the relay's next local change.
+    pub(crate) local_user: Option<Arc<str>>,
     /// When a relay's store was last found to be rolled back.
     pub(crate) rollback: Option<Time>,
     /// The epoch that a relay states to its clients.
@@ -67,7 +78,10 @@ impl Context {
             outbox: Outbox::default(),
             events: Vec::new(),
             defers_opens: false,
+            credited: Vec::new(),
+            local_user: None,
             confirms_login: false,
+            borrows: false,
             shared: None,
             rollback: None,
             store_epoch: None,
@@ -220,6 +234,11 @@ impl Context {
             .map_or(0, |it| it.size.bytes)
     }
 
+    pub(crate) fn charge(&self, document: &DocumentName) -> Charge {
+        let document = self.documents.by_name(document);
+        document.map_or_else(Charge::default, |it| it.size.charge())
+    }
+
     /// Sends an error that the client may retry by repeating its `Open` message. Older clients ignore unknown
     /// codes, so they get `LIMIT_DELTA`, which they treat as a refusal.
     pub(crate) fn reject_for_now(
@@ -267,10 +286,15 @@ impl Context {
 
     /// Requests the changes after the local version.
     pub(crate) fn send_gap(&mut self, link: LinkId, key: DocumentKey) {
-        if let Some(document) = self.documents.get(key) {
-            let (channel, version) = (key, document.version.clone());
-            self.outbox.send(link, &Message::Gap { channel, version });
-        }
+        let Some(document) = self.documents.get(key) else {
+            return;
+        };
+        let (channel, version) = (key, document.version.clone());
+        let frame = match document.peers.get(&link).and_then(|it| it.pack(&version)) {
+            Some(packed) => Packed::Gap(channel, packed).encode(),
+            None => Message::Gap { channel, version }.encode(),
+        };
+        self.outbox.send_frame(link, Some(key), frame);
     }
 
     pub(crate) fn clear_gap(&mut self, link: LinkId, key: DocumentKey) {

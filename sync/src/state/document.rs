@@ -7,8 +7,9 @@ use std::sync::{Arc, Weak};
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-use crate::base::capacity::is_near_limit;
+use crate::base::capacity::{is_near_limit, Charge};
 use crate::base::config::{Role, RELAY};
+use crate::base::credit::Credit;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::time::Time;
 use crate::protocol::output::Level;
@@ -100,6 +101,8 @@ pub(crate) struct Document {
     pub(crate) version: VersionVector,
     /// The base vector that the versions of up-to-date peers share; see `PeerVersion`.
     pub(crate) shared: Weak<VersionVector>,
+    /// The vector that the peers' bases for packing share.
+    pub(crate) base: Weak<VersionVector>,
     /// The flushed part of `version`.
     pub(crate) durable: VersionVector,
     /// The version that relays, other than this node, have acknowledged.
@@ -113,6 +116,8 @@ pub(crate) struct Document {
     pub(crate) own: Option<ReplicaId>,
     /// The owner of each replica ID, if authentication is on.
     pub(crate) authors: BTreeMap<ReplicaId, Arc<str>>,
+    /// The latest credit of each replica, and whether the store is sure to have it.
+    pub(crate) credits: BTreeMap<ReplicaId, (Credit, bool)>,
     /// The evidence that the store has lost changes, if there is any.
     pub(crate) recovery: Option<Box<Recovery>>,
     /// Boxed, because a B-tree node reserves eleven slots even for one entry.
@@ -155,6 +160,7 @@ impl Document {
             open: false,
             version: VersionVector::new(),
             shared: Weak::new(),
+            base: Weak::new(),
             durable: VersionVector::new(),
             elsewhere: VersionVector::new(),
             replicated: VersionVector::new(),
@@ -162,6 +168,7 @@ impl Document {
             listed: None,
             own: None,
             authors: BTreeMap::new(),
+            credits: BTreeMap::new(),
             recovery: None,
             peers: BTreeMap::new(),
             unsent: VecDeque::new(),
@@ -184,6 +191,12 @@ impl Document {
 
     pub(crate) fn tracking_mut(&mut self) -> Option<&mut Tracking> {
         self.tracking.as_deref_mut().filter(|_| RELAY)
+    }
+
+    /// Whether a relay's log may lack tombstones; see `relay::anchors`.
+    pub(crate) fn lacks_tombstones(&self) -> bool {
+        let recovery = self.recovery.as_ref();
+        recovery.is_some_and(|it| it.lacks_tombstones || it.notes.lacks_tombstones)
     }
 
     /// The version to state in an `Open` message. It omits changes that a shared store may still refuse.
@@ -276,6 +289,8 @@ pub(crate) struct Size {
     /// Whether nothing was stored since `Node::take_compactable` returned the document.
     pub(crate) compacted: bool,
     pub(crate) decoded: DecodedSize,
+    /// Whether the document is discarded, and therefore counts towards no quota.
+    pub(crate) is_discarded: bool,
 }
 
 /// The assumed ratio of decoded to stored size for content that this relay has not decoded.
@@ -294,6 +309,13 @@ pub(crate) struct DecodedSize {
 }
 
 impl Size {
+    pub(crate) fn charge(&self) -> Charge {
+        Charge {
+            stored: self.bytes,
+            counted: if self.is_discarded { 0 } else { self.bytes },
+        }
+    }
+
     /// An upper estimate of the document's decoded size. Before a write is refused because of this estimate, the I/O layer
     /// computes the exact size.
     pub(crate) fn decoded_bytes(&self) -> u64 {

@@ -16,6 +16,7 @@ use crate::base::time::Time;
 use crate::protocol::control::VERSION_OF_CONTROL;
 use crate::protocol::input::LinkKind;
 use crate::protocol::message::VERSION_OF_NEXT;
+use crate::protocol::packed::VERSION_OF_PACKING;
 use crate::state::link_access::LinkAccess;
 use crate::state::mesh_link::AntiEntropyState;
 
@@ -92,6 +93,8 @@ pub(crate) struct Link {
     pub(crate) throttled_until: Time,
     /// When the peer may be sent another `LIMIT_MEMORY`.
     pub(crate) next_memory_error: Time,
+    /// Whether the client has asked for loans of replica IDs.
+    pub(crate) borrows: bool,
 }
 
 impl Link {
@@ -134,6 +137,7 @@ impl Link {
             token_is_stale: false,
             throttled_until: now,
             next_memory_error: now,
+            borrows: false,
         }
     }
 
@@ -197,6 +201,13 @@ impl Link {
 
     pub(crate) fn knows_control(&self) -> bool {
         self.version >= VERSION_OF_CONTROL
+    }
+
+    /// Whether the link is between a client and a relay that both speak protocol version 6.
+    pub(crate) fn packs(&self) -> bool {
+        self.is_ready()
+            && self.version >= VERSION_OF_PACKING
+            && matches!(self.kind, LinkKind::Up | LinkKind::Down)
     }
 
     /// The longest delta that the peer's protocol version can carry.

@@ -4,8 +4,10 @@
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
+use crate::algo::version_sketch::Cell;
 use crate::base::ids::{Channel, DocumentName};
 use crate::base::rights::Right;
+use crate::protocol::packed::PackedVersion;
 
 /// The access decisions of one link, and its `Open` messages that wait for a decision or were refused.
 #[derive(Debug, Default)]
@@ -23,12 +25,12 @@ impl LinkAccess {
     pub(crate) fn park(&mut self, name: &DocumentName, mut open: ParkedOpen) {
         self.unpark(name);
         self.shut(open.channel);
-        if self.parked_entries + open.version.len() > PARKED_ENTRIES_MAX {
+        if self.parked_entries + open.entries() > PARKED_ENTRIES_MAX {
             // Drop the version vector of the `Open` message to save memory. This is safe: the client only receives
             // changes again that it already has.
-            open.version = VersionVector::new();
+            (open.version, open.packed) = (VersionVector::new(), None);
         }
-        self.parked_entries += open.version.len();
+        self.parked_entries += open.entries();
         self.parked_names.insert(open.channel, name.clone());
         self.parked.insert(name.clone(), open);
     }
@@ -36,7 +38,7 @@ impl LinkAccess {
     pub(crate) fn unpark(&mut self, name: &DocumentName) -> Option<ParkedOpen> {
         let open = self.parked.remove(name)?;
         self.parked_names.remove(&open.channel);
-        self.parked_entries -= open.version.len();
+        self.parked_entries -= open.entries();
         Some(open)
     }
 
@@ -73,4 +75,23 @@ pub(crate) struct ParkedOpen {
     pub(crate) channel: Channel,
     pub(crate) version: VersionVector,
     pub(crate) own: Option<ReplicaId>,
+    /// The version of a packed `Open` message and the sketch of its base, until they are unpacked into `version`.
+    pub(crate) packed: Option<Box<(PackedVersion, Vec<Cell>)>>,
+}
+
+impl ParkedOpen {
+    pub(crate) fn new(channel: Channel, version: VersionVector, own: Option<ReplicaId>) -> Self {
+        Self {
+            channel,
+            version,
+            own,
+            packed: None,
+        }
+    }
+
+    /// The memory that the message takes, in version vector entries.
+    pub(crate) fn entries(&self) -> usize {
+        let packed = self.packed.as_deref();
+        self.version.len() + packed.map_or(0, |(it, cells)| it.patch.len() + 2 * cells.len())
+    }
 }

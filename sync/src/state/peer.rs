@@ -7,14 +7,19 @@ use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 
 use crate::algo::peer_version::PeerVersion;
+use crate::algo::version_patch::{Base, Patch};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentName};
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::output::Level;
+use crate::protocol::packed::PackedVersion;
 use crate::state::header_compression::HeaderTable;
 use crate::state::outgoing::Transfer;
+
+/// A version vector with more entries is packed; see `replication::packing`.
+pub(crate) const PLAIN_ENTRIES_MAX: usize = 256;
 
 /// The sync state of one document on one link.
 #[derive(Debug, Default)]
@@ -74,9 +79,43 @@ pub(crate) struct Peer {
     /// The client's access, download progress and upload retries for this document. Set only on a client's links
     /// to relays.
     pub(crate) subscription: Option<Box<UplinkState>>,
+    /// Set only for a document with a large version vector.
+    pub(crate) packing: Option<Box<Packing>>,
+}
+
+/// The version vectors to which packed ones refer.
+#[derive(Debug, Default)]
+pub(crate) struct Packing {
+    /// The base that the relay's last `Open` message has set.
+    pub(crate) base: Option<Base>,
+    /// On a client, the version of which its `Open` messages carry a sketch.
+    pub(crate) sketched: Option<Base>,
+    /// On a client, how often the relay could not unpack an `Open` message.
+    pub(crate) restated: u8,
 }
 
 impl Peer {
+    pub(crate) fn base(&self) -> Option<&Base> {
+        self.packing.as_ref()?.base.as_ref()
+    }
+
+    pub(crate) fn set_base(&mut self, base: Option<Base>) {
+        if base.is_some() || self.packing.is_some() {
+            let packing = self.packing.get_or_insert_default();
+            (packing.base, packing.restated) = (base, 0);
+        }
+    }
+
+    /// Packs a version vector for this peer, if that makes it much smaller.
+    pub(crate) fn pack(&self, version: &VersionVector) -> Option<PackedVersion> {
+        let base = self.base().filter(|_| version.len() > PLAIN_ENTRIES_MAX)?;
+        let patch = Patch::between(&base.version(), version);
+        (patch.len() < version.len() / 2).then_some(PackedVersion {
+            base: base.digest,
+            patch,
+        })
+    }
+
     /// Whether both sides opened the document on this link.
     pub(crate) fn is_subscribed(&self) -> bool {
         self.open_sent && self.theirs.is_some()
@@ -94,6 +133,7 @@ impl Peer {
         self.theirs.as_ref().map_or(0, PeerVersion::own_len)
             + self.target.as_ref().map_or(0, VersionVector::len)
             + self.withheld.as_ref().map_or(0, |it| it.len())
+            + self.base().map_or(0, Base::entries)
             + self.anchors.len()
             + self.owed_relay.replicas.len()
             + self.owed_replicated.replicas.len()

@@ -28,6 +28,8 @@ pub(crate) enum Note {
     /// The relay refused an upload because it contained changes of this replica ID that the store lacked, and the uploader
     /// does not own the ID.
     Awaited(ReplicaId),
+    /// The store has received changes from a copy that may have collected their tombstones.
+    Collected,
 }
 
 impl Note {
@@ -37,6 +39,7 @@ impl Note {
             Self::Complete(replica, time) => ("complete", replica.get(), time.as_millis()),
             Self::Written(replica, seq) => ("written", replica.get(), seq),
             Self::Awaited(replica) => ("awaited", replica.get(), 0),
+            Self::Collected => ("collected", 0, 0),
         };
         format!("{NOTE_PREFIX}{kind} {replica} {number}").into()
     }
@@ -53,6 +56,7 @@ impl Note {
             "complete" => Some(Self::Complete(replica, Time::from_millis(number))),
             "written" => Some(Self::Written(replica, number)),
             "awaited" => Some(Self::Awaited(replica)),
+            "collected" => Some(Self::Collected),
             _ => None,
         }
     }
@@ -71,6 +75,7 @@ pub(crate) struct Notes {
     pub(crate) complete: BTreeMap<ReplicaId, Time>,
     pub(crate) written: VersionVector,
     pub(crate) awaited: BTreeSet<ReplicaId>,
+    pub(crate) lacks_tombstones: bool,
     /// How many of the notes are based on a client's claim of lost changes.
     pub(crate) testimony_count: usize,
 }
@@ -90,6 +95,7 @@ impl Notes {
             Note::Awaited(replica) => {
                 self.awaited.insert(replica);
             }
+            Note::Collected => self.lacks_tombstones = true,
         }
     }
 
@@ -114,6 +120,8 @@ pub(crate) struct Recovery {
     pub(crate) notes: Notes,
     /// Whether this relay has found that the store lost log records, and has not yet stored a `Note` about the loss.
     pub(crate) has_lost_records: bool,
+    /// Whether this relay has accepted a delta that calls for `Note::Collected`.
+    pub(crate) lacks_tombstones: bool,
     /// For each principal, its clients' claim that the store has lost changes, until that claim is stored as `Note`s.
     pub(crate) testimony: BTreeMap<Arc<str>, Testimony>,
 }
@@ -133,6 +141,7 @@ mod tests {
             (Note::Complete(replica, time), "\0note complete 7 1500"),
             (Note::Written(replica, 9), "\0note written 7 9"),
             (Note::Awaited(replica), "\0note awaited 7 0"),
+            (Note::Collected, "\0note collected 0 0"),
         ] {
             assert_eq!((&*note.encode(), Note::decode(text)), (text, Some(note)));
         }

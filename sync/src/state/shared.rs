@@ -109,6 +109,9 @@ pub(crate) struct QueuedNote {
     pub(crate) note: Note,
 }
 
+/// A replica ID, and the text that is stored as its owner.
+pub(crate) type Binding = (ReplicaId, Arc<str>);
+
 /// An accepted delta that waits for its commit.
 #[derive(Debug)]
 pub(crate) struct Queued {
@@ -118,6 +121,10 @@ pub(crate) struct Queued {
     /// The link that delivered the delta; `None` if the relay wrote it itself.
     pub(crate) origin: Option<LinkId>,
     pub(crate) claim: Option<(ReplicaId, Arc<str>)>,
+    /// The encoded credits to store with the delta, each under an unused replica ID.
+    pub(crate) credits: Vec<Binding>,
+    /// The user for whom the relay wrote the delta.
+    pub(crate) local_user: Option<Arc<str>>,
     /// Makes the commit conditional: the delta is committed only if the document has not advanced beyond this version. Set
     /// only for deltas that the relay wrote itself.
     pub(crate) only_at: Option<Box<VersionVector>>,

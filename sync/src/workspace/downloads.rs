@@ -21,7 +21,10 @@ use crate::workspace::entry::WorkspaceEntry;
 use crate::workspace::index::Index;
 
 /// The most documents that the I/O layer opens and syncs at a time for `Event::Refresh`.
-const REFRESHES_MAX: usize = 8;
+const REFRESHES_MAX: usize = 64;
+/// A document above [`SMALL_BYTES`] is refreshed only while fewer refreshes than this are running.
+const LARGE_REFRESHES_MAX: usize = 8;
+const SMALL_BYTES: u64 = 32 << 10;
 /// Fetching pauses while this many documents, or bytes, are requested or wait for the I/O layer's storage.
 const UNSTORED_DOCUMENTS_MAX: usize = 2_048;
 const UNSTORED_BYTES_MAX: u64 = 8 << 20;
@@ -133,6 +136,13 @@ impl Downloads {
             let Some(document) = self.to_refresh.pop_first() else {
                 break;
             };
+            let is_large = index
+                .get(&document)
+                .is_some_and(|it| it.bytes() > SMALL_BYTES);
+            if is_large && self.refreshing.len() >= LARGE_REFRESHES_MAX {
+                self.to_refresh.insert(document);
+                break;
+            }
             if !self.block_if_busy(cx, &document) {
                 self.refreshing.insert(document.clone());
                 cx.events.push(Event::Refresh { document });

@@ -127,6 +127,11 @@ impl WorkspaceEntry {
         self.local.is_some()
     }
 
+    /// Whether the relay's listing has the document.
+    pub fn is_listed(&self) -> bool {
+        matches!(self.remote, Summary::Stored { .. })
+    }
+
     /// Whether the listing grants only read access. An authorization endpoint may grant more when the
     /// document is opened; see [`Node::access`](crate::Node::access).
     pub fn is_read_only(&self) -> bool {
@@ -206,7 +211,7 @@ impl WorkspaceEntry {
     /// does not list, because opening it either uploads it or reveals why it is not listed.
     pub fn is_stale(&self, keep: Keep) -> bool {
         match (self.local, self.remote) {
-            (None, Summary::Stored { .. }) => keep == Keep::All,
+            (None, Summary::Stored { deleted, .. }) => keep == Keep::All && !deleted,
             (Some(local), Summary::Stored { digest, .. }) => local.digest != digest,
             (Some(_), Summary::Missing) => !self.forbidden,
             _ => false,
@@ -233,7 +238,7 @@ impl WorkspaceEntry {
 /// Which documents of a workspace a client stores.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keep {
-    /// Every listed document is downloaded and kept current.
+    /// Every document that is not deleted is downloaded, and all stored ones are kept current.
     All,
     /// Only documents that are already stored are kept current.
     Opened,

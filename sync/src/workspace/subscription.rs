@@ -244,7 +244,7 @@ impl Workspace {
         }
         match status {
             ListingStatus::Complete if self.phase == Phase::Listing => {
-                self.unlist_unconfirmed(false);
+                self.unlist_unconfirmed(cx, false);
                 self.phase = Phase::Live;
                 self.set_keep(self.keep);
             }
@@ -266,7 +266,7 @@ impl Workspace {
                         self.unconfirmed.insert(entry.name().clone());
                     }
                 }
-                self.unlist_unconfirmed(true);
+                self.unlist_unconfirmed(cx, true);
                 self.reset(Some(ErrorCode::Forbidden));
             }
             ListingStatus::Unavailable => self.reset(Some(ErrorCode::ACCESS_UNAVAILABLE)),
@@ -274,8 +274,10 @@ impl Workspace {
         }
     }
 
-    fn unlist_unconfirmed(&mut self, forbidden: bool) {
+    fn unlist_unconfirmed(&mut self, cx: &Context, are_forbidden: bool) {
         for name in &std::mem::take(&mut self.unconfirmed) {
+            // The relay may have refused an open document while it was still listed, and does not repeat that refusal.
+            let forbidden = are_forbidden || uplink::is_forbidden(cx, name);
             self.set_remote(name, Summary::Missing, forbidden);
         }
     }
@@ -306,7 +308,14 @@ impl Workspace {
     /// Records the version that this device stores. A local edit does not queue a workspace sync, because the I/O layer
     /// uploads local edits itself.
     pub(super) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
-        if self.update(name, &|entry| entry.set_stored(version)) && version.is_empty() {
+        // A deleted document is not downloaded until it has a local copy, which may be outdated.
+        let was_skipped = self
+            .index
+            .get(name)
+            .is_some_and(|it| !it.is_stored() && it.state() == DocumentState::Deleted);
+        if self.update(name, &|entry| entry.set_stored(version))
+            && (version.is_empty() || was_skipped)
+        {
             self.schedule(name);
         }
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{
     ChangeKind, DocumentName, DocumentState, Event, FetchedDocument, Input, Keep, LinkKind, Right,
-    Role, WorkspaceEntry, WorkspaceStatus,
+    Role, Shares, WorkspaceEntry, WorkspaceStatus,
 };
 
 use crate::world::{name, World};
@@ -26,6 +26,8 @@ pub(crate) struct Device {
     pub(crate) disk_is_full: bool,
     /// On a relay, the access right that its simulated authorization endpoint returns.
     pub(crate) endpoint: Option<Right>,
+    /// The documents that this endpoint shares one by one. With them, it also answers questions about documents.
+    pub(crate) shares: Option<Shares>,
 }
 
 impl World {
@@ -153,6 +155,7 @@ impl World {
         let events = std::mem::take(&mut self.hosts[host].events);
         let had_events = !events.is_empty();
         let right = self.hosts[host].device.endpoint;
+        let shares = self.hosts[host].device.shares.clone();
         for event in events {
             match event {
                 Event::Read { link, documents } => {
@@ -165,9 +168,15 @@ impl World {
                     });
                 }
                 Event::WorkspaceAccessRequest { link, prefix } => self.call(host, |node, now| {
-                    node.set_workspace_access(now, link, &prefix, right)
+                    node.set_workspace_shares(now, link, &prefix, right, shares.clone())
                         .collect()
                 }),
+                Event::AccessRequest { link, document } if shares.is_some() => {
+                    let right = shares.as_ref().and_then(|it| it.right(&document));
+                    self.call(host, |node, now| {
+                        node.set_access(now, link, &document, right).collect()
+                    });
+                }
                 Event::Fetched { documents } => {
                     for document in documents {
                         self.store_fetched(host, document);

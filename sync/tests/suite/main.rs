@@ -3,6 +3,7 @@
 
 mod access;
 mod convergence;
+mod deletions;
 mod delivery;
 mod devices;
 mod early_changes;

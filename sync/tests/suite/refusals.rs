@@ -98,7 +98,7 @@ fn a_second_hello_closes_the_link() {
 fn an_unsupported_version_closes_the_link() {
     let mut relay = Relay::strict();
     let outputs = relay.receive(&[0x01, 7, 9, 1, 2, 4]);
-    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 5);
+    assert_closed(&outputs, 4406, ErrorCode::UnsupportedVersion, 6);
 }
 
 #[test]

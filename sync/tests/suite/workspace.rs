@@ -5,8 +5,8 @@ use std::time::Duration;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::deletion::{clear, delete, is_deleted, restore};
 use driftwood_sync::{
-    ChangeKind, Config, DocumentState, ErrorCode, Hello, Input, Keep, LinkId, LinkKind,
-    ListingStatus, Message, Node, NodeId, Right, Role, Summary, Symbol, Time, Token,
+    ChangeKind, Config, DocumentState, ErrorCode, Event, Hello, Input, Keep, LinkId, LinkKind,
+    ListingStatus, Message, Node, NodeId, Right, Role, Shares, Summary, Symbol, Time, Token,
     WorkspaceEntry, WorkspaceMessage,
 };
 #[cfg(target_arch = "wasm32")]
@@ -258,7 +258,7 @@ fn unauthorized_documents_are_not_listed_and_cannot_be_fetched() {
     world.input(RELAY, Input::Received { link, bytes });
     assert_eq!(
         world.hosts[RELAY].events,
-        [driftwood_sync::Event::Read {
+        [Event::Read {
             link,
             documents: Vec::new()
         }]
@@ -297,6 +297,148 @@ fn document_list_reflects_decisions_of_the_authorization_endpoint() {
     world.sync_all();
     assert_eq!(error(&world), Some(ErrorCode::ACCESS_UNAVAILABLE));
     assert_eq!(world.names(BOB), [NOTE]);
+}
+
+/// Tells the relay which documents are shared with Bob one by one.
+fn share(world: &mut World, shares: &[(&str, Right)]) {
+    let link = world.link_between(BOB, RELAY).unwrap();
+    let shares: Shares = shares
+        .iter()
+        .map(|&(it, right)| (name(it), right))
+        .collect();
+    world.call(RELAY, |node, now| {
+        node.set_workspace_shares(now, link, PREFIX, None, Some(shares.clone()))
+            .collect()
+    });
+    world.sync_all();
+}
+
+fn decide(world: &mut World, document: &str, right: Option<Right>) {
+    let link = world.link_between(BOB, RELAY).unwrap();
+    world.call(RELAY, |node, now| {
+        node.set_access(now, link, &name(document), right).collect()
+    });
+    world.sync_all();
+}
+
+#[test]
+fn guest_lists_and_fetches_only_the_documents_that_are_shared_one_by_one() {
+    let mut world = shared_note("guest", Keep::All);
+    share(&mut world, &[]);
+    assert!(world.status(BOB).is_synced() && world.names(BOB).is_empty());
+
+    share(
+        &mut world,
+        &[(NOTE, Right::Read), ("notes/later", Right::Write)],
+    );
+    assert_eq!(world.names(BOB), [NOTE]);
+    world.delivered.clear();
+    world.call(ADA, |node, now| node.close_workspace(now, PREFIX).collect());
+    world.write(ADA, "notes/private", "x");
+    world.sync_all();
+    assert!(!world.delivered.contains_key(&LISTING_TAG));
+
+    world.write(ADA, "notes/later", "x");
+    world.sync_all();
+    assert_eq!(world.names(BOB), [NOTE, "notes/later"]);
+    assert_eq!(world.status(BOB).stored, 2);
+    let entries = world.hosts[BOB].node.workspace_entries(PREFIX);
+    let read_only: Vec<bool> = entries.map(WorkspaceEntry::is_read_only).collect();
+    assert_eq!(read_only, [true, false]);
+
+    let link = world.link_between(BOB, RELAY).unwrap();
+    for request in 1..10 {
+        let names = vec![name("notes/private"), name(NOTE)];
+        let bytes = WorkspaceMessage::Fetch { request, names }.encode().to_vec();
+        world.input(RELAY, Input::Received { link, bytes });
+    }
+    let documents = vec![name(NOTE)];
+    let read = Event::Read { link, documents };
+    assert_eq!(world.hosts[RELAY].events, [read]);
+}
+
+#[test]
+fn unshared_open_document_leaves_the_list_whichever_decision_arrives_first() {
+    for is_listing_first in [true, false] {
+        let mut world = shared_note("guest", Keep::All);
+        share(&mut world, &[(NOTE, Right::Read)]);
+        world.open(BOB, NOTE);
+        world.sync_all();
+        decide(&mut world, NOTE, Some(Right::Read));
+        if is_listing_first {
+            share(&mut world, &[]);
+        }
+        decide(&mut world, NOTE, None);
+        share(&mut world, &[]);
+        assert_eq!(last_change(&world, BOB), ChangeKind::Removed);
+        assert!(world.names(BOB).is_empty());
+    }
+}
+
+/// Makes the relay ask its endpoint again about Bob's listing, or else about his open documents.
+fn recheck(world: &mut World, is_listing: bool) {
+    let Some(link) = world.link_between(BOB, RELAY) else {
+        return;
+    };
+    let relay = &mut world.hosts[RELAY];
+    if is_listing {
+        let prefix = PREFIX.into();
+        relay
+            .events
+            .push(Event::WorkspaceAccessRequest { link, prefix });
+    } else {
+        for document in relay.node.open_documents(link) {
+            relay.events.push(Event::AccessRequest { link, document });
+        }
+    }
+}
+
+#[test]
+fn guest_ends_with_exactly_its_shares_despite_disconnects_crashes_and_late_rechecks() {
+    let notes = ["notes/0", "notes/1", "notes/2", "notes/3", "notes/4"];
+    for seed in 0..scaled(30, 1_000) as u64 {
+        let mut world = World::new(seed);
+        (world.guarded, world.lanes) = (true, seed % 2 == 1);
+        world.relay();
+        world.hosts[RELAY].node.defer_opens();
+        world.hosts[RELAY].device.shares = Some(Shares::from_iter([]));
+        world.device(&[RELAY], "ada", Keep::All);
+        world.device(&[RELAY], "guest", Keep::All);
+        let mut shared = Vec::new();
+        for _ in 0..1_000 {
+            let (note, host) = (*world.random.pick(&notes), world.random.below(3));
+            match world.random.below(200) {
+                0..=3 => world.write(ADA, note, "x"),
+                4..=7 => {
+                    shared = notes.to_vec();
+                    shared.retain(|_| world.random.below(2) == 0);
+                    let rights = shared.iter().map(|it| (name(it), Right::Read));
+                    world.hosts[RELAY].device.shares = Some(rights.collect());
+                }
+                8..=15 => recheck(&mut world, host > 0),
+                16 if !world.hosts[BOB].docs.contains_key(note) => world.open(BOB, note),
+                17 => world.restart(BOB),
+                18 => world.cut_all(),
+                19..=29 => world.connect_all(),
+                30..=39 => world.pass(Duration::from_millis(100)),
+                40..=79 => drop(world.serve(host)),
+                80..=109 => world.work(host),
+                _ => drop(world.deliver(false)),
+            }
+        }
+        for is_listing in [seed % 4 < 2, seed % 4 >= 2] {
+            recheck(&mut world, is_listing);
+            world.sync_all();
+        }
+        // A copy that the listing lacks, but that could be opened, is checked again after a delay.
+        world.serve_for(30);
+        shared.retain(|it| !world.hosts[RELAY].durable(&name(it)).is_empty());
+        assert_eq!(world.names(BOB), shared, "seed {seed}");
+        for note in shared.into_iter().map(name) {
+            let [stored, expected] = [BOB, RELAY].map(|host| world.hosts[host].durable(&note));
+            assert_eq!(stored, expected, "seed {seed}, {note}");
+        }
+    }
 }
 
 #[test]
@@ -456,7 +598,7 @@ fn a_download_that_is_stored_after_access_has_ended_is_not_listed() {
     let mut world = shared_note("bob read notes/", Keep::All);
     world.write(ADA, "notes/a/2", "text");
     // Bob receives the new document, but does not store it yet.
-    let is_fetched = |event: &_| matches!(event, driftwood_sync::Event::Fetched { .. });
+    let is_fetched = |event: &_| matches!(event, Event::Fetched { .. });
     for _ in 0..3 {
         world.run(Duration::from_secs(1));
         world.serve(RELAY);
@@ -562,7 +704,8 @@ fn workspaces_converge_despite_disconnects_crashes_access_changes_and_deletions(
                 .map(|it| name(it))
             {
                 let stored = world.hosts[host].durable(&note);
-                if host != writers[2] || !stored.is_empty() {
+                let is_deleted = is_deleted(&world.hosts[first].durable(&note));
+                if host != writers[2] && !is_deleted || !stored.is_empty() {
                     assert_eq!(
                         stored,
                         world.hosts[first].durable(&note),

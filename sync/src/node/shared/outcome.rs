@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::{Delta, VersionVector};
 
+use crate::base::deletion;
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{counted_bytes, Growth};
@@ -14,7 +15,7 @@ use crate::node::Node;
 use crate::protocol::event::Event;
 use crate::protocol::shared::{Broadcast, Outcome};
 use crate::relay::admission::Arrival;
-use crate::relay::{access, exchanges, ownership, recovery};
+use crate::relay::{access, credits, exchanges, ownership, recovery};
 use crate::replication::{acks, catch_up, fork_detection, forward, opens};
 use crate::state::document::{Document, UNMEASURED_EXPANSION};
 use crate::state::frame_cache::FrameCache;
@@ -146,6 +147,14 @@ impl Node {
             for (replica, _) in queue.iter().filter_map(|it| it.claim.as_ref()) {
                 document.authors.remove(replica);
             }
+            for queued in queue.iter().filter(|it| !it.credits.is_empty()) {
+                let replicas: Vec<_> = queued.to.iter().map(|(replica, _)| replica).collect();
+                credits::distrust(document, &replicas);
+            }
+        }
+        if !queue.is_empty() {
+            self.anchors.forget(key);
+            self.admission.recount(&mut self.cx, key);
         }
         queue
     }
@@ -167,7 +176,9 @@ impl Node {
         document.size.decoded.counter += from_other_relays * UNMEASURED_EXPANSION;
         document.size.bytes = bytes;
         if outcome.reset {
+            self.anchors.forget(key);
             document.authors.clear();
+            credits::distrust_all(document);
             if let Some(recovery) = &mut document.recovery {
                 recovery.notes = Notes::default();
             }
@@ -232,6 +243,13 @@ impl Node {
         }
         // Raising the durable version also retries the storage reads that have failed.
         self.flushed(name, &version);
+        // The store's report of the usage already covers the discards of other relays.
+        let document = self.cx.documents.get_mut(key);
+        if let Some(document) = document.filter(|_| !outcome.version.is_empty()) {
+            if document.size.is_discarded || deletion::may_change_state(&outcome.version) {
+                document.size.is_discarded = deletion::is_discarded(&document.version);
+            }
+        }
         if !outcome.version.is_empty() {
             ownership::request_withheld(&mut self.cx, key);
             self.warn_of_replicas(key);
@@ -267,6 +285,7 @@ impl Node {
             );
         } else {
             let span = (&queued.from, &queued.to);
+            self.cx.local_user = queued.local_user;
             self.commit_own(name, span, Arc::clone(&queued.delta), queued.only_at);
         }
         None

@@ -1,0 +1,208 @@
+//! Tests of counted deletions, and of the recovery of expired documents.
+
+use std::error::Error;
+
+use driftwood_crdt::{Delta, Doc, Edit, ReplicaId, Value, VersionVector};
+use driftwood_sync::deletion::{self, Content};
+use driftwood_sync::expiry::{self, Precaution};
+use driftwood_sync::{Input, LinkId, LinkKind, Message, NodeId, Output, Role};
+
+use crate::lone::{hello_of, Relay, LINK};
+use crate::world::name;
+#[cfg(target_arch = "wasm32")]
+use wasm_bindgen_test::wasm_bindgen_test as test;
+
+fn written(id: u64) -> Doc {
+    let mut doc = Doc::new(ReplicaId::new(id));
+    let mut edit = doc.edit(1);
+    edit.text("body").insert(0, "Milk").unwrap();
+    edit.counter("likes").add(5).unwrap();
+    edit.map("meta").set("title", "Shopping").unwrap();
+    edit.commit();
+    doc
+}
+
+fn delete(doc: &mut Doc, content: Content) {
+    let delta = deletion::delete_with(doc.version(), content, true).unwrap();
+    doc.merge(&delta).unwrap();
+}
+
+fn often_deleted() -> Doc {
+    let mut doc = written(1);
+    for _ in 0..100 {
+        delete(&mut doc, Content::Kept);
+        assert!(deletion::is_deleted(doc.version()));
+        doc.merge(&deletion::restore(doc.version()).unwrap())
+            .unwrap();
+        assert!(!deletion::is_deleted(doc.version()));
+    }
+    doc
+}
+
+#[test]
+fn counted_deletions_take_no_further_replica_ids_and_yield_to_unseen_edits() {
+    let mut doc = often_deleted();
+    assert_eq!(doc.version().len(), 11);
+    let mut other = doc.clone();
+    let edit = {
+        let mut edit = other.edit(2);
+        edit.text("body").insert(0, "!").unwrap();
+        edit.commit()
+    };
+    delete(&mut doc, Content::Kept);
+    assert!(!deletion::is_discarded(doc.version()));
+    delete(&mut doc, Content::Discarded);
+    assert!(deletion::is_discarded(doc.version()));
+    doc.merge(&edit).unwrap();
+    assert!(!deletion::is_deleted(doc.version()));
+}
+
+#[test]
+fn a_relay_adds_the_marker_of_a_counted_deletion_only_for_an_older_peer() {
+    let mut doc = often_deleted();
+    delete(&mut doc, Content::Kept);
+    let mut relay = Relay::strict();
+    let mut open = |link: LinkId, version_max, delta: Option<Delta>| {
+        if link != LINK {
+            let kind = LinkKind::Down;
+            relay.input(Input::Connected { link, kind });
+        }
+        let mut hello = hello_of(Role::Client, NodeId(10 + link.0));
+        if let Message::Hello(hello) = &mut hello {
+            hello.version_max = version_max;
+        }
+        let (channel, version) = (1, VersionVector::new());
+        let open = Message::Open {
+            channel,
+            document: name("notes"),
+            version,
+            own: None,
+        };
+        let delta = delta.map(|it| Message::Delta {
+            channel,
+            delta: it.encode().into(),
+        });
+        let mut stored = Vec::new();
+        for message in [hello, open].into_iter().chain(delta) {
+            let bytes = message.encode().to_vec();
+            for output in relay.input(Input::Received { link, bytes }) {
+                if let Output::Store { to, .. } = output {
+                    stored.push(to);
+                }
+            }
+        }
+        stored
+    };
+    assert_eq!(open(LINK, 6, Some(doc.whole())), [doc.version().clone()]);
+    let edits = doc
+        .version()
+        .iter()
+        .filter(|(id, _)| id.get() >> 40 != 0x00de_1e7e);
+    let marker = 0x00de_1e7e << 40 | edits.collect::<VersionVector>().digest() >> 24;
+    let added = open(LinkId(2), 4, None);
+    assert_eq!(added.len(), 1);
+    assert_eq!(added[0].get(ReplicaId::new(marker)), 1);
+}
+
+#[test]
+fn recovery_brings_back_every_container_once_and_keeps_the_later_edits() {
+    let mut deleter = written(1);
+    let mut absent = Doc::load(ReplicaId::new(2), &deleter.save()).unwrap();
+    let mut edit = absent.edit(2);
+    edit.text("body").insert(4, " and eggs").unwrap();
+    edit.counter("likes").add(2).unwrap();
+    edit.commit();
+    let mut expected = absent.clone();
+    delete(&mut deleter, Content::Kept);
+    let expired = expiry::expire(deleter.clone()).unwrap();
+    assert_eq!(
+        expiry::precaution(&deleter, expired.to()),
+        Some(Precaution::DropCopy)
+    );
+    deleter.merge(&expired).unwrap();
+    assert!(deleter.root().is_empty() && deletion::is_discarded(deleter.version()));
+
+    let (copy, arriving) = (absent.clone(), deleter.delta_since(absent.version()));
+    assert_eq!(
+        expiry::precaution(&absent, arriving.to()),
+        Some(Precaution::KeepCopy)
+    );
+    absent.merge(&arriving).unwrap();
+    assert_eq!(absent.text("body").to_string(), " and eggs");
+    for doc in [&mut absent, &mut expected] {
+        let mut edit = doc.edit(3);
+        edit.counter("likes").add(1).unwrap();
+        edit.map("meta").set("title", "Groceries").unwrap();
+        edit.commit();
+    }
+    let recover = |doc: &Doc| expiry::recover::<Box<dyn Error>>(doc, copy.clone()).unwrap();
+    let delta = recover(&absent).unwrap();
+    assert_eq!(
+        expiry::precaution(&absent, delta.to()),
+        Some(Precaution::DropCopy)
+    );
+    absent.merge(&delta).unwrap();
+    assert_eq!(absent.to_value(), expected.to_value());
+    assert!(recover(&absent).is_none());
+}
+
+/// Lets `edit` change the document on another device, which receives the expiry first unless it `is_offline`. A third device
+/// recovers the document, before or after it gets that edit.
+fn recover_around(is_offline: bool, recovers_first: bool, edit: impl FnOnce(&mut Edit<'_>)) -> Doc {
+    let mut other = written(1);
+    let [mut relay, mut absent] =
+        [2, 3].map(|id| Doc::load(ReplicaId::new(id), &other.save()).unwrap());
+    let mut late = absent.edit(9_000);
+    late.map("meta").set("late", 1).unwrap();
+    late.commit();
+    delete(&mut relay, Content::Kept);
+    relay
+        .merge(&expiry::expire(relay.clone()).unwrap())
+        .unwrap();
+    let copy = absent.clone();
+    absent.merge(&relay.whole()).unwrap();
+    if !is_offline {
+        other.merge(&absent.whole()).unwrap();
+    }
+    edit(&mut other.edit(5_000));
+    other.commit_without_delta();
+    if !recovers_first {
+        absent.merge(&other.whole()).unwrap();
+    }
+    let delta = expiry::recover::<Box<dyn Error>>(&absent, copy).unwrap();
+    absent.merge(&delta.unwrap()).unwrap();
+    absent.merge(&other.whole()).unwrap();
+    absent
+}
+
+#[test]
+fn recovery_does_not_bring_back_erased_content() {
+    let doc = recover_around(true, false, |edit| {
+        edit.map("meta").erase("title").unwrap();
+        edit.text("body").erase(0..2).unwrap();
+    });
+    assert_eq!(doc.map("meta").keys(), ["late"]);
+    assert_eq!(doc.text("body").to_string(), "lk");
+}
+
+#[test]
+fn a_write_of_a_device_that_is_still_offline_wins_against_the_recovered_value() {
+    let doc = recover_around(true, true, |edit| {
+        edit.map("meta").set("title", "Mine").unwrap();
+    });
+    let meta = doc.map("meta").to_value();
+    assert_eq!(
+        meta.as_map().unwrap().get("title"),
+        Some(&Value::from("Mine"))
+    );
+}
+
+#[test]
+fn recovery_counts_what_a_replica_added_before_and_after_the_expiry() {
+    for is_offline in [false, true] {
+        let doc = recover_around(is_offline, false, |edit| {
+            edit.counter("likes").add(1).unwrap();
+        });
+        assert_eq!(doc.counter("likes").value(), 6);
+    }
+}
