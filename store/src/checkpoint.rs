@@ -2,7 +2,7 @@
 //!
 //! A checkpoint keeps every tombstone. The relay acknowledges a delta without merging it, so it cannot detect in
 //! time that the delta references a dropped tombstone, and the author may never reconnect. Clients can collect
-//! tombstones because the relay has them all.
+//! tombstones, and a first download can omit them, because the relay has them all.
 
 pub(crate) mod catch_up;
 pub(crate) mod job;

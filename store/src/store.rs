@@ -134,6 +134,16 @@ pub trait Store: Send + Sync {
     /// When the store cannot be read.
     fn owners(&self) -> Result<Vec<Owner>, StoreError>;
 
+    /// Returns the replica ID bindings of one document.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    fn owners_of(&self, document: &DocumentName) -> Result<Vec<Owner>, StoreError> {
+        let mut owners = self.owners()?;
+        owners.retain(|it| it.document == *document);
+        Ok(owners)
+    }
+
     /// Whether appending to a corrupt document starts a new, empty log for it instead of failing. The old records stay on disk.
     fn begins_anew(&self) -> bool {
         false

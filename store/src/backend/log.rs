@@ -402,6 +402,24 @@ impl Store for LogStore {
         Ok(owners)
     }
 
+    fn owners_of(&self, document: &DocumentName) -> Result<Vec<Owner>, StoreError> {
+        let Some(number) = read(&self.documents)
+            .by_name
+            .get(document)
+            .map(|it| it.number)
+        else {
+            return Ok(Vec::new());
+        };
+        let owners = lock(&self.owners);
+        let bound = owners.range((number, 0)..=(number, u64::MAX));
+        let owners = bound.map(|(&(_, replica), bound)| Owner {
+            document: document.clone(),
+            replica: ReplicaId::new(replica),
+            principal: Arc::clone(&bound.it.principal),
+        });
+        Ok(owners.collect())
+    }
+
     fn flush(&self) -> Result<(), StoreError> {
         // Check free space at the next write: other processes may fill the disk, and a failed write is fatal.
         self.room.store(0, Ordering::Relaxed);

@@ -436,6 +436,20 @@ impl Store for RedbStore {
         Ok(lock(&self.owners).all.iter().cloned().collect())
     }
 
+    fn owners_of(&self, document: &DocumentName) -> Result<Vec<Owner>, StoreError> {
+        let first = Owner {
+            document: document.clone(),
+            replica: ReplicaId::new(0),
+            principal: "".into(),
+        };
+        let owners = lock(&self.owners);
+        let own = owners
+            .all
+            .range(first..)
+            .take_while(|it| it.document == *document);
+        Ok(own.cloned().collect())
+    }
+
     fn mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
         let mut marks = lock(&self.marks);
         marks.unwritten.insert(mark.id);

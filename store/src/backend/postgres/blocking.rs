@@ -27,7 +27,7 @@ const RECORD_BYTES: usize = 1 << 20;
 /// Appends wait in memory until [`Store::flush`] or the next read. They are not announced to relays, and are
 /// meant for filling a new database.
 pub struct PostgresStore {
-    database: Database,
+    pub(super) database: Database,
     runtime: Handle,
     unflushed: Mutex<BTreeMap<DocumentName, VecDeque<Record>>>,
 }
@@ -108,7 +108,7 @@ impl PostgresStore {
     }
 
     /// Runs a query that sees all earlier appends.
-    fn run<T>(&self, query: impl Future<Output = Result<T>>) -> Result<T> {
+    pub(super) fn run<T>(&self, query: impl Future<Output = Result<T>>) -> Result<T> {
         self.flush()?;
         self.runtime.block_on(query)
     }
@@ -214,6 +214,18 @@ impl Store for PostgresStore {
                 replica: ReplicaId::new(unsigned(row, "replica")),
                 principal: String::from_utf8_lossy(row.get("principal")).into(),
             })
+        });
+        Ok(owners.collect())
+    }
+
+    fn owners_of(&self, document: &DocumentName) -> Result<Vec<Owner>> {
+        let sql = "select replica, principal from driftwood.owners where id = $1";
+        let id = &PurgeId::of(document).0[..];
+        let rows = self.run(self.database.query(sql, &[(&id, Type::BYTEA)], LONG))?;
+        let owners = rows.iter().map(|row| Owner {
+            document: document.clone(),
+            replica: ReplicaId::new(unsigned(row, "replica")),
+            principal: String::from_utf8_lossy(row.get("principal")).into(),
         });
         Ok(owners.collect())
     }

@@ -7,12 +7,13 @@ use driftwood_sync::{deletion, DocumentName, PurgeId, Scope, Summary};
 use tokio_postgres::types::Type;
 use tokio_postgres::Row;
 
+use super::expiry::IS_RELEASED;
 use super::log::join_versions;
 use super::{unsigned, Database, Param, Result, LONG, SHORT};
 use crate::store::Stored;
 
 /// A subquery that concatenates the version vector entries of all records of document `d`. Their join is its version.
-const RAISES: &str =
+pub(super) const RAISES: &str =
     "(select string_agg(raises, ''::bytea) from driftwood.records r where r.id = d.id)";
 
 /// The half-open range of the names with a prefix. UTF-8 never contains the byte 0xff.
@@ -78,14 +79,15 @@ impl Database {
         if prefixes.is_empty() {
             return Ok(Vec::new());
         }
-        let sql =
+        let sql = format!(
             "select u.* from unnest($1, $2) with ordinality p(first, stop, position), lateral (
                 select coalesce(sum(bytes), 0)::bigint as bytes, count(*) as documents
-                from driftwood.documents where name >= first and name < stop and bytes > 0
-            ) u order by position";
+                from driftwood.documents where name >= first and name < stop and not {IS_RELEASED}
+            ) u order by position"
+        );
         let (starts, ends): (Vec<_>, Vec<_>) = prefixes.iter().map(|it| bounds(it)).unzip();
         let params: [Param<'_>; 2] = [(&starts, Type::BYTEA_ARRAY), (&ends, Type::BYTEA_ARRAY)];
-        let rows = self.query(sql, &params, LONG).await?;
+        let rows = self.query(&sql, &params, LONG).await?;
         let usage = prefixes
             .into_iter()
             .zip(rows)

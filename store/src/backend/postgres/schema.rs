@@ -12,7 +12,12 @@ use super::problem::describe;
 use super::{Database, Result, StoreError, LONG, SHORT};
 
 /// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
-const MIGRATIONS: [&str; 2] = [include_str!("schema.sql"), include_str!("revision2.sql")];
+const MIGRATIONS: [&str; 4] = [
+    include_str!("schema.sql"),
+    include_str!("revision2.sql"),
+    include_str!("revision3.sql"),
+    include_str!("revision4.sql"),
+];
 
 /// The schema's compatibility version, stored in `meta.version`. A relay refuses to start on a higher version than its own.
 const VERSION: usize = 1;
