@@ -37,11 +37,11 @@ pub struct FileId {
 /// The stored state of a file on this device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileState {
-    /// It awaits its upload. After a relay has lost data, every file does: an upload first asks whether the relay has the file.
+    /// It awaits its upload. After a relay has lost data, every file that was not removed does: an upload first asks whether the relay has the file.
     Unsent,
     /// One relay has it.
     Unreplicated,
-    /// It is replicated, or it came from a relay, or it was refused after its reference was removed.
+    /// It is replicated, or it came from a relay, or its upload was given up after its reference was removed.
     Settled,
 }
 
@@ -52,8 +52,8 @@ pub enum Reference {
     Unseen,
     /// The content refers to the file.
     Present,
-    /// The content referred to the file, and no longer does. The file is still uploaded, because older versions refer to it. If it
-    /// is refused, the shell stores it as [`FileState::Settled`] and reports [`Attempt::Done`].
+    /// The content referred to the file, and no longer does. The file is still uploaded, because older versions refer to it, unless
+    /// content was erased or discarded. If it is refused, the shell stores it as [`FileState::Settled`] and reports [`Attempt::Done`].
     Removed,
 }
 

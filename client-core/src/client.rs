@@ -5,7 +5,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
     ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level,
     LinkId, Node, ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
@@ -101,6 +101,9 @@ impl Core {
                     self.workspaces.has_changed = true;
                     return Some(Command::Notify(Notice::Workspace));
                 }
+                // The workspace reports a loss of access by removing the name.
+                Command::Notify(Notice::DownloadFailed(ref name, _))
+                    if self.workspaces.is_forbidden(&self.session, name) => {}
                 Command::Notify(Notice::Problem {
                     document: Some(ref name),
                     error,
@@ -217,6 +220,16 @@ impl Core {
         self.session.announce(name, Some(own));
     }
 
+    /// Asks relays for the replica IDs that other processes have returned. Call it if the client has no storage.
+    pub fn borrow_replica_ids(&mut self) {
+        self.session.call(Call::BorrowIds);
+    }
+
+    /// Lets a relay lend an ID that this process has given up; see [`Node::return_replica_id`].
+    pub fn return_replica_id(&mut self, name: &DocumentName, last: Dot) {
+        self.session.call(Call::ReturnId(name.clone(), last));
+    }
+
     /// Answers [`Command::Merge`] with a failure. `version` is the document's, if the shell tracks it itself.
     pub fn refuse(&mut self, refusal: MergeRefusal, version: Option<VersionVector>) {
         self.session.refuse(refusal, version);
@@ -321,6 +334,12 @@ impl Core {
     /// Undoes one [`Self::acquire`].
     pub fn release(&mut self, name: &DocumentName) {
         self.scheduler.release(&mut self.session, name);
+    }
+
+    /// Asks whether a document that the app is closing should stay open until its upload ends, which saves loading it again. If
+    /// so, the shell calls only [`Self::release`] and waits for [`Command::Unload`]. Otherwise it closes the document first.
+    pub fn continue_upload(&mut self, name: &DocumentName) -> bool {
+        self.scheduler.continue_upload(&self.session, name)
     }
 
     /// Keeps a document in sync from now on, with all changes confirmed at `level`.

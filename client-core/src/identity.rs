@@ -7,6 +7,9 @@
 //! An app that reads the ID may record it as the author of later edits. Reading therefore [pins](Identity::pin) the ID: it
 //! then changes only if continuing under it would be unsafe.
 //!
+//! A client without storage has no pool. It [borrows](Identity::borrow) an ID that another process has returned to the relay, and
+//! [surrenders](PreviousIds::surrender) its own when it ends.
+//!
 //! A document may salt the pool's IDs, so that an app can merge one document into another.
 
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
@@ -62,6 +65,19 @@ pub struct PreviousIds {
     private: Option<ReplicaId>,
 }
 
+impl PreviousIds {
+    /// Permanently gives up the private ID, and returns its last change. The shell passes that to
+    /// [`Core::return_replica_id`](crate::Core::return_replica_id).
+    pub fn surrender(&mut self) -> Option<Dot> {
+        last_change(self.private.take()?, &self.wrote)
+    }
+}
+
+fn last_change(replica: ReplicaId, version: &VersionVector) -> Option<Dot> {
+    let seq = version.get(replica);
+    (seq > 0).then(|| Dot::new(replica, seq))
+}
+
 /// What a relay's version has shown about the leased ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -91,6 +107,8 @@ pub struct Identity {
     spare: Option<ReplicaId>,
     /// For a document in memory, the last change that this process made when the document was open before.
     resumable: Option<Dot>,
+    /// The last change under an ID that a relay has lent, until an edit uses that ID.
+    loan: Option<Dot>,
     /// The last sequence number of each ID whose changes from an earlier open were missing when the document was opened.
     /// Those changes may have reached a peer although storing them failed, so the ID must not continue.
     missing: VersionVector,
@@ -111,6 +129,7 @@ impl Identity {
             unverified_lease: None,
             spare: None,
             resumable: None,
+            loan: None,
             missing: VersionVector::new(),
             writes_before_sync: false,
         }
@@ -183,10 +202,10 @@ impl Identity {
         fresh: Fresh<'_>,
     ) -> bool {
         if self.is_private {
-            return self
-                .resumable
-                .take()
-                .is_some_and(|last| self.resume(last, version));
+            return match self.resumable.take() {
+                Some(last) => self.resume(last, version),
+                None => self.loan.is_some() && self.use_loan(version),
+            };
         }
         if lease.is_some() && self.is_lease_trusted {
             return false;
@@ -229,6 +248,45 @@ impl Identity {
         resumes
     }
 
+    /// Offers the ID of [`Event::Lent`](driftwood_sync::Event::Lent). Returns `false` if the document needs none, and the shell must
+    /// then return it.
+    pub fn borrow(&mut self, last: Dot, version: &VersionVector) -> bool {
+        let is_needed = self.is_private
+            && !self.is_pinned
+            && self.resumable.or(self.loan).is_none()
+            && version.get(self.current) == 0;
+        if is_needed {
+            self.loan = Some(last);
+        }
+        is_needed
+    }
+
+    /// Continues under the lent ID, if the document has all changes of that ID and none under the current one.
+    fn use_loan(&mut self, version: &VersionVector) -> bool {
+        let is_usable =
+            |last: &Dot| self.can_resume(*last, version) && version.get(self.current) == 0;
+        let Some(last) = self.loan.filter(is_usable) else {
+            return false;
+        };
+        self.loan = None;
+        self.switch(last.replica, true);
+        true
+    }
+
+    /// Gives up a lent ID that no edit has used. The shell must return it when the document closes.
+    pub fn take_loan(&mut self) -> Option<Dot> {
+        self.loan.take()
+    }
+
+    /// As [`PreviousIds::surrender`], for an open document whose process may end without another step. Later edits use a new ID.
+    pub fn surrender(&mut self, version: &VersionVector, fresh: Fresh<'_>) -> Option<Dot> {
+        let Some(last) = last_change(self.current, version).filter(|_| self.is_private) else {
+            return self.resumable.take();
+        };
+        self.switch(fresh(), true);
+        Some(last)
+    }
+
     /// Checks the leased ID once the document has a relay's changes. Returns `None` if there is nothing to do.
     pub fn verify(&mut self, lease: Option<ReplicaId>, version: &VersionVector) -> Option<Verdict> {
         self.is_lease_trusted = true;
@@ -263,7 +321,8 @@ impl Identity {
     pub fn restart(&mut self, fresh: Fresh<'_>) {
         self.switch(fresh(), true);
         self.salt = fresh().get();
-        (self.spare, self.unverified_lease, self.resumable) = (None, None, None);
+        (self.spare, self.unverified_lease) = (None, None);
+        (self.resumable, self.loan) = (None, None);
     }
 
     fn switch(&mut self, replica: ReplicaId, is_private: bool) {

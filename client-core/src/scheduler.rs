@@ -19,6 +19,9 @@ use crate::progress::{Fault, LocalCopy, Progress};
 use crate::session::{earliest, Session};
 use crate::status::{Goal, Status};
 
+/// Documents that the app closes during their upload can overfill a wide window up to this size.
+const CONTINUED_UPLOADS_MAX: usize = 512;
+
 /// The command that the shell has yet to complete for a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
@@ -62,6 +65,8 @@ pub(crate) struct Scheduler {
     queued: BTreeSet<DocumentName>,
     /// The documents in the window: opened by the scheduler, and not settled yet.
     in_flight: BTreeSet<DocumentName>,
+    /// The open documents whose upload has ended. They are closed in groups, so that their acknowledgements share a transaction.
+    uploaded: BTreeSet<DocumentName>,
     pub(crate) outbox: Outbox,
     is_reachable: bool,
     has_wide_window: bool,
@@ -90,6 +95,25 @@ impl Scheduler {
 
     pub(crate) fn release(&mut self, session: &mut Session, name: &DocumentName) {
         self.job(session, name, Goal::Upload).handles -= 1;
+    }
+
+    /// Gives a held document a place in the window, if its upload is running and there is room.
+    pub(crate) fn continue_upload(&mut self, session: &Session, name: &DocumentName) -> bool {
+        let places = if self.has_wide_window {
+            CONTINUED_UPLOADS_MAX
+        } else {
+            session.settings.window
+        };
+        let continues = self.is_reachable
+            && self.capacity.is_none()
+            && self.in_flight.len() < places
+            && session
+                .progress(name)
+                .is_some_and(|it| it.unsent() > 0 && it.fault.is_none());
+        if continues {
+            self.in_flight.insert(name.clone());
+        }
+        continues
     }
 
     pub(crate) fn follow(
@@ -292,6 +316,11 @@ impl Scheduler {
         }
         while let Some(name) = session.changed.pop_first() {
             self.review(session, &name, now);
+        }
+        if self.in_flight.is_empty() || self.uploaded.len() >= session.settings.wide_window {
+            while let Some(name) = self.uploaded.pop_first() {
+                self.unload(session, &name);
+            }
         }
         if self.outbox.end_period(now) && self.is_reachable && self.queued.is_empty() {
             self.enqueue_followed(session);

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
     Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Node, Output, Time, WorkspaceEntry,
 };
@@ -38,6 +38,8 @@ pub(crate) enum Call {
     JobDone(DocumentName, bool),
     WithdrawAcks(DocumentName),
     StateTime(LinkId, Time),
+    BorrowIds,
+    ReturnId(DocumentName, Dot),
 }
 
 #[derive(Debug, Default)]
@@ -158,6 +160,8 @@ impl Session {
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
+            Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
+            Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
         }
         self.events.extend(self.node.events());
     }

@@ -34,7 +34,7 @@ impl Settings {
     pub const BROWSER: Self = Self {
         has_relay: true,
         window: 16,
-        wide_window: 16,
+        wide_window: 32,
         deletes_after_sync: false,
         renewal_pause: Duration::from_secs(1),
         collection_pause: Duration::from_secs(7 * 24 * 60 * 60),

@@ -1,6 +1,6 @@
 //! The undo managers of a document, and the grouping of edits into steps.
 
-use driftwood_crdt::{Cursor, Doc, Path, UndoManager, UndoOptions};
+use driftwood_crdt::{Changes, Cursor, Delta, Doc, EditError, Key, Path, UndoManager, UndoOptions};
 
 /// An undo manager, and when it last recorded an edit.
 #[derive(Debug)]
@@ -133,6 +133,59 @@ impl UndoManagers {
         let transaction = self.transaction();
         let recorder = self.recorders.get_mut(number)?.as_mut()?;
         Some(recorder.begin_edit(now_ms, transaction))
+    }
+
+    /// Restores the content of `past`, an earlier state of `doc`. Each manager records the root containers that its scopes reach, as
+    /// a step of its own. `committed` receives each resulting edit.
+    ///
+    /// # Errors
+    /// If a limit would be exceeded. The writes before that are kept.
+    pub fn restore(
+        &mut self,
+        (doc, past): (&mut Doc, &Doc),
+        now_ms: u64,
+        committed: &mut dyn FnMut(Delta, Changes),
+    ) -> Result<(), EditError> {
+        let mut names = doc.root().keys();
+        names.extend(past.root().keys());
+        let recorders = self
+            .recorders
+            .iter_mut()
+            .flatten()
+            .filter(|_| !self.is_paused);
+        for mut recorder in recorders.map(Some).chain([None]) {
+            let scopes = recorder
+                .as_ref()
+                .map(|it| it.scopes.clone())
+                .unwrap_or_default();
+            let mut edit = match &mut recorder {
+                Some(recorder) => {
+                    recorder.manager.stop_grouping();
+                    // This time makes the next edit begin a new step too.
+                    recorder.last_ms = 0;
+                    doc.edit_recorded(now_ms, &mut recorder.manager).watch()
+                }
+                None => doc.edit(now_ms).watch(),
+            };
+            let mut result = Ok(());
+            names.retain(|name| {
+                let is_inside = |scope: &Path| {
+                    scope
+                        .segments()
+                        .first()
+                        .is_none_or(|it| it.key == Key::from(&**name))
+                };
+                let is_covered = scopes.is_empty() || scopes.iter().any(is_inside);
+                if is_covered && result.is_ok() {
+                    result = edit.restore_root(name, past);
+                }
+                !is_covered
+            });
+            let (delta, changes) = edit.commit_with_changes();
+            committed(delta, changes);
+            result?;
+        }
+        Ok(())
     }
 
     /// Returns the number of the open transaction, or 0 if there is none.

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_sync::{DocumentName, FetchedDocument, Keep, WorkspaceEntry};
+use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, WorkspaceEntry};
 
 pub use self::deletion::{Action, Deletion, Readiness};
 pub use self::outcome::Outcome;
@@ -112,6 +112,12 @@ impl Workspaces {
         })
     }
 
+    /// Returns whether a workspace has found that the user may not read a stored document.
+    pub(crate) fn is_forbidden(&self, session: &Session, name: &DocumentName) -> bool {
+        let found = self.find(session, name);
+        found.is_some_and(|(entry, _)| entry.state() == DocumentState::Forbidden)
+    }
+
     pub(crate) fn advance(&mut self, session: &mut Session, scheduler: &mut Scheduler) {
         if take(&mut self.has_changed) {
             let status = |prefix| session.node.workspace_status(prefix);
@@ -127,9 +133,14 @@ impl Workspaces {
                 it.entry(session, &name)
                     .is_some_and(|entry| entry.is_stale(Keep::All))
             };
+            // Only opening an unlisted copy shows whether the user has lost access. Each tab needs that answer for its own list.
+            let is_ours = |it: &Workspace| {
+                let is_unlisted = it.entry(session, &name).is_some_and(|it| !it.is_listed());
+                it.covers(&name) && (it.is_leading || is_unlisted)
+            };
             if !self.open.iter().any(is_stale) {
                 session.call(Call::JobDone(name, true));
-            } else if self.open.iter().any(|it| it.is_leading && it.covers(&name)) {
+            } else if self.open.iter().any(is_ours) {
                 scheduler.refresh(session, &name);
             } else {
                 // The job waits until the leading tab has updated the copy, or until this tab leads.

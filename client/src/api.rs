@@ -2,15 +2,19 @@
 
 mod attachments;
 mod document;
+mod history;
 mod journal;
 mod options;
 mod repo;
 mod undo;
+mod update;
 mod workspace;
 
 pub use self::document::Document;
+pub use self::history::{History, HistoryChange, Version};
 pub use self::journal::{Journal, VersionRef};
 pub use self::options::Options;
 pub use self::repo::Repo;
 pub use self::undo::{UndoManager, UndoStep};
+pub use self::update::{UpdateProgress, UpdateResult};
 pub use self::workspace::Workspace;

@@ -1,6 +1,7 @@
 //! The crate's error type.
 
 mod attachment;
+mod history;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,6 +13,7 @@ use driftwood_store::StoreError;
 use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError};
 
 pub use self::attachment::AttachmentError;
+pub use self::history::HistoryError;
 
 /// The result of a client operation.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -123,6 +125,9 @@ pub enum Error {
     /// An attachment cannot be stored, transferred or read.
     #[error(transparent)]
     Attachment(AttachmentError),
+    /// A request to the relay's history failed.
+    #[error(transparent)]
+    History(HistoryError),
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
     OutsideWorkspace {

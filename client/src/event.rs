@@ -62,6 +62,9 @@ pub enum Event {
     Connection(Connection),
     /// New content was stored for a document, which may be open or syncing in the background.
     Stored(DocumentName),
+    /// A relay has removed a deleted document's content, and an edit that it had not seen lists the document again. See
+    /// [`Workspace::recover`](crate::Workspace::recover).
+    Expired(DocumentName),
     /// A document's download state, durability level or upload progress changed.
     Status(DocumentName),
     /// A peer updated its presence.

@@ -12,15 +12,17 @@ pub mod storage;
 mod transfer;
 
 pub use api::{Document, Options, Repo, Workspace};
-pub use api::{Journal, UndoManager, UndoStep, VersionRef};
+pub use api::{History, HistoryChange, Version};
+pub use api::{Journal, UndoManager, UndoStep, UpdateProgress, UpdateResult, VersionRef};
 pub use attachment::{AttachmentRef, DownloadOptions, TransferProgress};
 pub use driftwood_crdt as crdt;
 pub use driftwood_net::clock::now;
 pub use driftwood_net::text;
 pub use driftwood_net::tls::{TlsError, Trust};
 pub use driftwood_sync::{
-    ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId, ProtocolError, Reporter,
+    AuthoredRange, Authors, ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId,
+    ProtocolError, Reporter,
 };
-pub use error::{AttachmentError, Error, Result};
+pub use error::{AttachmentError, Error, HistoryError, Result};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};

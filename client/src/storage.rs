@@ -10,6 +10,7 @@
 //! ledger.json   the last relay, and each document's modification time and acknowledgements
 //! tombstones/   the age of each document's unreferenced tombstones
 //! journals/     the history of each document whose journal was opened
+//! expired/      the copy of each document that a relay expired while it had unseen edits
 //! workspaces/   the last known listing of each workspace
 //! running       a shared lock, held by every `Storage`
 //! lock          an exclusive lock, held by a `Transaction`
@@ -19,6 +20,7 @@
 //! [`Storage::with_log_kept_open`].
 
 pub(crate) mod attachments;
+mod expired;
 mod gc;
 mod journal;
 mod lock;

@@ -1,6 +1,7 @@
-//! Moves attachments between the data folder and the relay. Its tasks run on the repo's Tokio runtime.
+//! Moves attachments between the data folder and the relay, and requests history. Its tasks run on the repo's Tokio runtime.
 
 mod download;
+mod history;
 mod http;
 mod upload;
 

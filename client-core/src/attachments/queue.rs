@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::Doc;
-use driftwood_sync::{DocumentName, Level, Time};
+use driftwood_sync::{deletion, DocumentName, Level, Time};
 
 use super::prefetches::Prefetches;
 use super::tracker::Tracker;
@@ -15,6 +15,9 @@ use super::{
     Retry, StoredFile, Summary, Written,
 };
 
+/// The most files that are remembered between their upload and their first reference.
+const UNREFERENCED_MAX: usize = 1_024;
+
 /// The attachment queue of one client. `E` is the shell's error type.
 #[derive(Debug)]
 pub struct Queue<E> {
@@ -23,6 +26,8 @@ pub struct Queue<E> {
     open: BTreeMap<DocumentName, Tracker>,
     commands: VecDeque<Command<E>>,
     last_wait: u32,
+    /// The files that were uploaded before any reference to them was seen, oldest first.
+    unreferenced: VecDeque<FileId>,
 }
 
 impl<E: Clone> Default for Queue<E> {
@@ -33,6 +38,7 @@ impl<E: Clone> Default for Queue<E> {
             open: BTreeMap::new(),
             commands: VecDeque::new(),
             last_wait: 0,
+            unreferenced: VecDeque::new(),
         }
     }
 }
@@ -110,8 +116,8 @@ impl<E: Clone> Queue<E> {
     /// Compares the files of an open document with the references in its content. O(size of the document).
     ///
     /// Call it when a local change has written a hash, and when a document with unsent or removed files is opened, changed or
-    /// closed. Returns the files, with their sizes, whose references local changes have added. Those that the document lacks were
-    /// copied from another one, and the shell must queue them.
+    /// closed. Returns the files, with their sizes, whose references local changes have added. The shell must queue them: those that
+    /// the document lacks were copied from another one, and the relay may have freed the others.
     pub fn review(
         &mut self,
         document: &DocumentName,
@@ -119,13 +125,15 @@ impl<E: Clone> Queue<E> {
         written: &Written,
     ) -> Vec<(FileId, u64)> {
         let mut current = references(doc);
+        // Older versions refer to a removed file, unless they were erased too.
+        let cancels_uploads = doc.has_erasures() || deletion::is_discarded(doc.version());
         for file in self
             .open
             .get_mut(document)
             .map_or(&mut [][..], |it| &mut it.files)
         {
             let was_present =
-                file.reference == Reference::Present || written.0.contains_key(&file.sha256);
+                file.reference == Reference::Present || written.hashes.contains_key(&file.sha256);
             let reference = match current.get(&file.sha256) {
                 Some(_) => Reference::Present,
                 None if was_present => Reference::Removed,
@@ -136,12 +144,21 @@ impl<E: Clone> Queue<E> {
                 self.commands
                     .push_back(Command::SetReference(id_of(document, file), reference));
             }
+            if cancels_uploads && reference == Reference::Removed && file.state == FileState::Unsent
+            {
+                self.commands
+                    .push_back(Command::SetState(id_of(document, file), FileState::Settled));
+            }
         }
         let mut added = Vec::new();
-        for sha256 in written.0.keys() {
+        for sha256 in written.hashes.keys() {
             if let Some(size) = current.remove(sha256) {
                 let (document, sha256) = (document.clone(), Arc::clone(sha256));
-                added.push((FileId { document, sha256 }, size));
+                let file = FileId { document, sha256 };
+                match self.unreferenced.iter().position(|it| *it == file) {
+                    Some(index) => drop(self.unreferenced.remove(index)),
+                    None => added.push((file, size)),
+                }
             }
         }
         added
@@ -184,6 +201,18 @@ impl<E: Clone> Queue<E> {
     /// Answers [`Command::Upload`].
     pub fn attempted(&mut self, now: Time, file: &FileId, attempt: Attempt<E>) {
         let (tracker, out) = (self.open.get_mut(&file.document), &mut self.commands);
+        let is_new =
+            |it: &StoredFile| it.sha256 == file.sha256 && it.reference == Reference::Unseen;
+        if matches!(attempt, Attempt::Done)
+            && tracker
+                .as_ref()
+                .is_some_and(|it| it.files.iter().any(is_new))
+        {
+            if self.unreferenced.len() == UNREFERENCED_MAX {
+                self.unreferenced.pop_front();
+            }
+            self.unreferenced.push_back(file.clone());
+        }
         let refusal = self
             .uploads
             .attempted(now, file, attempt, tracker.is_some(), out);

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
-use driftwood_crdt::{codec, Doc, ItemRef, Kind, MapRef, Value};
+use driftwood_crdt::{codec, Delta, Doc, ItemRef, Kind, MapRef, Value};
 
 const HASH_LEN: usize = 64;
 const URL_SCHEME: &str = "attachment:";
@@ -25,11 +25,16 @@ pub fn references(doc: &Doc) -> References {
 
 /// The hashes that local changes have written. It may also hold digits that are no reference.
 #[derive(Debug, Default)]
-pub struct Written(pub(super) References);
+pub struct Written {
+    pub(super) hashes: References,
+    /// Whether a change has erased content, which may cancel an upload.
+    has_erased: bool,
+}
 
 impl Written {
     /// Adds the hashes in an encoded delta. O(size of the delta).
     pub fn note(&mut self, delta: &[u8]) {
+        self.has_erased |= Delta::is_erasing(delta);
         if delta.len() < HASH_LEN {
             return;
         }
@@ -42,14 +47,15 @@ impl Written {
         // The bytes beside a hash can look like digits too, so each window of a run may be the hash.
         for run in bytes.split(|byte| !is_digit(*byte)) {
             for hash in run.windows(HASH_LEN).filter(|_| run.len() <= RUN_MAX) {
-                self.0.insert(str::from_utf8(hash).unwrap_or("").into(), 0);
+                self.hashes
+                    .insert(str::from_utf8(hash).unwrap_or("").into(), 0);
             }
         }
     }
 
-    /// Returns whether no change has written a hash.
+    /// Returns whether no change has written a hash or erased content.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.hashes.is_empty() && !self.has_erased
     }
 }
 
@@ -206,7 +212,7 @@ mod tests {
             let delta = edit.commit().encode();
             assert_eq!(codec::unpacked(&delta).is_some(), count == 500);
             written.note(&delta);
-            assert!((1..=count).all(|it| written.0.contains_key(hash(it).as_str())));
+            assert!((1..=count).all(|it| written.hashes.contains_key(hash(it).as_str())));
         }
     }
 }

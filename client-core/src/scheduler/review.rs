@@ -69,6 +69,7 @@ impl Scheduler {
     /// Reacts to a change of a document's status.
     pub(super) fn review(&mut self, session: &mut Session, name: &DocumentName, now: Time) {
         let is_subscribed = self.is_subscribed(name);
+        self.uploaded.remove(name);
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
@@ -114,7 +115,10 @@ impl Scheduler {
         } else {
             is_settled || !self.is_reachable
         };
-        if must_close {
+        let is_uploaded = job.goal == Goal::Upload && is_settled && job.status.fault.is_none();
+        if is_uploaded && !job.is_followed && self.capacity.is_none() {
+            self.uploaded.insert(name.clone());
+        } else if must_close {
             self.unload(session, name);
         } else if job.goal == Goal::Upload {
             let (due, _) = job.stall.get_or_insert((now + STALL_TIME, 0));

@@ -1,7 +1,8 @@
 //! When a document of a workspace can be deleted or restored.
 
-use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{deletion, DocumentName, ProtocolError};
+use driftwood_crdt::{Delta, Doc, EditError, MergeError, VersionVector};
+use driftwood_sync::deletion::{self, Content};
+use driftwood_sync::{DocumentName, ProtocolError};
 
 use crate::problem::is_over_capacity;
 use crate::progress::Fault;
@@ -24,6 +25,34 @@ impl Action {
             Self::Restore => deletion::restore(version),
         }
     }
+
+    /// As [`Self::marker`], but a deletion may discard the content. That is an edit under the replica ID of `doc`, which must have
+    /// no uncommitted edits. `may_count` is [`Node::may_count_deletions`](driftwood_sync::Node::may_count_deletions).
+    ///
+    /// # Errors
+    /// If the document cannot take the change.
+    pub fn delta<E: From<EditError> + From<MergeError>>(
+        self,
+        doc: &Doc,
+        content: Content,
+        may_count: bool,
+        now_ms: u64,
+    ) -> Result<Option<Delta>, E> {
+        let before = doc.version();
+        if self == Self::Restore {
+            return Ok(deletion::restore(before));
+        }
+        if content == Content::Kept || doc.root().is_empty() {
+            return Ok(deletion::delete_with(before, content, may_count));
+        }
+        let mut cleared = doc.clone();
+        deletion::clear(&mut cleared, now_ms)?;
+        cleared.commit_without_delta();
+        if let Some(markers) = deletion::delete_with(cleared.version(), content, may_count) {
+            cleared.merge(&markers)?;
+        }
+        Ok(Some(cleared.delta_since(before)))
+    }
 }
 
 /// Whether an [`Action`] can be applied.
@@ -45,6 +74,8 @@ pub struct Deletion {
     document: DocumentName,
     /// Whether the local copy gave the action nothing to work on when it was requested.
     lacks_state: bool,
+    /// Whether the action waits for a reachable relay in every shell.
+    prefers_sync: bool,
 }
 
 impl Deletion {
@@ -57,11 +88,22 @@ impl Deletion {
         Self {
             document,
             lacks_state,
+            prefers_sync: false,
+        }
+    }
+
+    /// Starts an action that waits for the relay's version if a relay is reachable, such as the recovery of an expired document.
+    pub fn after_sync(document: DocumentName) -> Self {
+        Self {
+            document,
+            lacks_state: false,
+            prefers_sync: true,
         }
     }
 
     pub(crate) fn readiness(&self, session: &Session, may_connect: bool) -> Readiness {
-        let must_sync = self.lacks_state || session.settings.deletes_after_sync && may_connect;
+        let prefers_sync = self.prefers_sync || session.settings.deletes_after_sync;
+        let must_sync = self.lacks_state || prefers_sync && may_connect;
         if !must_sync || !session.settings.has_relay || session.node.is_synced(&self.document) {
             return Readiness::Ready;
         }

@@ -1,6 +1,6 @@
 //! Whether all documents under a prefix are in sync.
 
-use driftwood_sync::{DocumentName, ErrorCode, ProtocolError};
+use driftwood_sync::{DocumentName, DocumentState, ErrorCode, ProtocolError};
 
 use crate::progress::Fault;
 use crate::scheduler::Scheduler;
@@ -63,7 +63,12 @@ impl Outcome {
             if !status.is_settled(goal) {
                 return Self::Pending;
             }
-            if has_failed(goal, &status) {
+            // A document that the user may no longer read has left the workspace, unless it has changes to upload.
+            let has_left = || {
+                let entry = session.node.workspace_entry(prefix, name);
+                status.unsent == 0 && entry.is_some_and(|it| it.state() == DocumentState::Forbidden)
+            };
+            if has_failed(goal, &status) && !has_left() {
                 outcome = outcome.and(Self::Failed(name.clone()));
             }
         }

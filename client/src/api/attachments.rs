@@ -153,7 +153,7 @@ impl Document {
     }
 
     /// Runs a task on the repo's runtime.
-    async fn transfer<T: Send + 'static, F>(
+    pub(super) async fn transfer<T: Send + 'static, F>(
         &self,
         task: impl FnOnce(Transfers, DocumentName) -> F,
     ) -> Result<T>

@@ -124,16 +124,28 @@ impl Document {
         &self,
         apply: impl FnOnce(&mut Replica) -> Result<Option<(Delta, Changes)>>,
     ) -> Result<()> {
+        self.commit_all(|replica, committed| {
+            if let Some((delta, changes)) = apply(replica)? {
+                committed(delta, changes);
+            }
+            Ok(())
+        })
+    }
+
+    /// Like [`commit_in`](Self::commit_in), for a closure that passes any number of deltas to its second argument.
+    pub(super) fn commit_all(
+        &self,
+        apply: impl FnOnce(&mut Replica, &mut dyn FnMut(Delta, Changes)) -> Result<()>,
+    ) -> Result<()> {
         let mut replica = self.replica.lock();
         if replica.closed {
             return Err(Error::Closed);
         }
-        let was_empty = replica.outbox.is_empty();
-        let applied = apply(&mut replica);
-        let result = applied.map(|applied| {
-            let Some((delta, changes)) = applied.filter(|(delta, _)| !delta.is_empty()) else {
-                return;
-            };
+        let (was_empty, mut applied) = (replica.outbox.is_empty(), Vec::new());
+        let result = apply(&mut replica, &mut |delta, changes| {
+            applied.push((delta, changes));
+        });
+        for (delta, changes) in applied.into_iter().filter(|(delta, _)| !delta.is_empty()) {
             replica.queue(&delta);
             let authors = authors(delta.from(), delta.to());
             replica.changes.push(Change {
@@ -142,7 +154,7 @@ impl Document {
                 authors,
                 changes,
             });
-        });
+        }
         if was_empty && !replica.outbox.is_empty() {
             self.registration.send(Engine::collect_commits);
         }

@@ -1,4 +1,4 @@
-//! The handle of a document's history.
+//! The handle of a document's journal.
 
 use driftwood_client_core::journal::{self, RevertError};
 use driftwood_crdt::{Doc, JournalError, NamedVersion, VersionVector};

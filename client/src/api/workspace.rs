@@ -2,17 +2,23 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use driftwood_client_core::{Action, Deletion};
+use driftwood_crdt::{Delta, Doc};
 use driftwood_net::clock;
-use driftwood_sync::{deletion, DocumentName, DocumentState, Keep, Level};
+use driftwood_sync::deletion::Content;
+use driftwood_sync::{expiry, DocumentName, DocumentState, Keep, Level};
 
 use super::Document;
 use crate::engine::worker::Worker;
+use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
+
+/// How long [`Workspace::open`] waits for the download of a deleted document.
+const DOWNLOAD_WAIT: Duration = Duration::from_secs(5);
 
 /// All documents whose names start with a prefix. Every method takes and returns full names.
 ///
@@ -71,6 +77,7 @@ impl Workspace {
     }
 
     /// Opens a document. The first edit creates a new document, or restores a deleted one with its content.
+    /// A deleted document that this device lacks is downloaded first, for up to five seconds.
     ///
     /// # Errors
     /// If the name is invalid or lacks the prefix, or the stored copy cannot be read.
@@ -82,7 +89,44 @@ impl Workspace {
                 prefix: self.prefix().to_owned(),
             });
         }
-        Document::open(&self.0.worker, document).await
+        let (prefix, name) = (Arc::clone(&self.0.prefix), document.clone());
+        let is_missing = self.0.worker.poll(move |engine| {
+            let entry = engine.node().workspace_entry(&prefix, &name);
+            Ok(Some(entry.is_some_and(|it| {
+                it.state() == DocumentState::Deleted && !it.is_stored()
+            })))
+        });
+        let is_missing = is_missing.await?;
+        let document = Document::open(&self.0.worker, document).await?;
+        if is_missing {
+            let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
+            let (download, started) = (Deletion::after_sync(name.clone()), Instant::now());
+            // If the download fails, the document's status tells why.
+            let has_ended = move |engine: &Engine| {
+                let is_ready = engine.is_ready(&prefix, &name, &download, started.elapsed());
+                Ok(is_ready.unwrap_or(true) || started.elapsed() >= DOWNLOAD_WAIT)
+            };
+            self.0.worker.wait_until(has_ended).await?;
+        }
+        Ok(document)
+    }
+
+    /// Opens a document with its content, or fails if it cannot be edited.
+    pub(super) async fn open_for_edit(&self, name: &str) -> Result<Document> {
+        let document = self.open(name).await?;
+        let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
+        let needs_relay = self.0.worker.poll(move |engine| {
+            let entry = engine.node().workspace_entry(&prefix, &name);
+            // The relay can grant more on an open document than its listing shows.
+            Ok(Some(entry.is_some_and(|it| {
+                it.is_read_only() || it.state() == DocumentState::Live && !it.is_stored()
+            })))
+        });
+        if needs_relay.await? {
+            let download = Deletion::after_sync(document.name().clone());
+            self.wait(&document, download).await?;
+        }
+        Ok(document)
     }
 
     /// Deletes a document on all devices, and returns once the deletion is stored locally.
@@ -92,25 +136,16 @@ impl Workspace {
     /// # Errors
     /// If the document is read-only, or is neither stored nor available from the relay.
     pub async fn delete(&self, name: impl AsRef<str>) -> Result<()> {
-        mark(&self.open_for(name, Action::Delete).await?, Action::Delete).await
+        self.apply(name, Action::Delete, Content::Kept).await
     }
 
-    /// Clears a document's content and then [deletes](Self::delete) it. A concurrent edit survives on its own.
+    /// Clears a document's content and then [deletes](Self::delete) it. A concurrent edit survives on its own. The relay frees the
+    /// document's share of a quota, and its attachments.
     ///
     /// # Errors
     /// As for [`delete`](Self::delete).
     pub async fn discard(&self, name: impl AsRef<str>) -> Result<()> {
-        let document = self.open_for(name, Action::Delete).await?;
-        document.commit_with(|doc| {
-            // Clear a copy, so that a failure leaves the document unchanged. Merging the resulting delta yields the change
-            // events.
-            let (mut copy, now_ms) = (doc.clone(), clock::system().as_millis());
-            deletion::clear(&mut copy, now_ms)?;
-            let delta = copy.edit(now_ms).commit();
-            let changes = doc.merge(&delta)?;
-            Ok(Some((delta, changes)))
-        })?;
-        mark(&document, Action::Delete).await
+        self.apply(name, Action::Delete, Content::Discarded).await
     }
 
     /// Undoes a deletion.
@@ -118,24 +153,84 @@ impl Workspace {
     /// # Errors
     /// As for [`delete`](Self::delete).
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
-        mark(
-            &self.open_for(name, Action::Restore).await?,
-            Action::Restore,
-        )
-        .await
+        self.apply(name, Action::Restore, Content::Kept).await
     }
 
-    /// Opens a document, and waits until enough of it is downloaded to delete or restore it.
-    async fn open_for(&self, name: impl AsRef<str>, action: Action) -> Result<Document> {
+    /// Returns the sorted names of the documents that [`recover`](Self::recover) has a copy for.
+    ///
+    /// # Errors
+    /// If the data folder cannot be read.
+    pub async fn expired(&self) -> Result<Vec<DocumentName>> {
+        let prefix = Arc::clone(&self.0.prefix);
+        let worker = &self.0.worker;
+        worker
+            .call(move |engine| engine.transaction()?.expired(&prefix))
+            .await
+    }
+
+    /// Brings back the content that a relay removed when it [expired](crate::Event::Expired) a document, and keeps later edits.
+    /// Returns `false` if this device has no copy from before the expiry, or if the document was recovered or discarded since.
+    ///
+    /// # Errors
+    /// If the document is read-only, or the copy is damaged.
+    pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
         let document = self.open(name).await?;
+        if self.expired_copy(&document).await?.is_none() {
+            return Ok(false);
+        }
+        self.wait(&document, Deletion::after_sync(document.name().clone()))
+            .await?;
+        // The sync may have replaced or removed the copy.
+        let Some(copy) = self.expired_copy(&document).await? else {
+            return Ok(false);
+        };
+        let is_recovered = commit(&document, |doc| expiry::recover(doc, copy)).await?;
+        self.remove_expired_copy(&document).await?;
+        Ok(is_recovered)
+    }
+
+    async fn expired_copy(&self, document: &Document) -> Result<Option<Doc>> {
+        let (name, worker) = (document.name().clone(), &self.0.worker);
+        worker
+            .call(move |engine| engine.transaction()?.read_expired(&name))
+            .await
+    }
+
+    async fn remove_expired_copy(&self, document: &Document) -> Result<()> {
+        let (name, worker) = (document.name().clone(), &self.0.worker);
+        worker
+            .call(move |engine| engine.transaction()?.remove_expired(&name))
+            .await
+    }
+
+    async fn apply(&self, name: impl AsRef<str>, action: Action, content: Content) -> Result<()> {
+        let document = self.open(name).await?;
+        let name = document.name().clone();
+        let deletion = document.read(|doc| Deletion::new(name, action, doc.version()));
+        self.wait(&document, deletion).await?;
+        let worker = &self.0.worker;
+        let may_count = worker
+            .poll(|engine| Ok(Some(engine.node().may_count_deletions())))
+            .await?;
+        let now_ms = clock::system().as_millis();
+        commit(&document, |doc| {
+            action.delta(doc, content, may_count, now_ms)
+        })
+        .await?;
+        if content == Content::Discarded {
+            self.remove_expired_copy(&document).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until enough of a document is downloaded to edit, delete, restore or recover it.
+    async fn wait(&self, document: &Document, deletion: Deletion) -> Result<()> {
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let deletion = document.read(|doc| Deletion::new(name.clone(), action, doc.version()));
         let started = Instant::now();
         self.0
             .worker
             .wait_until(move |engine| engine.is_ready(&prefix, &name, &deletion, started.elapsed()))
-            .await?;
-        Ok(document)
+            .await
     }
 
     /// Subscribes to created, changed, deleted and restored documents. Rapid changes to one document are coalesced.
@@ -189,16 +284,22 @@ impl Workspace {
     }
 }
 
-/// Applies a deletion or restoration marker to the document's current version.
-async fn mark(document: &Document, action: Action) -> Result<()> {
-    document.commit_with(|doc| {
-        let Some(delta) = action.marker(doc.version()) else {
+/// Applies the delta that `make` returns for the document's current state, and stores it. Returns whether there was one.
+async fn commit(
+    document: &Document,
+    make: impl FnOnce(&Doc) -> Result<Option<Delta>>,
+) -> Result<bool> {
+    let mut has_changed = false;
+    document.commit_in(|replica| {
+        replica.commit_abandoned();
+        let Some(delta) = make(&replica.doc)? else {
             return Ok(None);
         };
-        let changes = doc.merge(&delta)?;
+        let changes = replica.doc.merge(&delta)?;
+        has_changed = true;
         Ok(Some((delta, changes)))
     })?;
-    document.saved(Level::Local).await
+    document.saved(Level::Local).await.map(|()| has_changed)
 }
 
 impl fmt::Debug for Workspace {

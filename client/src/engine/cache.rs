@@ -11,7 +11,7 @@ use driftwood_client_core::{
     self as core, Acks, Command, ComparisonState, LocalCopy, MergeRefusal,
 };
 use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
-use driftwood_sync::{DocumentName, ErrorCode, Level, LinkId};
+use driftwood_sync::{deletion, DocumentName, ErrorCode, Level, LinkId};
 
 use crate::driver::{Host, LinkState, Notice, Refusal};
 use crate::error::{Error, Result};
@@ -66,6 +66,7 @@ impl Disk {
 }
 
 #[derive(Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Entry {
     /// The document's content. It is loaded only while the document has a handle or unflushed changes.
     pub(super) replica: Option<SharedReplica>,
@@ -79,6 +80,8 @@ pub(super) struct Entry {
     has_remote: bool,
     /// Whether garbage-collected tombstones were requested from the relay, and its answer is not stored yet.
     restores_tombstones: bool,
+    /// Whether `pending` has a first download. Another process may have stored one that lacks some of its tombstones.
+    has_first_download: bool,
     pub(super) acknowledged: Acks,
     /// Whether the stored acknowledgements are invalid, because the relay has purged the document or may have lost it.
     replaces_acks: bool,
@@ -117,6 +120,8 @@ impl Entry {
             return Ok(());
         };
         let mut stored = transaction.version(name)?;
+        let restores_tombstones =
+            self.restores_tombstones || self.has_first_download && !stored.is_empty();
         // If another process has removed the stored document, the earlier changes must be stored again, because the new ones
         // depend on them.
         let was_removed = !stored.includes(&self.stored);
@@ -130,7 +135,7 @@ impl Entry {
                 stored.merge(to);
             }
         }
-        if self.restores_tombstones {
+        if restores_tombstones {
             let state = replica.lock().doc.whole();
             transaction.restore_tombstones(name, &state)?;
         }
@@ -150,6 +155,7 @@ pub(super) enum Report {
     Command(Command),
     Link(String, LinkState),
     Failed(DocumentName, Error),
+    Expired(DocumentName),
 }
 
 pub(super) struct Cache {
@@ -247,6 +253,10 @@ impl Cache {
             let mut replica = replica.lock();
             let authors = authors(replica.doc.version(), &stored);
             if !authors.is_empty() {
+                let raised = stored.difference(replica.doc.version()).collect();
+                if transaction.prepare_for_expiry(name, &replica.doc, &raised)? {
+                    self.reports.push(Report::Expired(name.clone()));
+                }
                 let records = transaction.records_since(name, replica.doc.version())?;
                 let changes = transaction.merge_records(name, &records, &mut replica.doc)?;
                 for record in &records {
@@ -307,7 +317,7 @@ impl Cache {
                 entry.pending.clear();
                 entry.stored.merge(&entry.version);
                 entry.restores_tombstones &= !take(&mut entry.has_remote);
-                entry.replaces_acks = false;
+                (entry.replaces_acks, entry.has_first_download) = (false, false);
             }
         }
         Ok(())
@@ -363,7 +373,19 @@ impl Host for Cache {
         };
         let replica = replica.map_err(refusal)?;
         let delta = Delta::decode(bytes).map_err(|_| refusal(ErrorCode::BadFrame))?;
+        // Open the folder first, because the replica's lock must not be held during that wait.
+        let transaction = deletion::may_change_state(delta.to()).then(|| self.disk.open());
         let mut replica = replica.lock();
+        match transaction.map(|it| it?.prepare_for_expiry(name, &replica.doc, delta.to())) {
+            Some(Ok(true)) => self.reports.push(Report::Expired(name.clone())),
+            Some(Err(error)) => {
+                let code = storage_code(&error);
+                self.reports.push(Report::Failed(name.clone(), error));
+                return Err(refusal(code));
+            }
+            _ => {}
+        }
+        let is_first_download = replica.doc.version().is_empty();
         let authors = authors(replica.doc.version(), delta.to());
         let changes = replica.doc.merge(&delta).map_err(|error| {
             let MergeRefusal { code, anchors } = error.into();
@@ -374,6 +396,7 @@ impl Host for Cache {
             }
         })?;
         entry.has_remote = true;
+        entry.has_first_download |= is_first_download;
         entry.received += delta.to().ahead_of(&entry.version);
         if !authors.is_empty() {
             replica.on_applied(bytes);

@@ -14,6 +14,7 @@ impl Engine {
     pub(super) fn on_report(&mut self, report: Report) {
         match report {
             Report::Failed(name, error) => self.fail(name, error),
+            Report::Expired(name) => self.events.send(&Event::Expired(name)),
             Report::Link(url, state) => self.uplink.on_link(self.client.host_mut(), url, state),
             // The core asks for the stored list of documents with unsent changes. A repo keeps no such list, because it syncs all
             // its stored documents.

@@ -10,10 +10,15 @@ use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError, Report
 use super::Engine;
 use crate::error::{Error, Result};
 use crate::status::{Connection, DocumentStatus, Status, WorkspaceStatus};
+use crate::storage::Transaction;
 
 impl Engine {
     pub(crate) fn node(&self) -> &Node {
         self.client.node()
+    }
+
+    pub(crate) fn transaction(&mut self) -> Result<&mut Transaction> {
+        self.client.host_mut().disk.open()
     }
 
     pub(super) fn is_online(&self) -> bool {

@@ -189,7 +189,7 @@ impl AttachmentStore {
         }
     }
 
-    /// Makes the files of all documents unsent, except for purged documents. One unreadable document does not stop the others.
+    /// Makes the files of all documents unsent, except for removed files and purged documents. One unreadable document does not stop the others.
     pub(crate) fn mark_all_unsent(&self, is_purged: &dyn Fn(&DocumentName) -> bool) -> Result<()> {
         let Some(_guard) = self.lock()? else {
             return Ok(());
@@ -219,7 +219,11 @@ impl AttachmentStore {
             return Ok(());
         }
         let document = name_in(folder)?;
-        if is_purged(&document) {
+        paths.retain(|path| {
+            let (document, sha256) = (document.clone(), file_name(path).into());
+            self.reference(&FileId { document, sha256 }) != Reference::Removed
+        });
+        if paths.is_empty() || is_purged(&document) {
             return Ok(());
         }
         let target = self.prepare(&document, section(FileState::Unsent))?;

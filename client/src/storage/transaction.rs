@@ -245,6 +245,7 @@ impl Transaction {
         self.retire(|replica| document.version.get(replica) > 0)?;
         // The journal and the files go first, because the removal can be repeated after a crash only while the document is listed.
         self.remove_journal(&document.name)?;
+        self.remove_expired(&document.name)?;
         AttachmentStore::new(&self.storage).delete(&document.name, |_| true, false)?;
         let record = PurgeRecord {
             id: PurgeId::of(&document.name),

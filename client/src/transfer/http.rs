@@ -71,6 +71,14 @@ impl Relay {
     fn base(&self) -> String {
         format!("{}/api/attachments", self.address.http_base())
     }
+
+    /// Starts a request. `route` begins with `/api`.
+    pub(super) fn request(&self, method: Method, route: &str) -> RequestBuilder {
+        let client = self
+            .client
+            .get_or_init(|| http::client(&self.address, self.trust.clone()));
+        client.request(method, format!("{}{route}", self.address.http_base()))
+    }
 }
 
 #[derive(Clone, Copy, Deserialize)]
@@ -92,9 +100,9 @@ struct Listing {
 }
 
 #[derive(Default, Deserialize)]
-struct Problem {
-    code: Option<String>,
-    error: Option<String>,
+pub(super) struct Problem {
+    pub(super) code: Option<String>,
+    pub(super) error: Option<String>,
 }
 
 /// A request whose response has not been read yet.
@@ -224,11 +232,8 @@ impl Transfers {
             .clone()
             .filter(|_| route.is_reachable())
             .ok_or_else(offline)?;
-        let client = relay
-            .client
-            .get_or_init(|| http::client(&relay.address, relay.trust.clone()));
-        let mut request = client
-            .request(method, relay.base() + path)
+        let mut request = relay
+            .request(method, &format!("/api/attachments{path}"))
             .timeout(QUERY_TIMEOUT);
         if let Some(document) = document {
             request = request.query(&[("document", document.as_str())]);
@@ -273,7 +278,7 @@ impl Transfers {
 }
 
 /// Returns a response's status, `Retry-After` and body. It stops reading a successful body that exceeds `limit`.
-async fn exchange(
+pub(super) async fn exchange(
     request: RequestBuilder,
     limit: u64,
     stall: Duration,

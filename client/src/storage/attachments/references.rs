@@ -38,12 +38,17 @@ impl AttachmentStore {
         self.remove_wanted(file).map(|()| true)
     }
 
-    /// Queues the file of a copied reference, unless its document has it. The content comes from another document in this folder.
+    /// Queues the file of an added reference. If its document lacks it, the content comes from another document in this folder.
     /// If there is none, the file is *wanted*: the relay is asked to copy it.
     pub(crate) fn carry(&self, file: &FileId, size: u64) -> Result<()> {
         let _guard = self.create_and_lock()?;
-        if self.find(file)?.is_some() {
-            return Ok(());
+        match self.find(file)? {
+            Some((_, FileState::Unsent)) => return Ok(()),
+            Some((path, _)) => {
+                self.place(&path, file, FileState::Unsent)?;
+                return self.write_reference(file, Reference::Present);
+            }
+            None => {}
         }
         let folder = self.prepare(&file.document, section(FileState::Unsent))?;
         self.advance_revision();

@@ -1,0 +1,104 @@
+//! Edits many documents of a workspace, of which only a few are in memory at a time.
+
+use std::collections::BTreeSet;
+
+use driftwood_crdt::{Edit, EditError};
+use driftwood_sync::{DocumentName, Level};
+use futures_util::future::join_all;
+
+use super::{Document, Workspace};
+use crate::error::{Error, Result};
+
+/// The most documents that one update has open. They share their storage transactions and messages.
+const OPEN_DOCUMENTS_MAX: usize = 64;
+
+/// The result of [`Workspace::update`]. Each name is in one of the two lists, in the order in which it was passed.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct UpdateResult {
+    /// The documents whose edit is stored on this device.
+    pub updated: Vec<DocumentName>,
+    /// The other names, each with its error.
+    pub failed: Vec<(String, Error)>,
+}
+
+/// The progress of [`Workspace::update_with`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpdateProgress {
+    /// The number of documents that are stored or have failed.
+    pub done: usize,
+    /// The number of distinct names.
+    pub total: usize,
+}
+
+impl Workspace {
+    /// Calls `edit` once for each document, and returns when the edits are stored locally. [`synced`](Self::synced) waits for
+    /// their upload. Dropping the future stops the update, and keeps the edits made so far.
+    ///
+    /// The update is not atomic. A failure affects only its own document, which keeps the operations that preceded the failure.
+    /// A listed document that this device lacks is downloaded first, or fails with [`Error::NotFound`] while offline.
+    ///
+    /// ```no_run
+    /// # async fn example(issues: driftwood_client::Workspace) -> driftwood_client::Result<()> {
+    /// let names = issues.names().await?;
+    /// let result = issues.update(&names, |edit, _| edit.map("meta").set("state", "closed")).await;
+    /// for (name, error) in &result.failed {
+    ///     eprintln!("{name}: {error}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn update<T>(
+        &self,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+        edit: impl FnMut(&mut Edit<'_>, &DocumentName) -> Result<T, EditError>,
+    ) -> UpdateResult {
+        self.update_with(names, edit, |_| ()).await
+    }
+
+    /// Like [`update`](Self::update), and calls `on_progress` each time a document is stored or has failed.
+    pub async fn update_with<T>(
+        &self,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+        mut edit: impl FnMut(&mut Edit<'_>, &DocumentName) -> Result<T, EditError>,
+        mut on_progress: impl FnMut(UpdateProgress),
+    ) -> UpdateResult {
+        let (names, mut result) = (distinct(names), UpdateResult::default());
+        for group in names.chunks(OPEN_DOCUMENTS_MAX) {
+            let mut opening = Vec::new();
+            for name in group {
+                opening.push(self.open_for_edit(name));
+            }
+            let mut storing = Vec::new();
+            for opened in join_all(opening).await {
+                storing.push(store(opened.and_then(|document| {
+                    document.edit(|pending| edit(pending, document.name()))?;
+                    Ok(document)
+                })));
+            }
+            for (stored, name) in join_all(storing).await.into_iter().zip(group) {
+                match stored {
+                    Ok(name) => result.updated.push(name),
+                    Err(error) => result.failed.push((name.clone(), error)),
+                }
+                on_progress(UpdateProgress {
+                    done: result.updated.len() + result.failed.len(),
+                    total: names.len(),
+                });
+            }
+        }
+        result
+    }
+}
+
+fn distinct(names: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let names = names.into_iter().map(|name| name.as_ref().to_owned());
+    names.filter(|name| seen.insert(name.clone())).collect()
+}
+
+async fn store(edited: Result<Document>) -> Result<DocumentName> {
+    let document = edited?;
+    document.saved(Level::Local).await?;
+    Ok(document.name().clone())
+}

@@ -1,0 +1,97 @@
+//! Documents that a relay expires, and files that must not reach it.
+
+use std::fs;
+
+use anyhow::Result;
+use driftwood_client::{Error, Event, Level, Repo};
+
+use crate::support::{body, prepend, receive, run, Relay};
+
+#[test]
+fn an_offline_edit_returns_after_an_expiry_and_recover_brings_back_the_rest() -> Result<()> {
+    run(async |dir| {
+        let mut relay = Relay::start(dir).await?;
+        relay.restart_with(&["--expire", ":deleted=1s"]).await?;
+        let ada = relay.repo("ada").await?;
+        let (all, trip) = (ada.workspace("").await?, ada.doc("trip").await?);
+        prepend(&trip, "Milk and bread")?;
+        trip.saved(Level::Relay).await?;
+        let (bob, copy) = relay.offline_copy("bob").await?;
+        copy.edit(|edit| edit.text("body").insert(4, ", eggs"))?;
+        let mut changes = trip.changes();
+        all.delete("trip").await?;
+        receive(&mut changes, |_| body(&trip).is_empty()).await;
+
+        let mut events = bob.events();
+        bob.connect(&relay.url()).await?;
+        receive(&mut events, |it| matches!(it, Event::Expired(_))).await;
+        receive(&mut changes, |_| body(&trip) == ", eggs").await;
+        assert!(!all.recover("trip").await?);
+        bob.close().await?;
+
+        let bob = relay.repo("bob").await?;
+        let notes = bob.workspace("").await?;
+        assert_eq!(notes.expired().await?, [trip.name().clone()]);
+        let file = fs::read_dir(dir.join("bob/expired"))?
+            .next()
+            .unwrap()?
+            .path();
+        let bytes = fs::read(&file)?;
+        fs::write(&file, &bytes[1..])?;
+        assert!(matches!(
+            notes.recover("trip").await,
+            Err(Error::Damaged { .. })
+        ));
+        fs::write(&file, bytes)?;
+        assert!(notes.recover("trip").await?);
+        receive(&mut changes, |_| body(&trip) == "Milk, eggs and bread").await;
+        assert!(notes.expired().await?.is_empty() && !notes.recover("trip").await?);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_new_device_downloads_a_deleted_document_only_when_it_restores_it() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let ada = relay.repo("ada").await?;
+        prepend(&ada.doc("trip").await?, "Milk")?;
+        ada.workspace("").await?.delete("trip").await?;
+        ada.synced().await?;
+
+        let bob = relay.repo("bob").await?;
+        let notes = bob.workspace("").await?;
+        notes.synced().await?;
+        assert_eq!(notes.status().await?.stored, 0);
+        notes.restore("trip").await?;
+        assert_eq!(body(&notes.open("trip").await?), "Milk");
+        assert_eq!(notes.names().await?.len(), 1);
+        Ok(())
+    })
+}
+
+#[test]
+fn erasing_a_reference_or_discarding_its_document_cancels_the_upload() -> Result<()> {
+    run(async |dir| {
+        let repo = Repo::open(dir.join("ada"))?;
+        let notes = repo.workspace("").await?;
+        for name in ["erase", "delete", "discard"] {
+            let doc = repo.doc(name).await?;
+            let file = doc.attach(name.as_bytes().to_vec()).await?;
+            doc.edit(|edit| edit.map("files").set("photo", &file))?;
+            doc.saved(Level::Local).await?;
+            match name {
+                "erase" => drop(doc.edit(|edit| edit.map("files").erase("photo"))?),
+                "delete" => drop(doc.edit(|edit| edit.map("files").delete("photo"))?),
+                _ => notes.discard(name).await?,
+            }
+        }
+        repo.close().await?;
+        let unsent = repo.storage().unsent_attachments()?;
+        assert_eq!(
+            unsent.keys().map(ToString::to_string).collect::<Vec<_>>(),
+            ["delete"]
+        );
+        Ok(())
+    })
+}
