@@ -6,6 +6,7 @@ import { isDeepStrictEqual } from "node:util";
 import { WebSocket } from "ws";
 import { workspace } from "../../wasm/dist/index.node.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
+import { checkShares } from "./shares.mjs";
 import { run, scratch, service, signingKey, startRelay, until } from "./support.mjs";
 
 globalThis.WebSocket ??= WebSocket;
@@ -43,6 +44,23 @@ await test("a listing follows rules, the authorization endpoint and revocations"
   await lists("notes/ada/1");
   for (const name of ["notes/bob/2", "notes/ada/2"]) await relay.write(name, 1, key.admin);
   await lists("notes/ada/1", "notes/ada/2");
+});
+
+await test("a guest's workspace lists the documents that are shared one by one", (t) => checkShares(t, async (flags) => {
+  const relay = await startRelay(t, flags);
+  return { first: relay, second: relay };
+}));
+
+await test("an invalid list of shared documents suspends the workspace until the endpoint corrects it", async (t) => {
+  let right = "owner";
+  const app = await service(t, () => ({ right: "none", documents: [{ name: "notes/1", right }] }));
+  const relay = await startRelay(t, ["--auth-key", key.file, "--authorize-url", app.url]);
+  await relay.write("notes/1", 1, key.admin);
+  const { notes, lists } = await device(t, relay, key.token());
+  await assert.rejects(notes.synced(), { code: "ACCESS_UNAVAILABLE" });
+  assert.deepEqual(notes.names(), []);
+  right = "read";
+  await lists("notes/1");
 });
 
 await test("a deletion reaches a linked relay, and survives a restart and a backup", async (t) => {

@@ -4,6 +4,7 @@
 pub(crate) mod attachments;
 pub(crate) mod backup;
 pub(crate) mod drop_privileges;
+pub(crate) mod histories;
 pub(crate) mod inspect;
 mod near_limits;
 pub(crate) mod revocations;
@@ -20,6 +21,8 @@ use serde::{Deserialize, Serialize};
 use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 use crate::builds::Builds;
+use crate::expiry::notes::Notes;
+use crate::history::shelf::Shelf;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -52,16 +55,20 @@ pub(crate) enum Request {
 pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
-    files: &AttachmentStore,
-    revocations: RevocationStore<'_>,
+    (files, shelf): (&AttachmentStore, &Shelf),
+    (revocations, notes): (RevocationStore<'_>, &dyn Fn() -> anyhow::Result<Notes>),
     builds: &Builds,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<bool> {
     match request {
-        Request::Backup => backup::write(store, files, revocations, out, stop).map(|_| true),
-        Request::Verify => verify::run(store, files, builds, out, stop),
-        Request::Inspect { document } => inspect::run(store, files, document.as_deref(), out),
+        Request::Backup => {
+            backup::write(store, (files, shelf), revocations, out, stop).map(|_| true)
+        }
+        Request::Verify => verify::run(store, (files, shelf), builds, out, stop),
+        Request::Inspect { document } => {
+            inspect::run(store, files, notes, document.as_deref(), out)
+        }
         Request::Names => names(store, out),
         Request::NearLimits {
             document_bytes,

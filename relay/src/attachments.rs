@@ -19,6 +19,7 @@ pub(crate) mod replication;
 mod s3;
 mod steps;
 mod store;
+mod unused;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -37,6 +38,7 @@ pub(crate) use self::error::{AttachmentError, Result};
 pub(crate) use self::id::{Attachment, Sha256, Upload, PART_BYTES};
 use self::steps::Steps;
 pub(crate) use self::store::{block_on, AttachmentStore, Inventory};
+pub(crate) use self::unused::Disuse;
 use crate::pipeline::handle::Handle;
 use crate::telemetry::metrics::Metrics;
 use crate::util::keyed_lock::KeyedLock;
@@ -140,6 +142,9 @@ impl Attachments {
     pub(crate) async fn status(&self, document: &DocumentName, sha256: Sha256) -> Result<Status> {
         self.check_document(document).await?;
         let size = self.store.size(document, sha256).await?;
+        if size.is_none() {
+            self.is_freed(document, sha256);
+        }
         // For a local folder, consult the catalog: a file is visible on disk before it is durable, but enters the catalog
         // only after its directory has been fsynced.
         let replicated = if self.store.is_bucket() {
@@ -285,6 +290,7 @@ impl Attachments {
         }
         let replicated = upload.is_from_peer() || self.store.is_bucket();
         self.catalog().add_file(&upload.file, replicated);
+        self.catalog().renew(&upload.file);
         self.changed.send_replace(());
         Ok(Status {
             stored: true,
@@ -334,6 +340,8 @@ impl Attachments {
         }
         if upload.is_from_peer() {
             self.peer_has(&upload.file);
+        } else {
+            self.renew(&upload.file).await;
         }
         Ok(Some(status))
     }
@@ -346,6 +354,9 @@ impl Attachments {
                 size: upload.file.size,
                 limit: self.max_bytes,
             });
+        }
+        if upload.is_from_peer() && self.is_freed(&upload.file.document, upload.file.sha256) {
+            return Err(AttachmentError::Freed);
         }
         self.store.check_space(upload.file.size)?;
         let (this, upload) = (Arc::clone(self), upload.clone());
@@ -391,6 +402,8 @@ impl Attachments {
         for &id in ids {
             let _lock = block_on(self.locks.lock(id));
             self.store.remove_document(id)?;
+            self.catalog()
+                .set_unused(id, std::collections::BTreeMap::new());
             let removed = self.catalog().remove_document(id);
             if let Some(document) = removed {
                 block_on(self.update_quota(document));

@@ -4,9 +4,10 @@
 //! size limit or a request for tombstones. It first reserves four times the log's decoded size. Builds that do not fit
 //! wait in order of arrival, and a document that can never fit is refused. Every function here blocks.
 
+pub(crate) mod first_download;
 pub(crate) mod set_aside;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use driftwood_crdt::codec::DECODED_PER_BYTE_MAX;
 use driftwood_crdt::{Delta, VersionVector};
@@ -15,6 +16,7 @@ use driftwood_sync::DocumentName;
 use futures_executor::block_on;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use self::first_download::FirstDownloads;
 use self::set_aside::SetAside;
 
 /// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds.rs` checks this factor.
@@ -49,7 +51,12 @@ pub(crate) struct Builds {
     /// `set_aside`).
     maintenance: Mutex<()>,
     pub(crate) set_aside: SetAside,
+    pub(crate) first_downloads: FirstDownloads,
+    /// Runs before a checkpoint, which loses who deleted what.
+    pub(crate) before_checkpoint: OnceLock<Box<CheckpointHook>>,
 }
+
+type CheckpointHook = dyn Fn(&DocumentName) + Send + Sync;
 
 /// Memory reserved from the merge budget. Dropping the reservation releases it.
 pub(crate) struct Reservation(OwnedSemaphorePermit);
@@ -112,6 +119,8 @@ impl Builds {
             decoded_max,
             maintenance: Mutex::default(),
             set_aside,
+            first_downloads: FirstDownloads::default(),
+            before_checkpoint: OnceLock::new(),
         }
     }
 
@@ -147,6 +156,12 @@ impl Builds {
         let count = permits(bytes.min(self.budget));
         let permit = block_on(Arc::clone(&self.permits).acquire_many_owned(count));
         Reservation(permit.expect("the semaphore is never closed"))
+    }
+
+    /// Like [`Self::reserve`], but refuses more than the whole budget.
+    pub(crate) fn reserve_within(&self, bytes: u64) -> Result<Reservation, BuildError> {
+        let fits = (bytes <= self.budget).then(|| self.reserve(bytes));
+        fits.ok_or(BuildError::TooLarge(self.budget))
     }
 
     /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.
@@ -288,6 +303,19 @@ impl Builds {
         } = build?;
         drop(log);
         Ok(merge(size)?)
+    }
+
+    /// Like [`Self::maintain`], for a merge that replaces the document's log.
+    pub(crate) fn checkpoint<T>(
+        &self,
+        store: &dyn Store,
+        name: &DocumentName,
+        write: impl FnOnce() -> Result<T, StoreError>,
+    ) -> Result<T, BuildError> {
+        if let Some(hook) = self.before_checkpoint.get() {
+            hook(name);
+        }
+        self.maintain(store, name, None, |_| write())
     }
 
     /// Runs [`Store::tidy`] under a memory reservation, because it copies whole log segments and documents.

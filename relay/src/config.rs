@@ -312,6 +312,15 @@ struct File {
     #[serde(default)]
     quota: Vec<String>,
     #[serde(default)]
+    expire: Vec<String>,
+    #[serde(default)]
+    history: Vec<String>,
+    history_idle: Option<String>,
+    history_keep: Option<String>,
+    history_access: Option<String>,
+    history_at: Option<String>,
+    history_drop: Option<bool>,
+    #[serde(default)]
     trusted_proxy: Vec<String>,
     outbound_ca: Option<PathBuf>,
 }
@@ -377,6 +386,24 @@ impl Args {
         options.read_otel_variables();
         Ok((config, options, self.command))
     }
+}
+
+/// Returns the address to listen on for the variable `PORT`.
+fn address_for_port(port: &str, config: &Config, options: &Options) -> Result<String, ConfigError> {
+    let port: u16 = port
+        .trim()
+        .parse()
+        .map_err(|_| invalid("PORT", format!("`{port}` is not a port number")))?;
+    // Listen on all interfaces if authentication is on or waived, because hosting platforms connect from
+    // outside the container.
+    let public = !config.auth_keys.is_empty()
+        || config.auth_keys_url.is_some()
+        || options.auth_issuer.is_some()
+        || config.insecure_allow_anyone;
+    Ok(format!(
+        "{}:{port}",
+        if public { "0.0.0.0" } else { "127.0.0.1" }
+    ))
 }
 
 fn invalid(source: &str, problem: String) -> ConfigError {
@@ -448,6 +475,13 @@ impl Settings {
             attachments: flags.attachments.or(file.attachments),
             s3_credentials: flags.s3_credentials.or(file.s3_credentials),
             quota: listed(flags.quota, file.quota),
+            expire: listed(flags.expire, file.expire),
+            history: listed(flags.history, file.history),
+            history_idle: flags.history_idle.or(file.history_idle),
+            history_keep: flags.history_keep.or(file.history_keep),
+            history_access: flags.history_access.or(file.history_access),
+            history_at: flags.history_at.or(file.history_at),
+            history_drop: flags.history_drop.or(file.history_drop),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),
             otel: flags.otel,
@@ -494,17 +528,7 @@ impl Settings {
             log: self.log.or(file.log).unwrap_or(default.log),
         };
         if let Some(port) = port {
-            let port: u16 = port
-                .trim()
-                .parse()
-                .map_err(|_| invalid("PORT", format!("`{port}` is not a port number")))?;
-            // Listen on all interfaces if authentication is on or waived, because hosting platforms connect from
-            // outside the container.
-            let public = !config.auth_keys.is_empty()
-                || config.auth_keys_url.is_some()
-                || options.auth_issuer.is_some()
-                || config.insecure_allow_anyone;
-            config.listen = format!("{}:{port}", if public { "0.0.0.0" } else { "127.0.0.1" });
+            config.listen = address_for_port(&port, &config, &options)?;
         }
         Ok((config, options))
     }

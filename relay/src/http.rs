@@ -168,6 +168,8 @@ impl HttpState {
             .route("/api/revocations", api::revocations::route())
             .route("/api/attachments", attachments.clone())
             .route("/api/attachments/{*rest}", attachments)
+            .route("/api/history", any(api::history::handle))
+            .route("/api/history/{*rest}", any(api::history::handle))
             .fallback(api::not_found)
             .layer(from_fn_with_state((self.clone(), address), identify));
         let interrupter = Arc::clone(&self.interrupter);
@@ -229,7 +231,9 @@ async fn identify(
     // error from the web app.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz")
         || (request.method() == Method::OPTIONS
-            && request.uri().path().starts_with("/api/attachments"));
+            && ["/api/attachments", "/api/documents/", "/api/history"]
+                .iter()
+                .any(|it| request.uri().path().starts_with(it)));
     if remote.forwarded && state.access.is_none() && !state.allow_anyone && !is_probe {
         let message = "forwarded request refused because authentication is off; start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
@@ -253,6 +257,7 @@ async fn trace_request(
         "/api/documents" => "/api/documents",
         path if path.starts_with("/api/documents/") => "/api/documents/{name}",
         path if path.starts_with("/api/attachments") => "/api/attachments",
+        path if path.starts_with("/api/history") => "/api/history",
         _ => "",
     };
     // Clients can send arbitrary methods, so all unlisted ones are recorded as `_OTHER`.

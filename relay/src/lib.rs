@@ -29,6 +29,8 @@ mod attachments;
 mod auth;
 mod builds;
 mod compat;
+mod expiry;
+mod history;
 mod http;
 mod pipeline;
 mod settings;

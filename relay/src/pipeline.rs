@@ -3,6 +3,8 @@
 
 pub(crate) mod committer;
 pub(crate) mod database;
+pub(crate) mod due;
+pub(crate) mod edits;
 pub(crate) mod event_loop;
 pub(crate) mod handle;
 pub(crate) mod pending;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use driftwood_net::connection::{Event, Links, GOING_AWAY};
 use driftwood_net::tls::Identity;
-use driftwood_net::websocket::MULTIPLEX_SUFFIX;
+use driftwood_net::websocket::{BATCH_SUFFIX, MULTIPLEX_SUFFIX};
 use driftwood_net::{quic, random};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Node, NodeId, RelayId, Role};
@@ -31,6 +31,7 @@ use self::storage::{Place, Writer};
 use crate::access::{Access, Sessions};
 use crate::attachments::replication::Replicator;
 pub use crate::auth::KeyError;
+use crate::expiry::Sweeper;
 use crate::http::api::attachments::AttachmentApi;
 use crate::http::api::Api;
 use crate::http::connection_limit::Permits;
@@ -45,7 +46,7 @@ use crate::pipeline::rollback;
 use crate::settings::{Config, Options};
 use crate::telemetry::metrics::Metrics;
 pub use crate::telemetry::otlp::OtlpError;
-use crate::telemetry::otlp::{Exporter, ReportSource};
+use crate::telemetry::otlp::{Collector, Exporter, ReportSource};
 use crate::telemetry::traces::Traces;
 use crate::util::file_watch::{folder_removed, watch};
 pub use crate::webhook::WebhookError;
@@ -81,6 +82,7 @@ pub struct Server {
     writer: Writer,
     sessions: Option<Sessions>,
     webhook: Option<Webhook>,
+    sweeper: Sweeper,
     exporter: Option<Exporter>,
     #[cfg(unix)]
     admin_socket: Option<crate::admin::AdminSocket>,
@@ -178,17 +180,18 @@ impl Server {
         let peers = Peers::new(config)?;
         let origins = Arc::new(Origins::new(&config.allow_origins)?);
         let proxies = Arc::new(setup::proxies(options)?);
+        let retention = setup::retention(options)?;
+        let history = peers.history(options, relay)?;
         let outbound = setup::outbound(options)?;
         let sessions = setup::sessions(config, options, &outbound, data)?;
         let collector = setup::collector(config, options)?;
-        let traces = match &collector {
-            Some(collector) if collector.wants_traces() => Traces::enabled(),
-            _ => Traces::default(),
-        };
+        let has_traces = collector.as_ref().is_some_and(Collector::wants_traces);
+        let traces = has_traces.then(Traces::enabled).unwrap_or_default();
         let metrics = Arc::new(Metrics::traced(traces.clone()));
         let token = peers.token()?;
         let identity = setup::identity(config)?;
-        if sessions.is_some() && token.is_none() && !config.peers.is_empty() {
+        let has_peers = !config.peers.is_empty() || options.history_at.is_some();
+        if sessions.is_some() && token.is_none() && has_peers {
             return Err(ServeError::NoPeerToken);
         }
         let webhook = setup::webhook(config, &outbound)?;
@@ -197,18 +200,7 @@ impl Server {
             check_exposure(config, &listeners)?;
         }
 
-        let settings = driftwood_sync::Config {
-            token,
-            guarded: sessions.is_some(),
-            secret: [random(), random()],
-            relay,
-            limits: config.rates.limits(),
-            agent: format!(
-                "driftwood-relay/{}{MULTIPLEX_SUFFIX}",
-                env!("CARGO_PKG_VERSION")
-            ),
-            ..driftwood_sync::Config::new(Role::Relay, NodeId(random()))
-        };
+        let settings = node_settings(config, relay, token, sessions.is_some());
         let (mut links, events) = Links::new(settings.limits.clone());
         links.on_close(move |link, kind, transport, ended| {
             traces.connection(link, kind, transport, ended);
@@ -232,10 +224,20 @@ impl Server {
         // embed the relay.
         let opened = Box::pin(place.open(options, &mut node, access.as_deref())).await?;
         let budgets = opened.budgets(data, &memory, buffers).await?;
-        let api = Arc::new(Api::new(opened.store(), document_bytes, &budgets));
+        let history = opened
+            .history(data, &budgets.builds, history, document_bytes)
+            .await?;
+        let api = Arc::new(Api::new(
+            opened.store(),
+            document_bytes,
+            &budgets,
+            Arc::clone(&history),
+        ));
         let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
+        let parts = opened.expiry(data, &budgets.builds, history).await?;
         let (writer, done) =
-            Box::pin(opened.start(options, &budgets.builds, &metrics, attachments.clone())).await?;
+            Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
+        let sweeper = Sweeper::new(parts, retention, handle.clone(), attachments.clone());
         tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), memory_mib = memory.total >> 20, "listening");
         let attachments =
             attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
@@ -267,6 +269,7 @@ impl Server {
             writer,
             sessions,
             webhook,
+            sweeper,
             exporter,
             #[cfg(unix)]
             admin_socket: None,
@@ -309,11 +312,15 @@ impl Server {
             self.budgets,
             self.sessions,
             Arc::clone(&metrics),
-            changed.clone(),
+            (changed.clone(), Arc::clone(&http.handle.due)),
             peer_states.clone(),
         );
         if !self.peers.is_empty() {
             event_loop.expect_relays();
+        }
+        event_loop.keep_history(&http.api.history.edits);
+        if !http.api.history.settings.prefixes.is_empty() {
+            tasks.spawn(Arc::clone(&http.api.history).run());
         }
         let (mut events, mut done) = (self.events, self.done);
 
@@ -330,6 +337,7 @@ impl Server {
         if let (Some(webhook), Some(changed)) = (self.webhook, changed) {
             tasks.spawn(async move { webhook.run(&changed, &metrics).await });
         }
+        tasks.spawn(self.sweeper.run());
         // The exporter outlives the other tasks, so that it can report the shutdown.
         let exporter = self.exporter.map(Exporter::start);
         let replicator = http.attachments.as_ref().map(|api| &api.replicator);
@@ -463,4 +471,24 @@ fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
     let error = store.check_place().err().unwrap_or(broken);
     tracing::error!(%error, "fatal storage error; no further writes are acknowledged");
     error
+}
+
+fn node_settings(
+    config: &Config,
+    relay: RelayId,
+    token: Option<Vec<u8>>,
+    guarded: bool,
+) -> driftwood_sync::Config {
+    driftwood_sync::Config {
+        token,
+        guarded,
+        secret: [random(), random()],
+        relay,
+        limits: config.rates.limits(),
+        agent: format!(
+            "driftwood-relay/{}{BATCH_SUFFIX}{MULTIPLEX_SUFFIX}",
+            env!("CARGO_PKG_VERSION")
+        ),
+        ..driftwood_sync::Config::new(Role::Relay, NodeId(random()))
+    }
 }

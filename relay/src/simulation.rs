@@ -6,11 +6,15 @@
 mod attachments;
 
 use std::collections::BTreeMap;
+use std::future::Future as _;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::task::{Context, Wake, Waker};
 
+use driftwood_crdt::Timeline;
 use driftwood_net::connection::{Event, Outbox};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, Node, Time};
+use driftwood_sync::{Authors, Config, DocumentName, Frame, Input, LinkId, LinkKind, Node, Time};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
@@ -18,8 +22,11 @@ pub use self::attachments::{sha256, AttachmentFolder, FileRequest, FileResponse}
 use crate::access::Access;
 use crate::attachments::{block_on, Attachments};
 use crate::auth;
+use crate::builds::first_download::FirstDownloads;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
+use crate::expiry::{Parts, Sweeper};
+use crate::history::{Cut, History};
 use crate::pipeline::committer::inline::{Inline, Thread};
 use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::stepping::Step;
@@ -63,13 +70,27 @@ pub struct Relay {
     outboxes: BTreeMap<LinkId, Outbox>,
     access: Arc<Access>,
     attachments: Arc<Attachments>,
+    history: Arc<History>,
     requests: mpsc::Receiver<Request>,
-    /// It runs only while an attachment request is being answered.
+    /// `None` while it runs.
+    sweeper: Option<Sweeper>,
+    /// It runs only while an attachment request is being answered, or the expiry task runs.
     runtime: Runtime,
+}
+
+/// Records that a future can make progress.
+#[derive(Default)]
+struct WakeFlag(AtomicBool);
+
+impl Wake for WakeFlag {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }
 
 impl Relay {
     /// Starts a relay with the size limits and quotas of `options`. `rollback` is when its folder was last found to be a copy.
+    /// `is_eager` shrinks first downloads however little that saves.
     ///
     /// # Errors
     /// If an option is invalid, or the store cannot be read.
@@ -79,10 +100,12 @@ impl Relay {
         store: Arc<dyn Store>,
         files: &AttachmentFolder,
         rollback: Option<Time>,
+        is_eager: bool,
     ) -> anyhow::Result<Self> {
         let sessions = Access::start(auth::from_secret(SECRET).0, Vec::new(), None, None)?;
         let capacity = setup::capacity(options)?;
-        let memory = Memory::new(Some(MEMORY_BYTES), None, capacity.document_bytes());
+        let document_bytes = capacity.document_bytes();
+        let memory = Memory::new(Some(MEMORY_BYTES), None, document_bytes);
         let mut node = Node::new(Config {
             guarded: true,
             ..config
@@ -92,19 +115,35 @@ impl Relay {
         let unfinished = startup::restore(&mut node, &*store)?;
         rollback::report_at_start(&mut node, rollback);
         let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
-        let builds = Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside));
+        let mut builds = Builds::new(memory.build_bytes(), decoded_max, set_aside);
+        if is_eager {
+            builds.first_downloads = FirstDownloads::eager();
+        }
+        let builds = Arc::new(builds);
         let metrics = Arc::new(Metrics::default());
         let (handle, requests) = Handle::new(false);
         let attachments = block_on(Attachments::start(
             files.store(),
             setup::attachment_limit(options)?,
             &mut node,
-            handle,
+            handle.clone(),
             Arc::clone(&metrics),
         ))?;
+        let stored = (Arc::clone(&store), &builds, files.shelf.clone());
+        let history = History::open(setup::history(options)?, None, stored, document_bytes)?;
+        let parts = Parts {
+            history: Arc::clone(&history),
+            store: Arc::clone(&store),
+            builds: Arc::clone(&builds),
+            notebook: Arc::clone(&files.notebook),
+        };
+        let (due, retention) = (Arc::clone(&handle.due), setup::retention(options)?);
+        let sweeper = Sweeper::new(parts, retention, handle, Some(Arc::clone(&attachments)));
         let access = Arc::clone(&sessions.access);
-        let (threads, committer, done) =
+        let (mut threads, committer, done) =
             Inline::start(store, Arc::clone(&builds), Arc::clone(&metrics));
+        let purged = Arc::clone(&history);
+        threads.on_purge = Box::new(move |ids| purged.purge(ids).map_err(std::io::Error::other));
         for task in unfinished {
             committer.ask(task);
         }
@@ -113,16 +152,18 @@ impl Relay {
             buffers: memory.buffers(true),
             unstored_bytes: memory.unstored_bytes(),
         };
-        let event_loop = EventLoop::new(
+        let mut event_loop = EventLoop::new(
             node,
             Storage::Own(committer),
             budgets,
             Some(sessions),
             metrics,
-            None,
+            (None, due),
             PeerStates::default(),
         );
+        event_loop.keep_history(&history.edits);
         Ok(Self {
+            history,
             event_loop,
             threads,
             done,
@@ -130,7 +171,11 @@ impl Relay {
             access,
             attachments,
             requests,
-            runtime: Builder::new_current_thread().enable_time().build()?,
+            sweeper: Some(sweeper),
+            runtime: Builder::new_current_thread()
+                .max_blocking_threads(1)
+                .enable_time()
+                .build()?,
         })
     }
 
@@ -209,6 +254,76 @@ impl Relay {
             self.event_loop.step(Step::Stored(done))?;
         }
         Ok(())
+    }
+
+    /// Returns when the expiry task next has work, in Unix milliseconds.
+    pub fn next_sweep_ms(&self) -> u64 {
+        self.sweeper.as_ref().expect("the task is idle").next_ms()
+    }
+
+    /// Runs the expiry task until it waits. The store's threads run meanwhile, but no message arrives.
+    ///
+    /// # Panics
+    /// If the store fails.
+    pub fn sweep(&mut self) {
+        let mut sweeper = self.sweeper.take().expect("the task is idle");
+        let runtime = self.runtime.handle().clone();
+        let _context = runtime.enter();
+        let flag = Arc::new(WakeFlag::default());
+        let (waker, mut step) = (Waker::from(Arc::clone(&flag)), Box::pin(sweeper.step()));
+        let mut is_done = false;
+        while !is_done {
+            is_done = step
+                .as_mut()
+                .poll(&mut Context::from_waker(&waker))
+                .is_ready();
+            // The relay runs only while the task waits for it, so the speed of the one blocking thread does not affect the result.
+            let barrier = runtime.block_on(runtime.spawn_blocking(|| ()));
+            barrier.expect("the runtime is alive");
+            if is_done || !flag.0.swap(false, Ordering::Relaxed) {
+                self.finish_requests();
+            }
+        }
+        drop(step);
+        self.sweeper = Some(sweeper);
+    }
+
+    /// Ends the versions of the documents whose editing has paused.
+    pub fn end_versions(&self) {
+        for name in self.history.edits.due() {
+            self.history.cut_or_warn(&name, Cut::Final);
+        }
+    }
+
+    /// Returns a document's versions and authors, as a request to list them does.
+    ///
+    /// # Errors
+    /// If the history or the document cannot be read.
+    pub fn history(&self, name: &DocumentName) -> anyhow::Result<(Timeline, Authors)> {
+        Ok((
+            self.history.read(name, Cut::Final)?.timeline,
+            self.history.authors(name)?,
+        ))
+    }
+
+    /// Names a document's present version.
+    ///
+    /// # Errors
+    /// If the history cannot be written, or is full.
+    pub fn name_version(&self, name: &DocumentName, label: &str) -> anyhow::Result<()> {
+        Ok(self.history.name(name, None, Some(label)).map(drop)?)
+    }
+
+    fn finish_requests(&mut self) {
+        loop {
+            if let Ok(request) = self.requests.try_recv() {
+                self.step(Step::Request(request));
+            } else if self.has_storage_work() {
+                self.do_storage_work(0).expect("the store works");
+            } else {
+                return;
+            }
+        }
     }
 
     /// Runs the next group commit and kills the relay before it learns the result.

@@ -1,5 +1,6 @@
 //! Helpers that depend on no other part of the relay.
 
+pub(crate) mod duration;
 pub(crate) mod file_watch;
 pub(crate) mod http_client;
 pub mod json;

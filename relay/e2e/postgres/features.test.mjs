@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
 import { workspace } from "../../../wasm/dist/index.node.js";
+import { checkShares } from "../shares.mjs";
 import { root, run, scratch, service, signingKey, until } from "../support.mjs";
 import {
   client, content, documentId, metric, needsSeaweed, readyRelay, readyRelays, responds, send, startBalancer, startSeaweed, suite, within,
@@ -167,6 +168,8 @@ await suite("features across relays", 5, (test) => {
     await lists("notes/a");
     assert.deepEqual(notes.deletedNames(), ["notes/c"]);
   });
+
+  test("a guest's workspace follows the shares that are announced to the other relay", (t, server) => checkShares(t, (flags) => twoRelays(t, server, flags)));
 
   test("a revocation reaches the other relay, and a relay that starts later", async (t, server) => {
     const { flags, first, second } = await twoRelays(t, server, ["--auth-key", key.file, "--auth-rule", "*:write"]);

@@ -9,7 +9,7 @@ import { client, content, databaseUrl, prints, readyRelay, readyRelays, refusesT
 /** @typedef {import("./support.mjs").Database} Database */
 
 const FIRST_SCHEMA = readFileSync(join(root, "store/src/backend/postgres/schema.sql"), "utf8").replaceAll("\r\n", "\n");
-const CURRENT = "Driftwood schema revision 2";
+const CURRENT = "Driftwood schema revision 4";
 
 /** @param {Database} database */
 const revision = (database) => database.sql("SELECT obj_description('driftwood.meta'::regclass)");

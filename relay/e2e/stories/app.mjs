@@ -25,7 +25,9 @@ export function createApp(driftwood, storageIn, send) {
   let notes;
   /** @type {Map<string, Awaited<ReturnType<Package["open"]>>>} */
   const open = new Map();
-  let [latestToken, account] = ["", {}];
+  /** The latest token of each user. A client can outlive its user's sign-out, while a call still holds a note. */
+  const tokens = new Map();
+  let account = {};
 
   const describe = (/** @type {Failure} */ { code, message }) => ({ code: String(code), message });
   const reportError = (/** @type {Failure} */ error) => send({ error: describe(error) });
@@ -51,8 +53,9 @@ export function createApp(driftwood, storageIn, send) {
   const commands = {
     /** Signs a user in. */
     async start({ folder, user, relay, token }) {
-      [latestToken, account] = [token, { namespace: user, storage: storageIn(folder) }];
-      notes = await driftwood.workspace("notes/", { ...account, relay, token: () => latestToken });
+      account = { namespace: user, storage: storageIn(folder) };
+      tokens.set(user, token);
+      notes = await driftwood.workspace("notes/", { ...account, relay, token: () => tokens.get(user) });
       notes.on("error", reportError);
     },
     /** Signs the user out, and keeps the stored notes. */
@@ -61,7 +64,7 @@ export function createApp(driftwood, storageIn, send) {
       await notes.close();
     },
     token({ token }) {
-      latestToken = token;
+      tokens.set(account.namespace, token);
       notes.setToken(token);
     },
     async open({ name }) {

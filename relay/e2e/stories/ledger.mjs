@@ -69,9 +69,9 @@ export class Ledger {
     return this.actions.some((it) => it.op === "discard" && it.name === name && it.ended >= (isSame(it.author, author) ? began : leftAt));
   }
 
-  /** The saved writes whose file must reach the relays. */
+  /** The saved writes whose file must reach the relays. A discard cancels the upload. */
   #uploadableFiles() {
-    return this.savedWrites().filter((it) => it.file);
+    return this.savedWrites().filter((it) => it.file && !this.#mayBeDiscarded(it));
   }
 
   /** The saved writes with a file that a user must be able to fetch. @param {string} user */
@@ -123,7 +123,7 @@ export class Ledger {
       claim.isChecked = true;
       const { relay, item, write, source } = claim;
       const [isText, { text, files }] = [item === write.text, holdings[write.name]];
-      if (isText ? text.includes(item) || this.#mayBeDiscarded(write) : files.includes(item)) continue;
+      if ((isText ? text : files).includes(item) || this.#mayBeDiscarded(write)) continue;
       yield violation(STATUS, `${source} covered the ${isText ? "text" : "file of"} ${write.text} in ${write.name}, which relay ${relay} lacks`);
     }
   }
@@ -172,9 +172,12 @@ export class Ledger {
     const isPresent = (/** @type {Action} */ { author }) => !absent.some((it) => isSame(it, author));
     for (const name of NOTES) {
       const readers = reports.filter(([{ user }]) => notesOf(user).includes(name));
+      // A workspace downloads a deleted note only when the app asks for it. The npm package's report asks, and the Rust client's does not.
+      const isDeleted = readers.every(([, { listed }]) => !listed.includes(name));
+      const holders = readers.filter(([{ profile }, { stored }]) => !(isDeleted && profile === "rust" && stored[name] === ""));
       const copies = [
         ...relays.map((holdings, index) => [`relay ${index}`, holdings[name].text]),
-        ...readers.map(([{ label }, { stored }]) => [label, stored[name]]),
+        ...holders.map(([{ label }, { stored }]) => [label, stored[name]]),
         ...readers.filter(([, { open }]) => name in open).map(([{ label }, { open }]) => [`the open note on ${label}`, open[name]]),
       ];
       const where = (/** @type {(text: string) => boolean} */ test) => copies.filter(([, text]) => test(text)).map(([label]) => label);

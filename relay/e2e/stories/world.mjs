@@ -23,7 +23,8 @@ const ERRORS_AFTER = {
   quota: ["QUOTA_BYTES", "QUOTA_DOCUMENTS"],
   expireToken: ["UNAUTHENTICATED", "TOKEN_FAILED"],
   diskFull: STORAGE_ERRORS,
-  relayDiskFull: STORAGE_ERRORS,
+  // On PostgreSQL, this step stops the database.
+  relayDiskFull: [...STORAGE_ERRORS, "UNAVAILABLE"],
 };
 
 /** Returns the result of a promise, or `undefined` if it takes longer. @template T @param {number} ms @param {Promise<T>} promise */

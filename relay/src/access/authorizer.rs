@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use driftwood_sync::Right;
+use driftwood_sync::{DocumentName, Right, Shares};
 use reqwest::{header, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{OnceCell, Semaphore};
@@ -29,6 +29,8 @@ const REQUESTS_MAX: usize = 64;
 const REQUESTS_PER_USER_MAX: usize = 16;
 
 const ANSWERS_PER_USER_MAX: usize = 16_384;
+/// Limits the names of individually shared documents in one user's cached answers.
+const SHARES_PER_USER_MAX: usize = 131_072;
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
 /// The document or prefix that an authorization request is about.
@@ -53,9 +55,11 @@ pub(crate) struct Unavailable;
 /// The endpoint's decision; `Ok(None)` denies access.
 pub(crate) type Decision = Result<Option<Right>, Unavailable>;
 
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) decision: Decision,
+    /// The documents under the requested prefix that are shared with the user one by one, if the endpoint names them.
+    pub(crate) shares: Option<Shares>,
     pub(super) expires: Instant,
 }
 
@@ -77,11 +81,14 @@ struct Answers {
     prefixes: HashMap<Fingerprint, HashMap<String, Answer>>,
     /// Counts the revocations that affected this user. An answer is not cached if the count changed during its request.
     epoch: u64,
+    /// The number of shared names that were cached since the cache was last cleared.
+    shares: usize,
 }
 
 impl Answers {
     fn cell(&mut self, token: Fingerprint, target: &Target) -> Arc<OnceCell<Answer>> {
-        if self.exact.len() >= ANSWERS_PER_USER_MAX {
+        if self.exact.len() >= ANSWERS_PER_USER_MAX || self.shares >= SHARES_PER_USER_MAX {
+            self.shares = 0;
             self.exact.clear();
             self.prefixes.clear();
         }
@@ -97,7 +104,7 @@ impl Answers {
         let cached = self.prefixes.get(&token)?;
         let prefixes = (0..=name.len()).rev().filter_map(|end| name.get(..end));
         prefixes
-            .filter_map(|prefix| cached.get(prefix).copied())
+            .filter_map(|prefix| cached.get(prefix).cloned())
             .find(Answer::is_fresh)
     }
 
@@ -150,9 +157,9 @@ impl Authorizer {
         let cache = self.cache_of(login);
         let cell = lock(&cache.answers).cell(login.token, target);
         // The future is boxed. Otherwise the task of every open document would be large enough to hold an HTTP request.
-        *cell
-            .get_or_init(|| Box::pin(self.resolve(&cache, login, target)))
+        cell.get_or_init(|| Box::pin(self.resolve(&cache, login, target)))
             .await
+            .clone()
     }
 
     /// Drops the cached answers that a revocation may have made wrong.
@@ -204,18 +211,24 @@ impl Authorizer {
         let _turn = self.requests.acquire().await;
         let epoch = lock(&cache.answers).epoch;
         match self.request(login, target).await {
-            Ok((right, prefix)) => {
+            Ok(Reply {
+                right,
+                prefix,
+                shares,
+            }) => {
                 let answer = Answer {
                     decision: Ok(right),
+                    shares,
                     expires: Instant::now() + self.lifetime,
                 };
                 let mut answers = lock(&cache.answers);
+                answers.shares += answer.shares.as_ref().map_or(0, |it| it.names().len());
                 if let Some(prefix) = prefix.filter(|_| answers.epoch == epoch) {
                     answers
                         .prefixes
                         .entry(login.token)
                         .or_default()
-                        .insert(prefix, answer);
+                        .insert(prefix, answer.clone());
                 }
                 answer
             }
@@ -227,23 +240,14 @@ impl Authorizer {
                 }
                 Answer {
                     decision: Err(Unavailable),
+                    shares: None,
                     expires: Instant::now() + RETRY_DELAY,
                 }
             }
         }
     }
 
-    /// Requests the user's right. Also returns the prefix that the right applies to, if the app names one.
-    async fn request(
-        &self,
-        login: &Login,
-        target: &Target,
-    ) -> Result<(Option<Right>, Option<String>), FetchError> {
-        #[derive(Deserialize)]
-        struct Reply {
-            right: String,
-            prefix: Option<String>,
-        }
+    async fn request(&self, login: &Login, target: &Target) -> Result<Reply, FetchError> {
         let mut question = serde_json::json!(target);
         question["user"] = (*login.rights.principal).into();
         let request = self
@@ -254,13 +258,39 @@ impl Authorizer {
             .header(header::CONTENT_TYPE, "application/json");
         let response = request.body(question.to_string()).send().await?;
         if response.status() == StatusCode::FORBIDDEN {
-            return Ok((None, None));
+            return Ok(Reply::default());
+        }
+        Reply::parse(&http_client::body(response).await?, target)
+    }
+}
+
+/// The content of the endpoint's response.
+#[derive(Default)]
+struct Reply {
+    right: Option<Right>,
+    /// The prefix that `right` applies to, if the app names one.
+    prefix: Option<String>,
+    shares: Option<Shares>,
+}
+
+impl Reply {
+    fn parse(body: &[u8], target: &Target) -> Result<Self, FetchError> {
+        #[derive(Deserialize)]
+        struct Json {
+            right: String,
+            prefix: Option<String>,
+            documents: Option<serde_json::Value>,
         }
         let invalid =
             || FetchError("expected JSON whose `right` is none, read, write or admin".into());
-        let body = http_client::body(response).await?;
-        let text = driftwood_net::text::decode(&body).map_err(|_| invalid())?;
-        let Reply { right, prefix } = serde_json::from_str(&text).map_err(|_| invalid())?;
+        let text = driftwood_net::text::decode(body).map_err(|_| invalid())?;
+        let json: Json = serde_json::from_str(&text).map_err(|_| invalid())?;
+        let shares = match (target, json.documents) {
+            (Target::Prefix(prefix), Some(documents)) => Some(parse_shares(documents, prefix)?),
+            _ => None,
+        };
+        // A cached answer for the whole prefix would hide the rights to the shared documents.
+        let prefix = json.prefix.filter(|_| shares.is_none());
         if prefix
             .as_ref()
             .is_some_and(|prefix| !target.text().starts_with(prefix))
@@ -269,15 +299,47 @@ impl Authorizer {
                 "the answer's `prefix` does not cover the requested name".into(),
             ));
         }
-        let right = match right.as_str() {
-            "none" => None,
-            "read" => Some(Right::Read),
-            "write" => Some(Right::Write),
-            "admin" => Some(Right::Admin),
-            _ => return Err(invalid()),
-        };
-        Ok((right, prefix))
+        Ok(Self {
+            right: parse_right(&json.right).map_err(|()| invalid())?,
+            prefix,
+            shares,
+        })
     }
+}
+
+fn parse_right(right: &str) -> Result<Option<Right>, ()> {
+    match right {
+        "none" => Ok(None),
+        "read" => Ok(Some(Right::Read)),
+        "write" => Ok(Some(Right::Write)),
+        "admin" => Ok(Some(Right::Admin)),
+        _ => Err(()),
+    }
+}
+
+/// Reads the `documents` of an answer, and keeps those under `prefix`.
+fn parse_shares(documents: serde_json::Value, prefix: &str) -> Result<Shares, FetchError> {
+    #[derive(Deserialize)]
+    struct Share {
+        name: String,
+        right: String,
+    }
+    let invalid = |problem: String| FetchError(format!("invalid `documents`: {problem}"));
+    let documents: Vec<Share> = serde_json::from_value(documents)
+        .map_err(|_| invalid("expected an array of objects with a `name` and a `right`".into()))?;
+    let mut shares = Vec::new();
+    for Share { name, right } in documents {
+        if name.starts_with(prefix) {
+            let name = DocumentName::new(&name).map_err(|error| invalid(error.to_string()))?;
+            let right = parse_right(&right).map_err(|()| {
+                invalid(format!(
+                    "the right to `{name}` must be none, read, write or admin"
+                ))
+            })?;
+            shares.extend(right.map(|right| (name, right)));
+        }
+    }
+    Ok(Shares::from_iter(shares))
 }
 
 #[cfg(test)]
@@ -290,15 +352,19 @@ mod tests {
         let target = Target::Document("notes/trip".into());
         let answer = Answer {
             decision: Ok(Some(Right::Write)),
+            shares: None,
             expires: Instant::now() + Duration::from_secs(3_600),
         };
         let mut answers = Answers::default();
         for number in 0..3 * ANSWERS_PER_USER_MAX {
-            assert!(answers.cell(token(number), &target).set(answer).is_ok());
+            assert!(answers
+                .cell(token(number), &target)
+                .set(answer.clone())
+                .is_ok());
             assert!(answers.by_prefix(token(number), "notes/trip").is_none());
             answers
                 .prefixes
-                .insert(token(number), [("notes/".into(), answer)].into());
+                .insert(token(number), [("notes/".into(), answer.clone())].into());
             assert!(answers.by_prefix(token(number), "notes/trip").is_some());
             assert!(answers.exact.len().max(answers.prefixes.len()) <= ANSWERS_PER_USER_MAX);
         }

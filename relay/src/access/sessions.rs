@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_net::clock;
-use driftwood_sync::{Denial, DocumentName, LinkId, Node, RevocationEntry, Rights};
+use driftwood_sync::{Denial, DocumentName, LinkId, Node, RevocationEntry, Rights, Shares};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep_until, timeout};
@@ -34,7 +34,7 @@ const RECHECK_GRACE: Duration = Duration::from_millis(1_500);
 pub(crate) enum Update {
     /// The stored revocations were loaded.
     Started,
-    Decided(CheckId, Decision),
+    Decided(CheckId, Decision, Option<Shares>),
     Expired(CheckId),
     /// The keys were reloaded.
     Keys,
@@ -45,7 +45,7 @@ pub(crate) enum Update {
 
 /// An action that the event loop must apply to the sync state machine (`Node`).
 pub(crate) enum Effect {
-    Access(LinkId, Resource, Decision),
+    Access(LinkId, Resource, Decision, Option<Shares>),
     Deny(LinkId, Denial),
     Publish(Vec<u8>),
     /// Revocations to replicate to all linked relays, including those that connect later.
@@ -177,7 +177,7 @@ impl Sessions {
 
     pub(crate) fn apply(&mut self, node: &Node, update: Update) -> Vec<Effect> {
         match update {
-            Update::Decided(id, decision) if self.keep_check(node, &id) => {
+            Update::Decided(id, decision, shares) if self.keep_check(node, &id) => {
                 // If the token or an `--auth-rule` grants access, an outage of the authorization endpoint must not
                 // suspend it.
                 let login = self.links[&id.link].login.as_ref();
@@ -187,7 +187,7 @@ impl Sessions {
                     Resource::Workspace(_) => None,
                 };
                 let decision = decision.or(granted.map(|_| None).ok_or(Unavailable));
-                vec![Effect::Access(id.link, id.resource, decision)]
+                vec![Effect::Access(id.link, id.resource, decision, shares)]
             }
             Update::Expired(id) if self.keep_check(node, &id) => {
                 self.check(id.link, id.resource, CHECK_GRACE);
@@ -462,10 +462,10 @@ async fn run_check(access: Arc<Access>, login: Arc<Login>, id: CheckId, grace: D
     let answer = if let Ok(answer) = timeout(grace, &mut asking).await {
         answer
     } else {
-        access.send(Update::Decided(id.clone(), Err(Unavailable)));
+        access.send(Update::Decided(id.clone(), Err(Unavailable), None));
         asking.await
     };
-    access.send(Update::Decided(id.clone(), answer.decision));
+    access.send(Update::Decided(id.clone(), answer.decision, answer.shares));
     sleep_until(answer.expires).await;
     access.send(Update::Expired(id));
 }

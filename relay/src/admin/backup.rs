@@ -6,16 +6,18 @@
 //! ```text
 //! 0 delta       str document ‖ delta; grouped by document, in merge order
 //! 3 attachment  str document ‖ SHA-256 (32) ‖ varint size; the content follows the frame
+//! 6 history     a stored history, which names its document
 //! 4 owner       str document ‖ u64 replica ID ‖ str user
 //! 2 purge       the purge record
 //! 5 revocation  bytes subject ‖ varint value ‖ varint expiry in milliseconds
 //! 1 end         varint documents ‖ varint deltas ‖ varint damaged documents
 //!               from format 2 also: varint attachments ‖ varint damaged attachments
 //!               from format 3 also: varint owners ‖ varint purge records ‖ varint revocations
+//!               from format 4 also: varint histories ‖ varint damaged histories
 //! ```
 //!
-//! Format 2 adds attachments, and format 3 owners and revocations. The relay ID is omitted: a backup can seed a second
-//! relay, and two relays with one ID would confirm each other's purges.
+//! Format 2 adds attachments, and format 3 owners and revocations. Format 4 adds histories, and is written only if there are any.
+//! The relay ID is omitted: a backup can seed a second relay, and two relays with one ID would confirm each other's purges.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -27,16 +29,18 @@ use driftwood_crdt::{Delta, Doc, ReplicaId};
 use driftwood_store::{empty_document, Owner, Store, StoreError};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 
-use super::attachments;
 use super::revocations::RevocationStore;
+use super::{attachments, histories};
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
+use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
-/// The first line of a backup file, for each of the format versions 1 to 3.
-const MAGICS: [&[u8; 19]; 3] = [
+/// The first line of a backup file, for each of the format versions 1 to 4.
+const MAGICS: [&[u8; 19]; 4] = [
     b"driftwood-backup 1\n",
     b"driftwood-backup 2\n",
     b"driftwood-backup 3\n",
+    b"driftwood-backup 4\n",
 ];
 const DELTA: u8 = 0;
 const END: u8 = 1;
@@ -44,6 +48,7 @@ const MARK: u8 = 2;
 const ATTACHMENT: u8 = 3;
 const OWNER: u8 = 4;
 const REVOCATION: u8 = 5;
+const HISTORY: u8 = 6;
 
 /// A restore flushes the store each time it has written this many bytes.
 const FLUSH_BYTES: usize = 16 << 20;
@@ -59,6 +64,8 @@ pub(crate) struct Summary {
     pub(crate) unmerged: u64,
     pub(crate) attachments: u64,
     pub(crate) skipped_attachments: u64,
+    pub(crate) histories: u64,
+    pub(crate) skipped_histories: u64,
     pub(crate) owners: u64,
     pub(crate) purge_records: u64,
     pub(crate) revocations: u64,
@@ -68,7 +75,7 @@ pub(crate) struct Summary {
 
 impl Summary {
     pub(crate) fn is_complete(&self) -> bool {
-        self.skipped == 0 && self.skipped_attachments == 0
+        self.skipped == 0 && self.skipped_attachments == 0 && self.skipped_histories == 0
     }
 
     pub(crate) fn add_attachments(&mut self, verified: &attachments::Verified) {
@@ -80,13 +87,14 @@ impl Summary {
 /// Writes a backup, holding one document in memory at a time. Each document is consistent in itself.
 pub(crate) fn write(
     store: &dyn Store,
-    files: &AttachmentStore,
+    (files, shelf): (&AttachmentStore, &Shelf),
     revocations: RevocationStore<'_>,
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
-    out.write_all(MAGICS[2])?;
+    let has_histories = !shelf.ids()?.is_empty();
+    out.write_all(MAGICS[if has_histories { 3 } else { 2 }])?;
     for stored in store.documents()? {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         let deltas = match store.load(&stored.name) {
@@ -107,6 +115,14 @@ pub(crate) fn write(
             body.raw(&delta);
             frame(out, &body.into_vec())?;
         }
+    }
+    if has_histories {
+        let damaged = histories::for_each(store, shelf, |bytes| {
+            ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+            summary.histories += 1;
+            Ok(frame(out, &[&[HISTORY], bytes].concat())?)
+        })?;
+        summary.skipped_histories = damaged.len() as u64;
     }
     // Attachments and replica owners are listed after the documents are read, so that the backup includes every
     // attachment and owner that those documents refer to.
@@ -161,6 +177,10 @@ pub(crate) fn write(
     ] {
         body.varint(number);
     }
+    if has_histories {
+        body.varint(summary.histories);
+        body.varint(summary.skipped_histories);
+    }
     frame(out, &body.into_vec())?;
     out.flush()?;
     Ok(summary)
@@ -180,6 +200,7 @@ pub(crate) enum Part<'a> {
     PurgeRecord(PurgeRecord),
     Owner(Owner),
     Revocation(RevocationEntry),
+    History(&'a [u8]),
 }
 
 /// Reads and checks a whole backup. Passes records to `each`, and stores attachments in `files` if that is given.
@@ -231,6 +252,11 @@ pub(crate) fn read(
                     expires: Time::from_millis(fields.varint()?),
                 }))?;
             }
+            HISTORY if format >= 4 => {
+                summary.histories += 1;
+                Head::decode(&body[1..])?;
+                each(Part::History(&body[1..]))?;
+            }
             ATTACHMENT if format >= 2 => {
                 let file = Attachment {
                     document: DocumentName::new(fields.str()?)?,
@@ -253,6 +279,11 @@ pub(crate) fn read(
                     recorded.owners = fields.varint()?;
                     recorded.purge_records = fields.varint()?;
                     recorded.revocations = fields.varint()?;
+                }
+                if format >= 4 {
+                    recorded.histories = fields.varint()?;
+                    summary.skipped_histories = fields.varint()?;
+                    recorded.skipped_histories = summary.skipped_histories;
                 }
                 recorded.skipped = summary.skipped;
                 recorded.skipped_attachments = summary.skipped_attachments;
@@ -327,7 +358,7 @@ pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summa
 pub(crate) fn restore(
     input: impl Read,
     store: &dyn Store,
-    files: &AttachmentStore,
+    (files, shelf): (&AttachmentStore, &Shelf),
     revocations: RevocationStore<'_>,
 ) -> anyhow::Result<Summary> {
     let mut unflushed = 0;
@@ -343,6 +374,7 @@ pub(crate) fn restore(
             Part::Owner(owner) => {
                 return Ok(store.bind(&owner.document, owner.replica, &owner.principal)?)
             }
+            Part::History(bytes) => return histories::import(store, shelf, bytes),
             Part::Revocation(entry) => {
                 revoked.push(entry);
                 return Ok(());
@@ -361,6 +393,7 @@ pub(crate) fn restore(
     remove_purged(store, &purged)?;
     for id in purged {
         files.remove_document(id)?;
+        shelf.remove(id)?;
     }
     store.flush()?;
     Ok(summary)
@@ -476,7 +509,7 @@ mod tests {
         let mut bytes = Vec::new();
         write(
             store,
-            files,
+            (files, &Shelf::in_memory()),
             revocations,
             &mut bytes,
             &AtomicBool::new(false),
@@ -502,7 +535,13 @@ mod tests {
         };
         assert_eq!(verify(&bytes[..], u64::MAX).expect("whole"), whole);
         assert_eq!(
-            restore(&bytes[..], &other, &target.1, revocations).expect("restored"),
+            restore(
+                &bytes[..],
+                &other,
+                (&target.1, &Shelf::in_memory()),
+                revocations
+            )
+            .expect("restored"),
             whole
         );
         assert_eq!(
@@ -520,7 +559,13 @@ mod tests {
         let (folder, files) = files(&[]);
         let revocations = RevocationStore::Folder(folder.path());
         revocations.add(&[revoked("kim")]).expect("saved");
-        restore(&bytes[..], &MemoryStore::new(), &files, revocations).expect("restored");
+        restore(
+            &bytes[..],
+            &MemoryStore::new(),
+            (&files, &Shelf::in_memory()),
+            revocations,
+        )
+        .expect("restored");
         assert_eq!(
             revocations.load().expect("read"),
             [revoked("eve"), revoked("kim")]

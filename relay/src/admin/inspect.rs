@@ -1,18 +1,22 @@
 //! The reports of `inspect`. They show names, sizes and versions, but never content.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use anyhow::{Context as _, Result};
+use driftwood_net::clock;
 use driftwood_store::{Store, Stored};
-use driftwood_sync::{DocumentName, PurgeId};
+use driftwood_sync::{DocumentName, PurgeId, Time};
 
 use crate::attachments::{block_on, AttachmentStore};
+use crate::expiry::notes::Notes;
+use crate::util::duration;
 
 /// Lists all documents, or describes one. Returns `false` if one is damaged.
 pub(crate) fn run(
     store: &dyn Store,
     files: &AttachmentStore,
+    notes: &dyn Fn() -> Result<Notes>,
     document: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<bool> {
@@ -27,7 +31,59 @@ pub(crate) fn run(
         let bytes: u64 = files.iter().map(|file| file.size).sum();
         writeln!(out, "{bytes:>12} bytes in {} attachments", files.len())?;
     }
+    match notes() {
+        Ok(notes) if notes.is_empty() => {}
+        Ok(notes) => {
+            let mut names: BTreeSet<_> = files.into_iter().map(|it| it.document).collect();
+            match document {
+                Some(document) => names.extend([DocumentName::new(document)?]),
+                None => names.extend(store.documents()?.into_iter().map(|it| it.name)),
+            }
+            due(store, &notes, names, out)?;
+        }
+        Err(error) => writeln!(out, "cannot read what is due to expire: {error:#}")?,
+    }
     Ok(intact)
+}
+
+/// Lists the documents and attachments that are waiting to expire, soonest first.
+fn due(
+    store: &dyn Store,
+    notes: &Notes,
+    names: BTreeSet<DocumentName>,
+    out: &mut dyn Write,
+) -> Result<()> {
+    let mut lines = Vec::new();
+    for name in names {
+        let Some(note) = notes.get(&PurgeId::of(&name)) else {
+            continue;
+        };
+        let shown = name.as_str().escape_debug();
+        if let Some(deleted) = note.deleted {
+            // A document that has changed since the note starts a new period, if it is deleted at all.
+            let stored = store.document(&name)?;
+            if let Some(stored) = stored.filter(|it| it.version.digest() == deleted.digest) {
+                lines.push((
+                    deleted.due_ms,
+                    stored.bytes,
+                    format!("deleted document {shown}"),
+                ));
+            }
+        }
+        for (sha256, file) in &note.unused {
+            let what = format!("unused attachment {sha256} of {shown}");
+            lines.push((file.due_ms, file.size, what));
+        }
+    }
+    lines.sort();
+    if !lines.is_empty() {
+        writeln!(out, "{:>12} {:>12}  what", "bytes", "expires in")?;
+    }
+    for (due_ms, bytes, what) in lines {
+        let left = duration::format(Time::from_millis(due_ms) - clock::system());
+        writeln!(out, "{bytes:>12} {left:>12}  {what}")?;
+    }
+    Ok(())
 }
 
 fn all(store: &dyn Store, out: &mut dyn Write) -> Result<bool> {

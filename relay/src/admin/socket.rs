@@ -19,6 +19,8 @@ use super::revocations::RevocationStore;
 use super::{execute, Request};
 use crate::attachments::AttachmentStore;
 use crate::builds::Builds;
+use crate::expiry::notes;
+use crate::history::shelf::Shelf;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::{warn_if_unknown, Lift};
 
@@ -180,8 +182,8 @@ fn answer(
         request => execute(
             request,
             store,
-            files,
-            RevocationStore::Folder(data),
+            (files, &Shelf::in_folder(data)),
+            (RevocationStore::Folder(data), &|| notes::read_folder(data)),
             builds,
             &mut out,
             stop,

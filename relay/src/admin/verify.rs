@@ -7,15 +7,16 @@ use std::sync::Arc;
 use anyhow::{ensure, Result};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
 
-use super::attachments;
+use super::{attachments, histories};
 use crate::attachments::AttachmentStore;
 use crate::builds::{BuildError, Builds, Needs};
+use crate::history::shelf::Shelf;
 use crate::util::merge;
 
 /// Merges every document and hashes every attachment. Returns `false` if any is damaged.
 pub(crate) fn run(
     store: &dyn Store,
-    files: &AttachmentStore,
+    (files, shelf): (&AttachmentStore, &Shelf),
     builds: &Builds,
     out: &mut dyn Write,
     stop: &AtomicBool,
@@ -60,7 +61,23 @@ pub(crate) fn run(
     if total > 0 {
         writeln!(out, "{total} attachments, {} damaged", damaged.len())?;
     }
-    Ok(damaged_documents == 0 && damaged.is_empty())
+    let mut total = 0;
+    let damaged_histories = histories::for_each(store, shelf, |_| {
+        total += 1;
+        Ok(())
+    })?;
+    for message in &damaged_histories {
+        total += 1;
+        writeln!(out, "{message}")?;
+    }
+    if total > 0 {
+        writeln!(
+            out,
+            "{total} histories, {} damaged",
+            damaged_histories.len()
+        )?;
+    }
+    Ok(damaged_documents == 0 && damaged.is_empty() && damaged_histories.is_empty())
 }
 
 fn merge_all(stored: &Stored, log: &[Arc<[u8]>]) -> Result<()> {

@@ -1,12 +1,12 @@
 //! The in-memory index of attachments: quota usage, replication state and the order of arrival.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
 use driftwood_sync::{DocumentName, PurgeId, Time};
 
-use super::{Attachment, Inventory, Sha256, Upload};
+use super::{Attachment, Disuse, Inventory, Sha256, Upload};
 use crate::telemetry::metrics::Metrics;
 
 pub(super) struct Catalog {
@@ -14,6 +14,13 @@ pub(super) struct Catalog {
     /// Every file, keyed by a sequence number in order of arrival. Other relays replicate the files in this order.
     feed: BTreeMap<u64, Attachment>,
     last_sequence: u64,
+    unused: BTreeMap<PurgeId, BTreeMap<Sha256, Disuse>>,
+    /// The files in `unused` that were uploaded again since the expiry task last looked.
+    renewed: BTreeSet<(PurgeId, Sha256)>,
+    /// The documents of which a bucket held only the name when it was last listed.
+    emptied: BTreeSet<PurgeId>,
+    /// How often linked relays were asked to compare their whole lists of files.
+    pub(super) comparisons: u64,
     metrics: Arc<Metrics>,
 }
 
@@ -37,6 +44,10 @@ impl Catalog {
             documents: BTreeMap::new(),
             feed: BTreeMap::new(),
             last_sequence: 0,
+            unused: BTreeMap::new(),
+            renewed: BTreeSet::new(),
+            emptied: BTreeSet::new(),
+            comparisons: 0,
             metrics,
         }
     }
@@ -55,14 +66,18 @@ impl Catalog {
 
     /// Returns the documents whose catalog entries may be stale: those with unfinished uploads, and those whose number of
     /// files differs from `counts`.
-    pub(super) fn outdated(&self, mut counts: BTreeMap<PurgeId, usize>) -> Vec<PurgeId> {
+    pub(super) fn outdated(&mut self, mut counts: BTreeMap<PurgeId, usize>) -> Vec<PurgeId> {
         let mut outdated = Vec::new();
         for (id, document) in &self.documents {
             if counts.remove(id) != Some(document.files.len()) || !document.uploads.is_empty() {
                 outdated.push(*id);
             }
         }
-        outdated.extend(counts.into_keys());
+        let before = std::mem::take(&mut self.emptied);
+        for (id, count) in counts {
+            self.emptied.extend((count == 0).then_some(id));
+            outdated.extend((count > 0 || !before.contains(&id)).then_some(id));
+        }
         outdated
     }
 
@@ -90,8 +105,87 @@ impl Catalog {
         self.feed.len() as u64 + self.metrics.attachments.uploads.get()
     }
 
-    pub(super) fn usage(&self, document: &DocumentName) -> u64 {
-        self.get(document).map_or(0, |document| document.usage)
+    /// The quota charge of a document's uploads and files, except the released ones.
+    pub(super) fn usage(&self, name: &DocumentName) -> u64 {
+        let Some(document) = self.get(name) else {
+            return 0;
+        };
+        let unused = self.unused.get(&PurgeId::of(name)).into_iter().flatten();
+        let released = unused.filter(|(_, it)| **it == Disuse::Released);
+        let files = released.filter_map(|(it, _)| self.feed.get(&document.files.get(it)?.sequence));
+        document.usage - files.map(Attachment::charge).sum::<u64>()
+    }
+
+    /// See [`Attachments::take_files`](super::Attachments::take_files).
+    pub(super) fn take_files(&mut self, name: &DocumentName) -> Vec<(Attachment, bool)> {
+        let id = PurgeId::of(name);
+        let files = self
+            .documents
+            .get(&id)
+            .into_iter()
+            .flat_map(|it| it.files.values());
+        let files = files.filter_map(|it| self.feed.get(&it.sequence));
+        files
+            .map(|it| (it.clone(), self.renewed.remove(&(id, it.sha256))))
+            .collect()
+    }
+
+    /// Returns the document's name if it has files.
+    pub(super) fn set_unused(
+        &mut self,
+        id: PurgeId,
+        files: BTreeMap<Sha256, Disuse>,
+    ) -> Option<DocumentName> {
+        if files.is_empty() {
+            self.unused.remove(&id);
+        } else {
+            self.unused.insert(id, files);
+        }
+        Some(self.documents.get(&id)?.name.clone())
+    }
+
+    pub(super) fn disuse(&self, name: &DocumentName, sha256: Sha256) -> Option<Disuse> {
+        self.unused.get(&PurgeId::of(name))?.get(&sha256).copied()
+    }
+
+    /// Records that a file was uploaded again. Returns whether it was unused.
+    pub(super) fn renew(&mut self, file: &Attachment) -> bool {
+        let id = PurgeId::of(&file.document);
+        let state = self
+            .unused
+            .get_mut(&id)
+            .and_then(|it| it.get_mut(&file.sha256));
+        let was_unused = state.map(|it| *it = Disuse::Waiting).is_some();
+        self.renewed.extend(was_unused.then_some((id, file.sha256)));
+        was_unused
+    }
+
+    pub(super) fn is_renewed(&self, file: &Attachment) -> bool {
+        self.renewed
+            .contains(&(PurgeId::of(&file.document), file.sha256))
+    }
+
+    /// Removes a file that has expired.
+    pub(super) fn remove_file(&mut self, file: &Attachment) {
+        let id = PurgeId::of(&file.document);
+        self.unused
+            .entry(id)
+            .or_default()
+            .insert(file.sha256, Disuse::Freed);
+        let Some(document) = self.documents.get_mut(&id) else {
+            return;
+        };
+        if let Some(removed) = document.files.remove(&file.sha256) {
+            document.usage -= file.charge();
+            self.feed.remove(&removed.sequence);
+            let gauges = &self.metrics.attachments;
+            gauges.files.dec();
+            gauges.stored_bytes.dec_by(file.size);
+            gauges.unreplicated.dec_by(u64::from(!removed.replicated));
+        }
+        if document.usage == 0 {
+            self.documents.remove(&id);
+        }
     }
 
     /// The files after a sequence number, in order.

@@ -12,6 +12,8 @@ pub(crate) enum AttachmentError {
     Missing,
     #[error("the document was purged")]
     Purged,
+    #[error("the attachment has expired on this relay")]
+    Freed,
     #[error(
         "the attachment has {size} bytes, but the limit is {limit}; see --max-attachment-bytes"
     )]
@@ -24,7 +26,7 @@ pub(crate) enum AttachmentError {
     HashMismatch,
     #[error("the relay has too little free disk space for the attachment")]
     Full,
-    #[error("the relay is shutting down; retry later")]
+    #[error("the relay is shutting down or cannot reach its database; retry later")]
     Unavailable,
     #[error("attachment storage failed: {0}")]
     Storage(#[from] io::Error),

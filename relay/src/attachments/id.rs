@@ -18,7 +18,8 @@ const CHARGE_MIN: u64 = 4096;
 
 const PEER: &str = "peer";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub(crate) struct Sha256(pub(crate) [u8; 32]);
 
 impl From<Digest> for Sha256 {
@@ -37,6 +38,20 @@ impl FromStr for Sha256 {
         Ok(Self(std::array::from_fn(|index| {
             u8::from_str_radix(&text[2 * index..][..2], 16).expect("checked above")
         })))
+    }
+}
+
+impl TryFrom<String> for Sha256 {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse()
+    }
+}
+
+impl From<Sha256> for String {
+    fn from(hash: Sha256) -> Self {
+        hash.to_string()
     }
 }
 

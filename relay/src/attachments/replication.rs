@@ -60,7 +60,7 @@ struct Page {
 /// This relay's attachment replication state, shared by all peers.
 pub(crate) struct Replicator {
     pub(crate) attachments: Arc<Attachments>,
-    epoch: u64,
+    first_epoch: u64,
     access: Option<Arc<Access>>,
     token_file: Option<PathBuf>,
     /// The time of the latest successful download from each peer, keyed by the ID of the peer's process (its epoch).
@@ -75,11 +75,17 @@ impl Replicator {
     ) -> Self {
         Self {
             attachments,
-            epoch: random(),
+            first_epoch: random(),
             access,
             token_file,
             pulls: Mutex::default(),
         }
+    }
+
+    /// Identifies this process. It also changes when a file is wanted again, which restarts every comparison.
+    fn epoch(&self) -> u64 {
+        let comparisons = self.attachments.catalog().comparisons;
+        self.first_epoch.wrapping_add(comparisons)
     }
 
     /// Answers a peer's replication request. With authentication on, the HTTP handler must first verify that the sender
@@ -87,13 +93,13 @@ impl Replicator {
     pub(crate) async fn answer(&self, mut request: Request) -> Reply {
         request
             .offer
-            .retain(|file| request.epoch != self.epoch && !self.attachments.peer_has(file));
+            .retain(|file| request.epoch != self.epoch() && !self.attachments.peer_has(file));
         let feed = match request.after {
             Some(after) => self.page(after).await,
             None => Page::default(),
         };
         Reply {
-            epoch: self.epoch,
+            epoch: self.epoch(),
             token: self.access.as_ref().and_then(|_| self.token()),
             missing: request.offer,
             pulling: self.recent_pulls().contains_key(&request.epoch),
@@ -103,8 +109,9 @@ impl Replicator {
 
     /// Returns the next batch of files stored after sequence number `after`. Long-polls if there are none yet.
     async fn page(&self, after: u64) -> Page {
+        let comparisons = self.attachments.catalog().comparisons;
         self.attachments
-            .poll(|catalog| catalog.after(after).next().is_some())
+            .poll(|it| it.after(after).next().is_some() || it.comparisons != comparisons)
             .await;
         let mut page = Page {
             files: Vec::new(),

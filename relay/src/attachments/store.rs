@@ -254,16 +254,28 @@ impl AttachmentStore {
         Err(AttachmentError::Offset(self.staged_bytes(upload).await?))
     }
 
-    /// Deletes an upload's parts. In a folder, also deletes the object that holds the document's name if the document has
-    /// no other files or uploads. Blocks.
+    /// Deletes an upload's parts. Blocks.
     pub(super) fn remove_upload(&self, upload: &Upload) -> io::Result<()> {
         self.remove(&upload_path(upload))?;
+        self.remove_if_empty(&upload.file.document)
+    }
+
+    /// Deletes a file. It may reappear after a power failure. Blocks.
+    pub(super) fn remove_file(&self, file: &Attachment) -> Result<()> {
+        optional(block_on(
+            self.objects.delete(&path(&file.document, file.sha256)),
+        ))?;
+        Ok(self.remove_if_empty(&file.document)?)
+    }
+
+    /// In a folder, deletes the object that holds a document's name if the document has no files or uploads. Blocks.
+    fn remove_if_empty(&self, document: &DocumentName) -> io::Result<()> {
         // In a bucket, keep the object that holds the document's name: another relay may be about to store a file for
         // this document.
         let Some(folder) = &self.folder else {
             return Ok(());
         };
-        let id = PurgeId::of(&upload.file.document);
+        let id = PurgeId::of(document);
         let is_empty = folder
             .entries(&id.to_string())?
             .all(|name| name.is_ok_and(|name| name == NAME));

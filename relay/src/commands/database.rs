@@ -1,6 +1,7 @@
 //! Opens a PostgreSQL database for a command. Commands use it directly, whether or not relays are running.
 
 use std::io::Write;
+use std::sync::Arc;
 
 use anyhow::{ensure, Context as _};
 use driftwood_net::{clock, random};
@@ -11,13 +12,14 @@ use tokio::runtime::Runtime;
 use super::print_line;
 use crate::admin::revocations::RevocationStore;
 use crate::attachments::{location, AttachmentStore};
+use crate::history::shelf::Shelf;
 use crate::pipeline::database::purged;
 use crate::settings::Options;
 
 /// A database with the runtime that drives its connections.
 pub(super) struct OpenDatabase {
     pub(super) database: Database,
-    pub(super) store: PostgresStore,
+    pub(super) store: Arc<PostgresStore>,
     pub(super) runtime: Runtime,
 }
 
@@ -29,7 +31,10 @@ impl OpenDatabase {
         let database =
             runtime.block_on(Database::connect_with(url, options.database_settings()))?;
         Ok(Self {
-            store: PostgresStore::new(database.clone(), runtime.handle().clone()),
+            store: Arc::new(PostgresStore::new(
+                database.clone(),
+                runtime.handle().clone(),
+            )),
             database,
             runtime,
         })
@@ -45,6 +50,10 @@ impl OpenDatabase {
 
     pub(super) fn revocations(&self) -> RevocationStore<'_> {
         RevocationStore::Database(&self.database, &self.runtime)
+    }
+
+    pub(super) fn shelf(&self) -> Shelf {
+        Shelf::Database(Arc::clone(&self.store))
     }
 
     /// The attachments that belong to the database; an empty store if it has none.
@@ -95,7 +104,7 @@ impl OpenDatabase {
     ) -> anyhow::Result<()> {
         let files = self.attachments(options)?;
         if !lift {
-            crate::pipeline::purge_status::warn_if_unknown(&self.store, name, out)?;
+            crate::pipeline::purge_status::warn_if_unknown(&*self.store, name, out)?;
         }
         let purge = self.database.purge(name, lift, clock::system());
         let record = self.runtime.block_on(purge)?.record;

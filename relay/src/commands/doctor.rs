@@ -78,6 +78,9 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = setup::capacity(options).and(setup::attachment_limit(options)) {
         findings.wrong(&error.to_string())?;
     }
+    if let Err(error) = setup::retention(options) {
+        findings.wrong(&error.to_string())?;
+    }
     memory::settings(options, &mut findings)?;
     let outbound = setup::outbound(options).or_else(|error| {
         findings

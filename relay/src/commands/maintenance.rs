@@ -16,6 +16,8 @@ use crate::admin::{self, backup, Request};
 use crate::attachments::location;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
+use crate::expiry::notes;
+use crate::history::shelf::Shelf;
 use crate::server::setup;
 use crate::settings::{Config, Options};
 
@@ -113,7 +115,7 @@ pub(super) fn restore(
     if let Some(url) = &options.database_url {
         let summary = OpenDatabase::import(url, options, checked.attachments > 0, |new, files| {
             new.mark_restored()?;
-            backup::restore(input, &new.store, files, new.revocations())
+            backup::restore(input, &*new.store, (files, &new.shelf()), new.revocations())
         })?;
         return print_line(out, &describe(&summary)).map(|()| true);
     }
@@ -129,7 +131,12 @@ pub(super) fn restore(
     let files = location::open_for_writing(data, options)?;
     driftwood_store::mark_restored(data)?;
     let summary = driftwood_store::populate(data, || {
-        backup::restore(input, &*store, &files, RevocationStore::Folder(data))
+        backup::restore(
+            input,
+            &*store,
+            (&files, &Shelf::in_folder(data)),
+            RevocationStore::Folder(data),
+        )
     })?;
     print_line(out, &describe(&summary))?;
     Ok(true)
@@ -142,6 +149,7 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
     )];
     for (count, label) in [
         (summary.attachments, "attachments"),
+        (summary.histories, "histories"),
         (summary.owners, "ownership records"),
         (summary.purge_records, "purge records"),
         (summary.revocations, "revocations"),
@@ -151,6 +159,7 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
         ),
         (summary.skipped, "damaged documents skipped"),
         (summary.skipped_attachments, "damaged attachments skipped"),
+        (summary.skipped_histories, "damaged histories skipped"),
     ] {
         parts.extend((count > 0).then(|| format!("{count} {label}")));
     }
@@ -184,9 +193,11 @@ pub(super) fn answer(
         let files = open.attachments(options)?;
         return admin::execute(
             request,
-            &open.store,
-            &files,
-            open.revocations(),
+            &*open.store,
+            (&files, &open.shelf()),
+            (open.revocations(), &|| {
+                notes::read_database(&open.store, None)
+            }),
             &builds(options)?,
             out,
             &AtomicBool::new(false),
@@ -212,8 +223,8 @@ pub(super) fn answer(
     admin::execute(
         request,
         &*store,
-        &location::open(data, options)?,
-        RevocationStore::Folder(data),
+        (&location::open(data, options)?, &Shelf::in_folder(data)),
+        (RevocationStore::Folder(data), &|| notes::read_folder(data)),
         &builds(options)?,
         out,
         &AtomicBool::new(false),

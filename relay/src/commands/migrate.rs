@@ -1,4 +1,4 @@
-//! `driftwood-relay migrate`: copies documents, attachments, replica owners, purge records and revocations between
+//! `driftwood-relay migrate`: copies documents, attachments, histories, replica owners, purge records and revocations between
 //! data folders and databases.
 
 use std::fs;
@@ -14,8 +14,9 @@ use super::maintenance::describe;
 use super::print_line;
 use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::revocations::RevocationStore;
-use crate::admin::{self, backup};
+use crate::admin::{self, backup, histories};
 use crate::attachments::{block_on, location, AttachmentStore};
+use crate::history::shelf::Shelf;
 use crate::settings::{Config, Options};
 
 pub(super) fn run(
@@ -33,7 +34,8 @@ pub(super) fn run(
             None => AttachmentStore::empty(),
         };
         let source = Source {
-            store: &old.store,
+            store: &*old.store,
+            shelf: old.shelf(),
             files: &files,
             revocations: old.revocations().load()?,
         };
@@ -56,6 +58,7 @@ pub(super) fn run(
         let old = driftwood_store::open_existing(from)?;
         let source = Source {
             store: &*old.context("the source store no longer exists")?,
+            shelf: Shelf::in_folder(from),
             files: &location::open_recorded(from, options)?,
             revocations: RevocationStore::Folder(from).load()?,
         };
@@ -95,6 +98,7 @@ fn prepare_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
 struct Source<'a> {
     store: &'a dyn Store,
     files: &'a AttachmentStore,
+    shelf: Shelf,
     revocations: Vec<RevocationEntry>,
 }
 
@@ -118,7 +122,12 @@ impl Source<'_> {
             if let Some(from) = from {
                 driftwood_store::copy_relay_id(from, to)?;
             }
-            self.copy(&*new, &files, RevocationStore::Folder(to), out)
+            self.copy(
+                &*new,
+                (&files, &Shelf::in_folder(to)),
+                RevocationStore::Folder(to),
+                out,
+            )
         })
     }
 
@@ -130,14 +139,14 @@ impl Source<'_> {
     ) -> anyhow::Result<backup::Summary> {
         let has_attachments = !block_on(self.files.document_ids())?.is_empty();
         OpenDatabase::import(url, options, has_attachments, |new, files| {
-            self.copy(&new.store, files, new.revocations(), out)
+            self.copy(&*new.store, (files, &new.shelf()), new.revocations(), out)
         })
     }
 
     fn copy(
         &self,
         store: &dyn Store,
-        files: &AttachmentStore,
+        (files, target): (&AttachmentStore, &Shelf),
         revocations: RevocationStore<'_>,
         out: &mut dyn Write,
     ) -> anyhow::Result<backup::Summary> {
@@ -147,7 +156,12 @@ impl Source<'_> {
         revocations.add(&self.revocations)?;
         summary.revocations = self.revocations.len() as u64;
         let copied = admin::attachments::copy(self.store, self.files, files)?;
-        for message in &copied.damaged {
+        let damaged = histories::for_each(self.store, &self.shelf, |bytes| {
+            summary.histories += 1;
+            histories::import(store, target, bytes)
+        })?;
+        summary.skipped_histories = damaged.len() as u64;
+        for message in copied.damaged.iter().chain(&damaged) {
             print_line(out, message)?;
         }
         summary.add_attachments(&copied);

@@ -12,6 +12,7 @@ use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::{self, Request};
 use crate::attachments::{location, AttachmentStore};
+use crate::history::shelf::Shelf;
 use crate::pipeline::purge_status::{self, PurgeStatus};
 use crate::settings::{Config, Options};
 
@@ -66,7 +67,7 @@ pub(super) fn run(
         }
         let mut purge = offline(
             &*store,
-            &location::open(data, options)?,
+            (&location::open(data, options)?, &Shelf::in_folder(data)),
             own,
             &name,
             lift,
@@ -94,7 +95,7 @@ pub(super) fn run(
 /// Purges a document in the data folder of a stopped relay. The purge reaches the peers when the relay next starts.
 fn offline(
     store: &dyn Store,
-    attachments: &AttachmentStore,
+    (attachments, shelf): (&AttachmentStore, &Shelf),
     own: RelayId,
     name: &DocumentName,
     lift: bool,
@@ -129,6 +130,7 @@ fn offline(
     store.flush()?;
     if mark.is_purged() {
         attachments.remove_document(id)?;
+        shelf.remove(id)?;
     }
     ensure!(
         store.scrub()?,

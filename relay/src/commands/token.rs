@@ -88,16 +88,7 @@ pub(super) fn run(args: Args, config: &Config, out: &mut dyn Write) -> anyhow::R
 
 fn duration(text: &str) -> Result<Duration, String> {
     let wrong = || format!("`{text}` is not a duration such as 45s, 20m, 12h or 30d");
-    let number = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
-    let unit = match &text[number.len()..] {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        "d" => 24 * 3_600,
-        _ => return Err(wrong()),
-    };
-    let number: u64 = number.parse().map_err(|_| wrong())?;
-    let duration = Duration::from_secs(number.saturating_mul(unit));
+    let duration = crate::util::duration::parse(text).ok_or_else(wrong)?;
     if duration.is_zero() || duration > EXPIRES_MAX {
         return Err("the lifetime must be between one second and ten years".into());
     }

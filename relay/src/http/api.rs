@@ -1,4 +1,4 @@
-//! The HTTP API for backends and scripts: list, read, change and purge documents as JSON.
+//! The HTTP API for backends and scripts: list, read, change and purge documents as JSON. Web pages can read a document.
 //!
 //! Each request loads its document from the store. Changes use a random replica ID per process and document, so a dot
 //! is never reused after data loss or a purge. A change is answered once it is durable.
@@ -7,8 +7,11 @@ pub(crate) mod attachments;
 mod caller;
 mod change;
 mod change_memory;
+mod cors;
 mod document_body;
 mod etag;
+mod gzip;
+pub(crate) mod history;
 mod last_writes;
 mod problem;
 pub(crate) mod revocations;
@@ -20,12 +23,13 @@ use std::time::Duration;
 use axum::body::{to_bytes, Body, HttpBody as _};
 use axum::extract::{Extension, Path, Query, State};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
+use axum::middleware::map_response;
 use axum::routing::{get, MethodRouter};
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_net::connection::{BufferBudget, Charge};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
-use driftwood_sync::{DocumentName, ErrorCode, Limits, PurgeId, RateLimiter, Right};
+use driftwood_sync::{DocumentName, ErrorCode, Limits, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
@@ -33,12 +37,14 @@ use tokio::time::timeout;
 
 use self::caller::Caller;
 use self::change::Changes;
+use self::document_body::Format;
 use self::etag::EntityTags;
 use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
 use crate::builds::{Builds, Needs, Reservation};
+use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
@@ -77,6 +83,7 @@ type Answer = Response<Body>;
 /// State shared by all API requests.
 pub(crate) struct Api {
     store: Arc<dyn Store>,
+    pub(crate) history: Arc<History>,
     document_bytes_max: u64,
     last: LastWrites,
     readers: Arc<Semaphore>,
@@ -96,9 +103,23 @@ pub(crate) fn list_route() -> MethodRouter<(HttpState, IpAddr)> {
 /// The routes of `/api/documents/NAME`.
 pub(crate) fn document_route() -> MethodRouter<(HttpState, IpAddr)> {
     get(read)
+        .options(preflight)
+        .layer(map_response(async |mut answer: Answer| {
+            cors::allow_any_origin(&mut answer);
+            answer
+        }))
         .post(write)
         .delete(purge)
         .fallback(async || Problem::Method.answer())
+}
+
+/// Lets a web page send a token with a read. The preflight of a write is refused, because a browser would send a `POST`
+/// even if the list of allowed methods lacked it.
+async fn preflight(headers: HeaderMap) -> Answer {
+    match headers.get(header::ACCESS_CONTROL_REQUEST_METHOD) {
+        Some(method) if method != "GET" && method != "HEAD" => Problem::PageWrite.answer(),
+        _ => cors::preflight("GET, HEAD"),
+    }
 }
 
 pub(crate) async fn not_found() -> Answer {
@@ -115,12 +136,12 @@ struct ListQuery {
 }
 
 impl ListQuery {
-    /// The first `max` names that match the query and that the caller may read. Seeks to the start of the range, and
+    /// The first `max` names that match the query and that `may_read` accepts. Seeks to the start of the range, and
     /// stops at its end.
     fn names(
         &self,
         store: &dyn Store,
-        caller: &Caller,
+        may_read: impl Fn(&DocumentName) -> bool,
         max: usize,
     ) -> Result<Vec<DocumentName>, StoreError> {
         // Appending a zero byte to a name gives the smallest name that sorts after it.
@@ -138,7 +159,7 @@ impl ListQuery {
                 if !name.as_str().starts_with(&self.prefix) || names.len() == max {
                     return Ok(names);
                 }
-                names.extend(caller.may(&name, Right::Read).then_some(name));
+                names.extend(may_read(&name).then_some(name));
             }
         }
         Ok(names)
@@ -155,11 +176,14 @@ async fn list(
         let mut caller = Caller::authenticate(&state, remote, &headers)?;
         let Query(page) = page.map_err(|bad| Problem::Bad(bad.body_text()))?;
         let charge = state.api.charge(&caller, 0)?;
-        caller.add_prefix(&state, &page.prefix).await?;
+        let shares = caller.add_prefix(&state, &page.prefix).await?;
         let api = Arc::clone(&state.api);
         let limit = page.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
         let read = api.read(caller.principal().cloned(), move |store, _| {
-            let mut names = page.names(store, &caller, limit + 1)?;
+            let may_read = |name: &DocumentName| {
+                caller.may(name, Right::Read) || shares.iter().any(|it| it.right(name).is_some())
+            };
+            let mut names = page.names(store, may_read, limit + 1)?;
             let more = names.len() > limit;
             names.truncate(limit);
             let next = names.last().filter(|_| more).map(DocumentName::as_str);
@@ -190,6 +214,8 @@ fn entry(stored: &Stored) -> serde_json::Value {
 struct ReadQuery {
     #[serde(default)]
     texts: TextFormat,
+    /// The most bytes of JSON that the caller accepts, before compression.
+    max: Option<u64>,
 }
 
 async fn read(
@@ -202,7 +228,12 @@ async fn read(
     let read = async {
         let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
-        let Query(ReadQuery { texts }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
+        let Query(ReadQuery { texts, max }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
+        let format = Format {
+            texts,
+            bytes_max: max,
+            accepts_gzip: gzip::is_accepted(&headers),
+        };
         let charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Read).await?;
         let api = Arc::clone(&state.api);
@@ -222,11 +253,9 @@ async fn read(
             let built = open(store, builds, &document, 0)?;
             let doc = built.doc.ok_or(Problem::Unknown)?;
             let tag = tag(doc.version());
-            let (body, len) = document_body::of(doc, texts, built.decoded_bytes, charge)?;
+            let (body, headers) = document_body::of(doc, format, built.decoded_bytes, charge)?;
             let mut answer = json_body_response(body, Some(tag));
-            answer
-                .headers_mut()
-                .insert(header::CONTENT_LENGTH, len.into());
+            answer.headers_mut().extend(headers);
             Ok(answer)
         });
         match read.await {
@@ -278,7 +307,7 @@ async fn write(
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         let request = Write {
             principal: principal.cloned(),
-            body: body.to_string(),
+            edit: Edit::Changes(body.to_string()),
         };
         let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
         let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
@@ -319,32 +348,54 @@ async fn purge(
         .unwrap_or_else(|problem: Problem| problem.answer())
 }
 
-/// A write request. Its body is parsed only after the memory for it is reserved.
+/// A write request.
 struct Write {
     principal: Option<Arc<str>>,
-    body: String,
+    edit: Edit,
+}
+
+/// The content of a write. It is decoded only after the memory for it is reserved.
+enum Edit {
+    /// The body of a request, in JSON.
+    Changes(String),
+    /// An encoded earlier state to restore, and the memory that it takes.
+    Restore(Vec<u8>, u64),
 }
 
 /// Applies a request's changes and waits until they are durable.
 async fn apply_changes(
     state: HttpState,
     name: DocumentName,
-    Write { principal, body }: Write,
+    Write { principal, edit }: Write,
     (seen, known): (Option<EntityTags>, Option<EntityTags>),
 ) -> Result<Answer, Problem> {
     let api = Arc::clone(&state.api);
     let _turn = api.lock_document(&name).await?;
     let document = name.clone();
-    let id = PurgeId::of(&name);
+    // With history, each user writes under a replica ID of their own, so that one credit covers all their changes.
+    let writer = principal
+        .as_ref()
+        .filter(|_| api.history.settings.covers(&name));
+    let id = LastWrites::key(&name, writer);
     let before = api.last.get(id);
     // Sync clients and other relays bypass the document lock, so the commit must check `If-Match` and `If-None-Match` again.
     let is_exact = seen.as_ref().is_some_and(|seen| !seen.is_wildcard())
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
         .read(principal.clone(), move |store, builds| {
-            let built = open(store, builds, &document, change_memory::estimate(&body))?;
-            let changes: Changes =
-                serde_json::from_str(&body).map_err(|error| Problem::Bad(error.to_string()))?;
+            let (built, changes) = match &edit {
+                Edit::Changes(body) => {
+                    let built = open(store, builds, &document, change_memory::estimate(body))?;
+                    let changes = serde_json::from_str::<Changes>(body);
+                    (
+                        built,
+                        Ok(changes.map_err(|error| Problem::Bad(error.to_string()))?),
+                    )
+                }
+                Edit::Restore(state, bytes) => {
+                    (open(store, builds, &document, *bytes)?, Err(state))
+                }
+            };
             let doc = built.doc;
             let now = doc.as_ref().map(Doc::version).map(tag);
             let now = now.as_ref();
@@ -359,7 +410,10 @@ async fn apply_changes(
             let before = before.filter(|&last| doc.version().contains(last));
             let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
             let _nothing = doc.set_replica(replica);
-            let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
+            let delta: Delta = match changes {
+                Ok(changes) => changes.apply(&mut doc, clock::system().as_millis())?,
+                Err(state) => history::revert(&mut doc, state)?,
+            };
             let last = Dot::new(replica, doc.version().get(replica));
             let delta = (!delta.is_empty()).then(|| delta.encode());
             Ok((delta, last, only_at, tag(doc.version())))
@@ -416,9 +470,15 @@ async fn apply_changes(
 }
 
 impl Api {
-    pub(crate) fn new(store: Arc<dyn Store>, document_bytes_max: u64, budgets: &Budgets) -> Self {
+    pub(crate) fn new(
+        store: Arc<dyn Store>,
+        document_bytes_max: u64,
+        budgets: &Budgets,
+        history: Arc<History>,
+    ) -> Self {
         Self {
             store,
+            history,
             document_bytes_max,
             last: LastWrites::new((budgets.builds.budget() / BUDGET_PER_LAST_WRITE) as usize),
             readers: Arc::new(Semaphore::new(READERS_MAX)),

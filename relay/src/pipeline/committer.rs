@@ -62,6 +62,8 @@ pub(crate) enum Task {
     Fetch {
         link: LinkId,
         documents: Vec<DocumentName>,
+        /// Whether the client accepts states without old tombstones.
+        collects: bool,
     },
     /// Report the stored sizes of `documents`. If a write's size check is waiting for these sizes, `trial` holds that
     /// check, and is returned unchanged with the answer.
@@ -74,9 +76,29 @@ pub(crate) enum Task {
         link: LinkId,
         document: DocumentName,
         since: VersionVector,
-        /// The garbage-collected tombstones that the peer needs again. See [`driftwood_sync::Output::Load`].
-        anchors: Vec<Dot>,
+        extra: Extra,
     },
+}
+
+/// The additions to the log in a [`Task::Load`].
+pub(crate) enum Extra {
+    None,
+    /// The garbage-collected tombstones that the peer needs again. See [`driftwood_sync::Output::Load`].
+    Anchors(Vec<Dot>),
+    /// The peer has no copy, and gets the merged state if that is much smaller. See [`Builds::first_download`].
+    FirstDownload {
+        is_quick: bool,
+    },
+}
+
+impl Extra {
+    /// Whether the read may wait for memory and merge a large document.
+    pub(crate) fn is_slow(&self) -> bool {
+        matches!(
+            self,
+            Self::Anchors(_) | Self::FirstDownload { is_quick: false }
+        )
+    }
 }
 
 /// A result from the store.

@@ -9,7 +9,7 @@ mod health;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_crdt::{Dot, VersionVector};
+use driftwood_crdt::VersionVector;
 use driftwood_net::clock;
 use driftwood_store::postgres::{Bus, BusEvent, Database, DatabaseSettings, PostgresStore};
 use driftwood_store::StoreError;
@@ -22,7 +22,7 @@ use tokio::time::sleep;
 
 use self::checkpoints::Checkpoints;
 pub(crate) use self::health::Health;
-use super::committer::{self, Done, Trial};
+use super::committer::{self, Done, Extra, Trial};
 use super::purge_status::{Lift, PurgeStatus};
 use crate::builds::Builds;
 use crate::telemetry::metrics::Metrics;
@@ -281,24 +281,42 @@ impl Executor {
         &self,
         (link, document): (LinkId, DocumentName),
         (since, upto): (VersionVector, VersionVector),
-        anchors: Vec<Dot>,
+        extra: Extra,
     ) {
         let this = self.clone();
         tokio::spawn(async move {
-            let deltas = if anchors.is_empty() {
-                let _turn = this.0.loads.acquire().await;
+            let turns = if extra.is_slow() {
+                &this.0.tombstones
+            } else {
+                &this.0.loads
+            };
+            let turn = turns.acquire().await;
+            let (inner, name) = (Arc::clone(&this.0), document.clone());
+            let deltas = async {
+                let first = match extra {
+                    Extra::None => None,
+                    Extra::FirstDownload { is_quick } => {
+                        let store = Arc::clone(&inner.connections.store);
+                        blocking(move || inner.builds.first_download(&*store, &name, is_quick))
+                            .await?
+                    }
+                    Extra::Anchors(anchors) => {
+                        let read = move || {
+                            let (store, builds) = (&*inner.connections.store, &*inner.builds);
+                            committer::with_anchors((store, builds), &name, &since, &anchors)
+                        };
+                        return blocking(read).await;
+                    }
+                };
+                if first.is_some() {
+                    return Ok(first);
+                }
                 let database = &this.connections().database;
                 let deltas = database.load(&document, &since, Some(&upto), LOAD_BYTES);
-                this.or_pause(deltas.await.map(Some)).await
-            } else {
-                let _turn = this.0.tombstones.acquire().await;
-                let (inner, name) = (Arc::clone(&this.0), document.clone());
-                let deltas = blocking(move || {
-                    let (store, builds) = (&*inner.connections.store, &*inner.builds);
-                    committer::with_anchors((store, builds), &name, &since, &anchors)
-                });
-                this.or_pause(deltas.await).await
+                deltas.await.map(Some)
             };
+            let deltas = this.or_pause(deltas.await).await;
+            drop(turn);
             if matches!(deltas, Some(None)) {
                 let document = document.clone();
                 this.send(Done::LoadTooLarge { link, document });
@@ -314,14 +332,14 @@ impl Executor {
 
     /// Reads whole documents for a workspace download. The client opens individually any document that is missing from
     /// the result.
-    pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>) {
+    pub(crate) fn fetch(&self, link: LinkId, documents: Vec<DocumentName>, collects: bool) {
         let this = self.clone();
         tokio::spawn(async move {
             let _turn = this.0.loads.acquire().await;
             let logs = async {
                 let logs = this.connections().database.load_many(&documents).await?;
                 let builds = Arc::clone(&this.0.builds);
-                let shorten = move |log| committer::shorten(&builds, log);
+                let shorten = move |log| committer::shorten(&builds, log, collects);
                 blocking(|| Ok(logs.into_iter().filter_map(shorten).collect())).await
             };
             let documents = this.or_pause(logs.await).await.unwrap_or_default();

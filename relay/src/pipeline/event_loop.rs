@@ -13,10 +13,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{BufferBudget, Event, Outboxes};
 use driftwood_store::StoreError;
 use driftwood_sync::{
-    Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node, Output,
+    deletion, Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node,
+    Output,
 };
 use futures_util::future::Either;
 use tokio::sync::mpsc;
@@ -25,11 +27,14 @@ use tokio::time::{sleep_until, timeout, Instant};
 pub(crate) use self::shared::Shared;
 use self::shared::Waiting;
 use self::sizes::SizeQueries;
-use super::committer::{Committer, Done, Task, Trial};
+use super::committer::{Committer, Done, Extra, Task, Trial};
+use super::due::Due;
+use super::edits::Edits;
 use super::handle::Request;
 use super::pending::PendingCommits;
 use super::purge_status::{Lift, PeerStates, PurgeStatus};
 use crate::access::{Resource, Sessions};
+use crate::builds::first_download::QUICK_BYTES_MAX;
 use crate::builds::Builds;
 use crate::telemetry::metrics::{Metrics, ReplicationLag, Report};
 use crate::telemetry::traces::OpenSpans;
@@ -101,6 +106,9 @@ pub(crate) struct EventLoop {
     sizes: SizeQueries,
     /// The webhook queue, if one is configured.
     changed: Option<Arc<Changed>>,
+    due: Arc<Due>,
+    /// The queue of the history task; `None` without `--history`.
+    edits: Option<Arc<Edits>>,
     peer_states: PeerStates,
     unstored_bytes: usize,
     /// A buffer for the node's outputs, reused between events.
@@ -114,12 +122,13 @@ impl EventLoop {
         budgets: Budgets,
         sessions: Option<Sessions>,
         metrics: Arc<Metrics>,
-        changed: Option<Arc<Changed>>,
+        (changed, due): (Option<Arc<Changed>>, Arc<Due>),
         peer_states: PeerStates,
     ) -> Self {
         if node.capacity().is_none() {
             node.set_capacity(Capacity::default());
         }
+        node.check_anchors();
         Self {
             node,
             links: Outboxes::default(),
@@ -132,10 +141,19 @@ impl EventLoop {
             commits: PendingCommits::default(),
             sizes: SizeQueries::default(),
             changed,
+            due,
+            edits: None,
             peer_states,
             unstored_bytes: 0,
             outputs: Vec::new(),
         }
+    }
+
+    /// Starts recording authors, and reporting edits to the history task.
+    pub(crate) fn keep_history(&mut self, edits: &Arc<Edits>) {
+        let prefixes = edits.prefixes();
+        self.edits = (!prefixes.is_empty()).then(|| Arc::clone(edits));
+        self.node.record_authors(prefixes);
     }
 
     /// Starts counting replication lag, even if the configured peers never connect.
@@ -238,16 +256,21 @@ impl EventLoop {
                     link,
                     document,
                     since,
-                    anchors,
+                    extra,
                 },
             ) => {
                 let upto = self.node.saved(&document, Level::Relay);
-                shared
-                    .executor
-                    .load((link, document), (since, upto), anchors);
+                shared.executor.load((link, document), (since, upto), extra);
             }
-            (Storage::Shared(shared), Task::Fetch { link, documents }) => {
-                shared.executor.fetch(link, documents);
+            (
+                Storage::Shared(shared),
+                Task::Fetch {
+                    link,
+                    documents,
+                    collects,
+                },
+            ) => {
+                shared.executor.fetch(link, documents, collects);
             }
             (Storage::Shared(shared), Task::Try(trial)) => {
                 shared.refresh(
@@ -268,6 +291,8 @@ impl EventLoop {
             (_, Request::WithNode(call)) | (None, Request::WithDocument { call, .. }) => {
                 call(&mut self.node);
             }
+            (None, Request::Resized(document)) => self.query_sizes(vec![document], None),
+            (Some(_), Request::Resized(_)) => {}
             (None, Request::Commit { commit, answer }) => self.commit(commit, answer, None),
             (
                 None,
@@ -331,10 +356,7 @@ impl EventLoop {
             } => {
                 self.unstored_bytes -= bytes;
                 for (document, version) in versions {
-                    self.commits.flushed(&document, &version);
-                    if let Some(changed) = &self.changed {
-                        changed.note(&document, ChangeKind::New);
-                    }
+                    self.committed(&document, &version);
                     let flushed = self.unreplicated.is_meshed();
                     let flushed = flushed.then(|| (document.clone(), version.clone()));
                     self.handle(Input::Flushed { document, version });
@@ -406,6 +428,20 @@ impl EventLoop {
         Ok(())
     }
 
+    /// Reports durable changes to the tasks that wait for them.
+    fn committed(&mut self, document: &DocumentName, version: &VersionVector) {
+        self.commits.flushed(document, version);
+        if let Some(changed) = &self.changed {
+            changed.note(document, ChangeKind::New);
+        }
+        if let Some(edits) = &self.edits {
+            edits.on_committed(document);
+        }
+        if deletion::may_change_state(version) {
+            self.due.add(document);
+        }
+    }
+
     fn handle(&mut self, input: Input) {
         self.outputs
             .extend(self.node.handle(driftwood_net::clock::now(), input));
@@ -456,8 +492,14 @@ impl EventLoop {
                 }
             }
             NodeEvent::Read { link, documents } => {
-                self.ask(Task::Fetch { link, documents });
+                let collects = self.node.accepts_collected_state(link);
+                self.ask(Task::Fetch {
+                    link,
+                    documents,
+                    collects,
+                });
             }
+            NodeEvent::CheckAnchors { document, delta } => self.check_anchors(document, delta),
             NodeEvent::Notice { payload } => {
                 self.update_access(|sessions, node| sessions.notice(node, &payload));
             }
@@ -543,6 +585,9 @@ impl EventLoop {
                 replica,
                 principal,
             } => {
+                if let Some(edits) = &self.edits {
+                    edits.on_bound(&document, &principal);
+                }
                 self.ask(Task::Bind {
                     document,
                     replica,
@@ -577,11 +622,23 @@ impl EventLoop {
                 since,
                 anchors,
             } => {
+                let bytes = self.node.size(&document);
+                let extra = if !anchors.is_empty() {
+                    Extra::Anchors(anchors)
+                } else if since.is_empty()
+                    && self.node.accepts_collected_state(link)
+                    && self.budgets.builds.first_downloads.may_shrink(bytes)
+                {
+                    let is_quick = bytes <= QUICK_BYTES_MAX;
+                    Extra::FirstDownload { is_quick }
+                } else {
+                    Extra::None
+                };
                 self.ask(Task::Load {
                     link,
                     document,
                     since,
-                    anchors,
+                    extra,
                 });
             }
             Output::Disconnect { link, code, reason } => {

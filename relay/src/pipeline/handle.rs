@@ -8,6 +8,7 @@ use driftwood_sync::{DocumentName, Node, ProtocolError};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout, Instant};
 
+use super::due::Due;
 use super::purge_status::{Lift, PurgeStatus};
 use crate::telemetry::metrics::Report;
 
@@ -36,12 +37,14 @@ pub(crate) enum Request {
         what: Option<Lift>,
         answer: oneshot::Sender<Option<PurgeStatus>>,
     },
+    /// The document's stored size has changed.
+    Resized(DocumentName),
     Report {
         answer: oneshot::Sender<Report>,
     },
 }
 
-/// A change made through the HTTP API.
+/// A change that the relay makes itself, for the HTTP API or an expiry.
 pub(crate) struct Commit {
     pub(crate) document: DocumentName,
     pub(crate) delta: Arc<[u8]>,
@@ -59,6 +62,7 @@ pub(crate) struct Commit {
 pub(crate) struct Handle {
     sender: mpsc::Sender<Request>,
     time_limit: Duration,
+    pub(crate) due: Arc<Due>,
 }
 
 impl Handle {
@@ -69,7 +73,15 @@ impl Handle {
         } else {
             Duration::MAX
         };
-        (Self { sender, time_limit }, receiver)
+        let due = Arc::default();
+        (
+            Self {
+                sender,
+                time_limit,
+                due,
+            },
+            receiver,
+        )
     }
 
     async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
@@ -111,6 +123,11 @@ impl Handle {
     /// Applies a change and waits until it is durable or refused.
     pub(crate) async fn commit(&self, commit: Commit) -> Option<Result<(), ProtocolError>> {
         self.call(|answer| Request::Commit { commit, answer }).await
+    }
+
+    /// Reports that a document was compacted.
+    pub(crate) async fn resized(&self, document: DocumentName) {
+        let _ = self.sender.send(Request::Resized(document)).await;
     }
 
     /// Returns the event loop's current metrics, or `None` if it has stopped or does not answer in time.

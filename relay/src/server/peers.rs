@@ -6,14 +6,16 @@ use std::sync::Arc;
 use driftwood_net::connection::{Close, Links, WeakLinks};
 use driftwood_net::dialer::{keep_connected, Address, DialOptions, LinkState, QUIC_RETRY_INTERVAL};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Input, LinkKind, Token};
+use driftwood_sync::{Input, LinkKind, RelayId, Token};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::ServeError;
+use super::{setup, ServeError};
 use crate::attachments::replication::{replicate, Replicator};
+use crate::history::keeper::Keeper;
 use crate::pipeline::purge_status::PeerStates;
-use crate::settings::Config;
+use crate::settings::history::HistorySettings;
+use crate::settings::{Config, Options};
 use crate::util::file_watch;
 
 pub(super) struct Peers {
@@ -43,6 +45,20 @@ impl Peers {
 
     pub(super) fn token(&self) -> Result<Option<Vec<u8>>, ServeError> {
         self.token_file.as_deref().map(read_token).transpose()
+    }
+
+    /// Parses the history flags, and creates the client for `--history-at`.
+    pub(super) fn history(
+        &self,
+        options: &Options,
+        relay: RelayId,
+    ) -> Result<(HistorySettings, Option<Keeper>), ServeError> {
+        let settings = setup::history(options)?;
+        let keeper = settings
+            .keeper
+            .clone()
+            .map(|it| Keeper::new(it, self.trust.clone(), self.token_file.clone(), relay));
+        Ok((settings, keeper))
     }
 
     /// Spawns each peer's sync link and attachment replication, and a watcher for the token file.

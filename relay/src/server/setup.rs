@@ -16,6 +16,8 @@ use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::database::Connections;
 use crate::pipeline::handle::Handle;
+use crate::settings::expiry::Retention;
+use crate::settings::history::HistorySettings;
 use crate::settings::memory::{self, Memory};
 use crate::settings::{capacity, Config, Options};
 use crate::telemetry::metrics::Metrics;
@@ -87,6 +89,14 @@ pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
         all = all.with_quota(capacity::quota(quota).map_err(|error| invalid("--quota", error))?);
     }
     Ok(all)
+}
+
+pub(crate) fn retention(options: &Options) -> Result<Retention, ServeError> {
+    Retention::parse(&options.expire).map_err(|error| invalid("--expire", error))
+}
+
+pub(crate) fn history(options: &Options) -> Result<HistorySettings, ServeError> {
+    HistorySettings::parse(options).map_err(|(flag, problem)| invalid(flag, problem))
 }
 
 pub(crate) fn memory(options: &Options) -> Result<Memory, ServeError> {

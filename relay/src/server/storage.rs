@@ -15,11 +15,17 @@ use crate::access::Access;
 use crate::attachments::{location, Attachments};
 use crate::builds::set_aside::{self, SetAside};
 use crate::builds::Builds;
+use crate::expiry::notes::Notebook;
+use crate::expiry::Parts;
+use crate::history::keeper::Keeper;
+use crate::history::shelf::Shelf;
+use crate::history::History;
 use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
 use crate::pipeline::rollback;
 use crate::pipeline::startup::restore;
+use crate::settings::history::HistorySettings;
 use crate::settings::memory::Memory;
 use crate::settings::Options;
 use crate::telemetry::metrics::Metrics;
@@ -94,6 +100,56 @@ impl Opened {
         }
     }
 
+    /// Where the relay keeps its own records.
+    fn place(&self, folder: Option<&Path>) -> set_aside::Place {
+        match (self, folder) {
+            (Self::Database(it), _) => set_aside::Place::Database(Arc::clone(&it.store)),
+            (Self::Store(..), Some(folder)) => set_aside::Place::Folder(folder.to_owned()),
+            (Self::Store(..), None) => set_aside::Place::Memory,
+        }
+    }
+
+    /// Checks the stored histories against the settings.
+    pub(super) async fn history(
+        &self,
+        folder: Option<&Path>,
+        builds: &Arc<Builds>,
+        (settings, keeper): (HistorySettings, Option<Keeper>),
+        bytes_max: u64,
+    ) -> Result<Arc<History>, ServeError> {
+        let histories = match self.place(folder) {
+            set_aside::Place::Database(store) => Shelf::Database(store),
+            set_aside::Place::Folder(folder) => Shelf::in_folder(&folder),
+            set_aside::Place::Memory => Shelf::in_memory(),
+        };
+        let (store, builds) = (self.store(), Arc::clone(builds));
+        let open = move || History::open(settings, keeper, (store, &builds, histories), bytes_max);
+        let opened = tokio::task::spawn_blocking(open).await;
+        opened
+            .map_err(|_panic| ServeError::Opening)?
+            .map_err(|error| ServeError::Setting {
+                flag: "--history",
+                problem: error.to_string(),
+            })
+    }
+
+    /// Loads the notes on what may expire.
+    pub(super) async fn expiry(
+        &self,
+        folder: Option<&Path>,
+        builds: &Arc<Builds>,
+        history: Arc<History>,
+    ) -> Result<Parts, ServeError> {
+        let place = self.place(folder);
+        let notebook = tokio::task::spawn_blocking(|| Notebook::open(place)).await;
+        Ok(Parts {
+            store: self.store(),
+            builds: Arc::clone(builds),
+            notebook: Arc::new(notebook.map_err(|_panic| ServeError::Opening)?),
+            history,
+        })
+    }
+
     /// Creates the memory budgets, and loads the list of documents that earlier processes have excluded from background
     /// merges.
     pub(super) async fn budgets(
@@ -102,11 +158,7 @@ impl Opened {
         memory: &Memory,
         buffers: BufferBudget,
     ) -> Result<Budgets, ServeError> {
-        let place = match (self, folder) {
-            (Self::Database(it), _) => set_aside::Place::Database(Arc::clone(&it.store)),
-            (Self::Store(..), Some(folder)) => set_aside::Place::Folder(folder.to_owned()),
-            (Self::Store(..), None) => set_aside::Place::Memory,
-        };
+        let place = self.place(folder);
         let set_aside = tokio::task::spawn_blocking(|| SetAside::open(place)).await;
         let set_aside = set_aside.map_err(|_panic| ServeError::Opening)?;
         let decoded_max = memory.limits.decoded_bytes;
@@ -120,13 +172,22 @@ impl Opened {
     pub(super) async fn start(
         self,
         options: &Options,
-        builds: &Arc<Builds>,
+        Parts {
+            builds,
+            notebook,
+            history,
+            ..
+        }: &Parts,
         metrics: &Arc<Metrics>,
         attachments: Option<Arc<Attachments>>,
     ) -> Result<(Writer, mpsc::UnboundedReceiver<Done>), ServeError> {
-        let purged = Arc::clone(builds);
+        let (purged, notebook) = (Arc::clone(builds), Arc::clone(notebook));
+        let history = Arc::clone(history);
         let purge = move |ids: &[PurgeId]| {
+            history.purge(ids).map_err(std::io::Error::other)?;
             purged.set_aside.forget(ids);
+            purged.first_downloads.forget();
+            notebook.forget(ids);
             attachments.as_ref().map_or(Ok(()), |it| it.purge(ids))
         };
         match self {

@@ -181,6 +181,66 @@ pub struct Options {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub quota: Vec<String>,
 
+    /// Frees deleted documents and unused attachments under a prefix, as in `notes/:deleted=30d,attachments=90d`; repeatable
+    #[arg(
+        global = true,
+        long,
+        value_name = "PREFIX:PERIODS",
+        env = "DRIFTWOOD_EXPIRE",
+        value_delimiter = ';'
+    )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub expire: Vec<String>,
+    /// Keep the versions and authors of the documents under this prefix, or of all with `*`; repeatable
+    #[arg(
+        global = true,
+        long,
+        value_name = "PREFIX",
+        env = "DRIFTWOOD_HISTORY",
+        value_delimiter = ';'
+    )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub history: Vec<String>,
+    /// The pause in editing that ends a version [default: 1m]
+    #[arg(
+        global = true,
+        long,
+        value_name = "TIME",
+        env = "DRIFTWOOD_HISTORY_IDLE"
+    )]
+    pub history_idle: Option<String>,
+    /// Which versions stay up to which age [default: all=1d,1h=7d,1d=90d,7d=365d,30d=forever]
+    #[arg(
+        global = true,
+        long,
+        value_name = "SCHEDULE",
+        env = "DRIFTWOOD_HISTORY_KEEP"
+    )]
+    pub history_keep: Option<String>,
+    /// The right that reading the history needs: read, write or admin [default: write]
+    #[arg(
+        global = true,
+        long,
+        value_name = "RIGHT",
+        env = "DRIFTWOOD_HISTORY_ACCESS"
+    )]
+    pub history_access: Option<String>,
+    /// The relay of a mesh that keeps the history, if it is not this one
+    #[arg(global = true, long, value_name = "URL", env = "DRIFTWOOD_HISTORY_AT")]
+    pub history_at: Option<String>,
+    /// Delete the stored history of documents that no --history covers
+    #[arg(
+        global = true,
+        long,
+        value_name = "true|false",
+        env = "DRIFTWOOD_HISTORY_DROP",
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true",
+        value_parser = clap::builder::BoolishValueParser::new()
+    )]
+    pub history_drop: Option<bool>,
+
     /// Address or CIDR network of a reverse proxy whose X-Forwarded-For is trusted; repeatable
     #[arg(
         global = true,

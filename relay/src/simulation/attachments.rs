@@ -8,7 +8,10 @@ use object_store::memory::InMemory;
 use ring::digest::{digest, SHA256};
 
 use super::Relay;
-use crate::attachments::{block_on, Attachment, AttachmentStore, Sha256, Upload};
+use crate::attachments::{block_on, Attachment, AttachmentError, AttachmentStore, Sha256, Upload};
+use crate::builds::set_aside::Place;
+use crate::expiry::notes::Notebook;
+use crate::history::shelf::Shelf;
 use crate::http::api::attachments::simulated::{authorize, Refusal};
 use crate::pipeline::event_loop::stepping::Step;
 
@@ -17,15 +20,32 @@ pub fn sha256(content: &[u8]) -> String {
     Sha256::from(digest(&SHA256, content)).to_string()
 }
 
-/// The attachments folder of a relay, in memory. It outlives the relay.
-#[derive(Default)]
-pub struct AttachmentFolder(Arc<InMemory>);
+/// The attachments folder with the histories and the expiry notes of a relay, in memory. They outlive the relay.
+pub struct AttachmentFolder {
+    objects: Arc<InMemory>,
+    pub(super) notebook: Arc<Notebook>,
+    pub(super) shelf: Shelf,
+}
+
+impl Default for AttachmentFolder {
+    fn default() -> Self {
+        Self {
+            objects: Arc::default(),
+            notebook: Arc::new(Notebook::open(Place::Memory)),
+            shelf: Shelf::in_memory(),
+        }
+    }
+}
 
 impl AttachmentFolder {
-    /// Returns an independent copy.
+    /// Returns an independent copy. Like a backup, it has no expiry notes.
     #[must_use]
     pub fn copy(&self) -> Self {
-        Self(Arc::new(self.0.fork()))
+        Self {
+            objects: Arc::new(self.objects.fork()),
+            shelf: self.shelf.fork(),
+            ..Self::default()
+        }
     }
 
     /// Returns the document and the hash of each complete file.
@@ -37,7 +57,7 @@ impl AttachmentFolder {
     }
 
     pub(super) fn store(&self) -> AttachmentStore {
-        AttachmentStore::in_memory(Arc::clone(&self.0))
+        AttachmentStore::in_memory(Arc::clone(&self.objects))
     }
 }
 
@@ -144,7 +164,9 @@ impl Relay {
                 let upload = Upload::by_peer(file);
                 attachments.write_part(&upload, 0, content).await
             });
-            copied.expect("a relay accepts the files of its peer");
+            if !matches!(copied, Err(AttachmentError::Freed)) {
+                copied.expect("a relay accepts the files of its peer");
+            }
         }
     }
 

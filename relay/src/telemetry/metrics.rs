@@ -14,7 +14,7 @@ use super::snapshot::{Data, Histogram, Metric, Point, Snapshot, BOUNDS};
 use super::traces::Traces;
 
 /// The first byte of messages that carry a delta, or a part of one.
-const DELTA_TAGS: [u8; 3] = [0x04, 0x0d, 0x15];
+const DELTA_TAGS: [u8; 4] = [0x04, 0x0d, 0x15, 0x22];
 
 /// A counter with one label.
 #[derive(Default)]

@@ -513,7 +513,7 @@ async fn unknown_routes_return_404_and_wrong_methods_405() {
     }
     let put = format!("PUT {here} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     let put = http(relay.address, &put).await;
-    assert!(put.contains("allow: GET,HEAD,POST,DELETE"), "{put}");
+    assert!(put.contains("allow: GET,HEAD,OPTIONS,POST,DELETE"), "{put}");
     relay.stop().await.expect("a clean shutdown");
 }
 

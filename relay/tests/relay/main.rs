@@ -26,6 +26,7 @@ mod operation;
 mod otlp;
 #[cfg(target_os = "linux")]
 mod owner;
+mod page_reads;
 mod peering;
 mod proxy;
 mod purge;

@@ -60,7 +60,7 @@ impl Peer {
         after: Option<u64>,
     ) -> Result<Reply, PeerError> {
         let request = Request {
-            epoch: self.local.epoch,
+            epoch: self.local.epoch(),
             offer,
             after,
         };

@@ -48,9 +48,10 @@ pub(crate) async fn replicate(
             let session = Session {
                 peer: &peer,
                 epoch,
+                local_epoch: peer.local.epoch(),
                 transfers: Semaphore::new(TRANSFERS_MAX),
             };
-            if epoch == peer.local.epoch {
+            if epoch == peer.local.epoch() {
                 // The relay has connected to itself. Do nothing: the sync connection's dialer reports this and closes
                 // the link.
                 std::future::pending::<()>().await;
@@ -84,6 +85,7 @@ enum Direction {
 struct Session<'a> {
     peer: &'a Peer,
     epoch: u64,
+    local_epoch: u64,
     transfers: Semaphore,
 }
 
@@ -110,6 +112,9 @@ impl Session<'_> {
     /// Returns the sender's next batch of files after sequence number `after`, without those that the receiver already has.
     async fn missing(&self, direction: Direction, after: u64) -> Result<Page, PeerError> {
         let local = &self.peer.local;
+        if local.epoch() != self.local_epoch {
+            return Err(PeerError::Restarted);
+        }
         match direction {
             Direction::Pull => {
                 self.record_pull();
@@ -141,7 +146,8 @@ impl Session<'_> {
             match copied {
                 Ok(true)
                 | Err(
-                    PeerError::Local(AttachmentError::Purged)
+                    // The file may have expired on either relay since it was listed.
+                    PeerError::Local(AttachmentError::Purged | AttachmentError::Freed)
                     | PeerError::Refused(StatusCode::GONE),
                 ) => return Ok(()),
                 Ok(false) | Err(PeerError::Refused(StatusCode::TOO_MANY_REQUESTS)) => {}
@@ -164,7 +170,10 @@ impl Session<'_> {
         let (attachments, upload) = (&self.peer.local.attachments, Upload::by_peer(file.clone()));
         let mut status = attachments.resume(&upload).await?;
         while !status.stored {
-            let part = self.peer.read_part(file, status.offset).await?;
+            let part = match self.peer.read_part(file, status.offset).await {
+                Err(PeerError::Refused(StatusCode::NOT_FOUND)) => return Ok(()),
+                part => part?,
+            };
             self.record_pull();
             status = attachments.write_part(&upload, status.offset, part).await?;
         }
@@ -175,6 +184,9 @@ impl Session<'_> {
     async fn push(&self, file: &Attachment) -> Result<bool, PeerError> {
         let attachments = &self.peer.local.attachments;
         attachments.check_document(&file.document).await?;
+        if attachments.is_freed(&file.document, file.sha256) {
+            return Ok(true);
+        }
         let reply = self.offer(vec![file.clone()]).await?;
         if reply.pulling {
             return Ok(reply.missing.is_empty());
@@ -203,7 +215,7 @@ impl Session<'_> {
         after: Option<u64>,
     ) -> Result<Reply, PeerError> {
         let reply = self.peer.exchange(offer, after).await?;
-        (reply.epoch == self.epoch)
+        (reply.epoch == self.epoch && self.peer.local.epoch() == self.local_epoch)
             .then_some(reply)
             .ok_or(PeerError::Restarted)
     }

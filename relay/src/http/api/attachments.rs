@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use axum::body::{to_bytes, Body};
 use axum::extract::{Extension, Query, State};
-use axum::http::{header, request, HeaderValue, Method, Request};
+use axum::http::{request, Method, Request};
 use driftwood_sync::{DocumentName, RateLimiter, Right};
 use http_body_util::BodyExt as _;
 use serde::Deserialize;
@@ -22,7 +22,7 @@ use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
 use super::{
-    document_body, json_body_response, json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX,
+    cors, document_body, json_body_response, json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX,
 };
 use crate::attachments::replication::{Replicator, PEER_HEADER};
 use crate::attachments::{Attachment, Attachments, Sha256, Status, Upload, PART_BYTES};
@@ -89,21 +89,7 @@ pub(crate) async fn handle(
     let (head, body) = request.into_parts();
     let routed = route(&state, remote, &head, body).await;
     let mut response = routed.unwrap_or_else(|rejection| rejection.into_response(&state.metrics));
-    // Allowing every origin to read responses is safe: a request from a disallowed origin gets only an error, and cookies
-    // are never used.
-    for (name, value) in [
-        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
-        (header::ACCESS_CONTROL_EXPOSE_HEADERS, "*"),
-        (
-            header::CONTENT_SECURITY_POLICY,
-            "sandbox; default-src 'none'",
-        ),
-        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-    ] {
-        response
-            .headers_mut()
-            .insert(name, HeaderValue::from_static(value));
-    }
+    cors::allow_any_origin(&mut response);
     response
 }
 
@@ -114,7 +100,7 @@ async fn route(
     body: Body,
 ) -> Result<Answer, Rejection> {
     if head.method == Method::OPTIONS {
-        return Ok(preflight());
+        return Ok(cors::preflight("GET, HEAD, POST, PUT"));
     }
     let api = state.attachments.as_deref().ok_or(Rejection::Unsupported)?;
     let attachments = &api.replicator.attachments;
@@ -267,15 +253,4 @@ fn parse_hash(text: &str) -> Result<Sha256, Problem> {
 
 fn required(parameter: &str) -> Problem {
     Problem::Bad(format!("the query parameter `{parameter}` is required"))
-}
-
-fn preflight() -> Answer {
-    axum::http::Response::builder()
-        .status(204)
-        .header(header::ACCESS_CONTROL_ALLOW_METHODS, "GET, HEAD, POST, PUT")
-        // The wildcard admits the headers that tracing libraries add, but does not cover Authorization.
-        .header(header::ACCESS_CONTROL_ALLOW_HEADERS, "authorization, *")
-        .header(header::ACCESS_CONTROL_MAX_AGE, 7200)
-        .body(Body::empty())
-        .expect("valid headers")
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{header, HeaderMap};
-use driftwood_sync::{DocumentName, Grant, Right, Scope};
+use driftwood_sync::{DocumentName, Grant, Right, Scope, Shares};
 use tokio::time::timeout;
 
 use super::problem::Problem;
@@ -41,6 +41,10 @@ impl Caller {
         if headers.contains_key(PEER_HEADER) {
             return Ok(Self(None));
         }
+        // The origin was checked above. A page of an allowed origin may use any host name, as it may for a WebSocket.
+        if headers.contains_key(header::ORIGIN) {
+            return Ok(Self(None));
+        }
         // Guard against DNS rebinding: the attacker's web page then sends no `Origin` header, but `Host` has the
         // attacker's domain.
         let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
@@ -69,17 +73,17 @@ impl Caller {
         // Record the dependency before querying the authorization endpoint, so that a revocation during the query also
         // applies to this request.
         rely_on(state, &target, right);
-        let allowed = self.may(document, right) || self.ask(state, target).await? >= Some(right);
+        let allowed = self.may(document, right) || self.ask(state, target).await?.0 >= Some(right);
         allowed.then_some(()).ok_or(Problem::Forbidden)
     }
 
-    /// Queries the authorization endpoint about a name prefix, and adds the granted right to the caller's rights. Used
-    /// for listings.
+    /// Queries the authorization endpoint about a name prefix, and adds the granted right to the caller's rights. Returns the
+    /// documents under the prefix that are shared with the caller one by one. Used for listings.
     pub(super) async fn add_prefix(
         &mut self,
         state: &HttpState,
         prefix: &str,
-    ) -> Result<(), Problem> {
+    ) -> Result<Option<Shares>, Problem> {
         let covers = |grant: &Grant| matches!(&grant.scope, Scope::Prefix(ours) if prefix.starts_with(&**ours));
         let matches_nothing = !prefix.is_empty() && DocumentName::new(prefix).is_err();
         if matches_nothing
@@ -88,9 +92,9 @@ impl Caller {
                 .iter()
                 .any(|login| login.rights.grants.iter().any(covers))
         {
-            return Ok(());
+            return Ok(None);
         }
-        let right = self.ask(state, Target::Prefix(prefix.into())).await?;
+        let (right, shares) = self.ask(state, Target::Prefix(prefix.into())).await?;
         if let Some((login, right)) = self.0.as_mut().zip(right) {
             rely_on(state, &Target::Prefix(prefix.into()), Right::Read);
             login.rights.grants.push(Grant {
@@ -98,18 +102,22 @@ impl Caller {
                 right,
             });
         }
-        Ok(())
+        Ok(shares)
     }
 
-    async fn ask(&self, state: &HttpState, target: Target) -> Result<Option<Right>, Problem> {
+    async fn ask(
+        &self,
+        state: &HttpState,
+        target: Target,
+    ) -> Result<(Option<Right>, Option<Shares>), Problem> {
         let authorizer = state.access.as_ref().and_then(|it| it.authorizer.as_ref());
         let Some((authorizer, login)) = authorizer.zip(self.0.as_ref()) else {
-            return Ok(None);
+            return Ok((None, None));
         };
         let answer = timeout(AUTHORIZE_TIMEOUT, authorizer.ask(login, &target)).await;
         answer
             .ok()
-            .and_then(|answer| answer.decision.ok())
+            .and_then(|answer| Some((answer.decision.ok()?, answer.shares)))
             .ok_or(Problem::Authorizer)
     }
 }

@@ -3,11 +3,15 @@
 use std::io::{self, BufWriter, Write};
 
 use axum::body::Body;
+use axum::http::{header, HeaderMap, HeaderValue};
 use bytes::Bytes;
 use driftwood_crdt::Doc;
 use driftwood_net::connection::Charge;
+use flate2::write::GzEncoder;
+use flate2::Compression;
 use tokio::sync::mpsc;
 
+use super::gzip;
 use super::problem::Problem;
 use crate::util::json::{self, TextFormat};
 
@@ -44,34 +48,80 @@ pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem
     .into())
 }
 
-/// Returns the document's JSON as a response body, with its length. The JSON can be six times as large as the document
-/// (binary values, control characters), so a large body is streamed from the document instead of being buffered.
+/// The options of a read request.
+#[derive(Clone, Copy)]
+pub(super) struct Format {
+    pub(super) texts: TextFormat,
+    /// The limit on the JSON before compression.
+    pub(super) bytes_max: Option<u64>,
+    pub(super) accepts_gzip: bool,
+}
+
+impl Format {
+    /// The length of the document's JSON. Counting stops at the lowest limit that applies.
+    fn measure(self, doc: &Doc, decoded_bytes: u64) -> Result<u64, Problem> {
+        let own_max = match self.texts {
+            TextFormat::Plain => u64::MAX,
+            TextFormat::Delta => MARKED_BYTES_BASE + MARKED_GROWTH_MAX * decoded_bytes,
+        };
+        let (max, problem) = match self.bytes_max {
+            Some(max) if max <= own_max => (max, Problem::OverMax(max)),
+            _ => (own_max, Problem::MarksTooLarge(own_max)),
+        };
+        json::document_len(doc, self.texts, max).ok_or(problem)
+    }
+}
+
+/// Returns the document's JSON as a response body, with the headers that describe its encoding and length. The JSON can be
+/// six times as large as the document (binary values, control characters), so a large body is streamed from the document
+/// instead of being buffered.
 pub(super) fn of(
     doc: Doc,
-    texts: TextFormat,
+    format: Format,
     decoded_bytes: u64,
     mut charge: Charge,
-) -> Result<(Body, u64), Problem> {
-    let max = match texts {
-        TextFormat::Plain => u64::MAX,
-        TextFormat::Delta => MARKED_BYTES_BASE + MARKED_GROWTH_MAX * decoded_bytes,
+) -> Result<(Body, HeaderMap), Problem> {
+    let (texts, len) = (format.texts, format.measure(&doc, decoded_bytes)?);
+    let level = gzip::level(len).filter(|_| format.accepts_gzip);
+    let mut headers = HeaderMap::new();
+    headers.insert(header::VARY, header::ACCEPT_ENCODING.into());
+    match level {
+        Some(_) => headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip")),
+        None => headers.insert(header::CONTENT_LENGTH, len.into()),
     };
-    let len = json::document_len(&doc, texts, max).ok_or(Problem::MarksTooLarge(max))?;
     if len <= decoded_bytes + STREAM_BYTES {
         let mut text = Vec::with_capacity(len as usize);
-        json::write_document(&doc, texts, &mut text).expect("writing to a Vec does not fail");
-        return Ok((charged(text, charge)?, len));
+        write(&doc, texts, level, &mut text).expect("writing to a Vec does not fail");
+        text.shrink_to_fit();
+        headers.insert(header::CONTENT_LENGTH, text.len().into());
+        return Ok((charged(text, charge)?, headers));
     }
     charge.resize(charge.bytes() + decoded_bytes + STREAM_BYTES)?;
     let (chunks, mut received) = mpsc::channel(2);
     tokio::task::spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(chunks));
         // An error means that the client has gone.
-        let _ = json::write_document(&doc, texts, &mut out).and_then(|()| out.flush());
+        let _ = write(&doc, texts, level, &mut out).and_then(|()| out.flush());
         drop((doc, charge));
     });
     let stream = futures_util::stream::poll_fn(move |context| received.poll_recv(context));
-    Ok((Body::from_stream(stream), len))
+    Ok((Body::from_stream(stream), headers))
+}
+
+/// Writes the document's JSON, and compresses it if there is a `level`.
+fn write(
+    doc: &Doc,
+    texts: TextFormat,
+    level: Option<Compression>,
+    out: impl Write,
+) -> io::Result<()> {
+    let Some(level) = level else {
+        return json::write_document(doc, texts, out);
+    };
+    // The serializer writes a few bytes at a time, and each call to the compressor is expensive.
+    let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, GzEncoder::new(out, level));
+    json::write_document(doc, texts, &mut buffered)?;
+    buffered.into_inner()?.finish().map(drop)
 }
 
 struct ChunkSender(mpsc::Sender<io::Result<Bytes>>);

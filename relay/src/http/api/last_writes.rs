@@ -1,10 +1,11 @@
 //! Remembers the HTTP API's last change to each document, so that the next change can reuse the same replica ID.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::Dot;
-use driftwood_sync::PurgeId;
+use driftwood_sync::{DocumentName, PurgeId};
+use ring::digest::{digest, SHA256};
 
 /// A bounded cache of the last dot that the HTTP API wrote to each document. Eviction is safe, but the document's next
 /// write then needs a new replica ID.
@@ -19,6 +20,19 @@ impl LastWrites {
             dots: Mutex::default(),
             capacity,
         }
+    }
+
+    /// The key for a document, or for one user's writes to it.
+    pub(super) fn key(document: &DocumentName, user: Option<&Arc<str>>) -> PurgeId {
+        let mut key = PurgeId::of(document);
+        if let Some(user) = user {
+            let hash = digest(&SHA256, user.as_bytes());
+            key.0
+                .iter_mut()
+                .zip(hash.as_ref())
+                .for_each(|(byte, other)| *byte ^= other);
+        }
+        key
     }
 
     pub(super) fn get(&self, document: PurgeId) -> Option<Dot> {

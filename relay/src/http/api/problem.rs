@@ -19,6 +19,8 @@ pub(super) enum Problem {
     Login(crate::auth::TokenError),
     #[error("the token does not grant this access to the document")]
     Forbidden,
+    #[error("web pages can only read documents over HTTP; write with the npm package, or from a backend")]
+    PageWrite,
     #[error("{0}")]
     Bad(String),
     #[error("route not found; documents are at /api/documents and /api/documents/NAME")]
@@ -49,6 +51,8 @@ pub(super) enum Problem {
     TooLarge(BuildError),
     #[error("the texts with their marks exceed {} MiB of JSON; read the document without `texts=delta`, or with a sync client", .0 >> 20)]
     MarksTooLarge(u64),
+    #[error("the document has more than the {0} bytes of JSON that `max` allows; raise `max`, or open the document with a sync client")]
+    OverMax(u64),
     #[error("server overloaded; retry later")]
     Busy,
     #[error("server overloaded: the request timed out in the queue for builds, which runs two of a user's requests at a time; retry later")]
@@ -86,14 +90,14 @@ impl From<BuildError> for Problem {
 impl Problem {
     pub(super) fn status(&self) -> StatusCode {
         match self {
-            Self::Origin | Self::Forbidden => StatusCode::FORBIDDEN,
+            Self::Origin | Self::Forbidden | Self::PageWrite => StatusCode::FORBIDDEN,
             Self::Login(_) => StatusCode::UNAUTHORIZED,
             Self::Bad(_) => StatusCode::BAD_REQUEST,
             Self::Unknown | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
             Self::Gone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
-            Self::Body => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Body | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Type => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::Refused(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::RateLimited(_) | Self::UserBuffers(_) => StatusCode::TOO_MANY_REQUESTS,

@@ -149,7 +149,7 @@ impl ReadQueues {
             match read {
                 Task::Try(trial) if trial.merges => drop(self.trials.send(trial)),
                 Task::Try(trial) => drop(self.measurements.send(trial)),
-                Task::Load { ref anchors, .. } if !anchors.is_empty() => {
+                Task::Load { ref extra, .. } if extra.is_slow() => {
                     drop(self.tombstones.send(read));
                 }
                 Task::Purge { .. } => drop(self.tombstones.send(read)),

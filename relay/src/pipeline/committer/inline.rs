@@ -66,11 +66,15 @@ pub(crate) enum Thread {
     Trial,
 }
 
+type PurgeHook = dyn Fn(&[MarkId]) -> std::io::Result<()>;
+
 /// The state of the store threads.
 pub(crate) struct Inline {
     store: Arc<dyn Store>,
     builds: Arc<Builds>,
     metrics: Arc<Metrics>,
+    /// Removes what the relay keeps about purged documents outside the store.
+    pub(crate) on_purge: Box<PurgeHook>,
     recent: Recent,
     groups: Groups,
     done: Results,
@@ -95,6 +99,7 @@ impl Inline {
             store,
             builds,
             metrics,
+            on_purge: Box::new(|_| Ok(())),
             recent: Recent::default(),
             groups: Groups::default(),
             done,
@@ -151,7 +156,7 @@ impl Inline {
                 let pass_on: PassOn = Box::new(move |ids| drop(scrubs.send(ids)));
                 load(reader, &self.loads.take(), &self.groups, &pass_on, done);
             }
-            Thread::Purge => scrub(store, &self.scrubs.take(), |_| Ok(()), done),
+            Thread::Purge => scrub(store, &self.scrubs.take(), &self.on_purge, done),
             Thread::Checkpoint => {
                 // Several wake-ups count as one. A second pass would wait for the real clock.
                 self.checkpoints.waiting.truncate(1);

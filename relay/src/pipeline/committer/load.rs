@@ -10,7 +10,7 @@ use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
 
 use super::groups::Groups;
 use super::recent::Recent;
-use super::{failed, Done, PassOn, Results, Task};
+use super::{failed, Done, Extra, PassOn, Results, Task};
 use crate::builds::{BuildError, Builds};
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
@@ -71,11 +71,16 @@ fn read(
         answers.push(Done::Purged { ids });
         return Ok(0);
     }
-    if let Task::Fetch { link, documents } = task {
+    if let Task::Fetch {
+        link,
+        documents,
+        collects,
+    } = task
+    {
         // Unreadable documents are left out. The client then opens each of them individually, which reports the error.
         let documents: Vec<_> = documents
             .into_iter()
-            .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?)))
+            .filter_map(|name| shorten(builds, (name.clone(), store.load(&name).ok()?), collects))
             .collect();
         let bytes = documents
             .iter()
@@ -89,14 +94,22 @@ fn read(
         link,
         document,
         since,
-        anchors,
+        extra,
     } = task
     else {
         return Ok(0);
     };
     let find = || {
-        if !anchors.is_empty() {
-            return with_anchors((store, builds), &document, &since, &anchors);
+        match &extra {
+            Extra::Anchors(anchors) => {
+                return with_anchors((store, builds), &document, &since, anchors)
+            }
+            Extra::FirstDownload { is_quick } => {
+                if let Some(deltas) = builds.first_download(store, &document, *is_quick)? {
+                    return Ok(Some(deltas));
+                }
+            }
+            Extra::None => {}
         }
         match recent.since(&document, &since, LOAD_BYTES) {
             Some(deltas) => Ok(Some(deltas)),
@@ -149,9 +162,15 @@ pub(crate) fn with_anchors(
 }
 
 /// Merges a long list of deltas into one, so that the client stores fewer records. Returns `None` if the merge fails or
-/// no memory is free.
-pub(crate) fn shorten(builds: &Builds, (name, mut deltas): DocumentLog) -> Option<DocumentLog> {
-    if deltas.len() > FETCH_DELTAS_MAX {
+/// no memory is free. `collects` allows a state without old tombstones.
+pub(crate) fn shorten(
+    builds: &Builds,
+    (name, mut deltas): DocumentLog,
+    collects: bool,
+) -> Option<DocumentLog> {
+    if let Some(state) = collects.then(|| builds.condense(&deltas)).flatten() {
+        deltas = vec![state];
+    } else if deltas.len() > FETCH_DELTAS_MAX {
         let _reservation = builds.try_reserve(&deltas)?;
         let mut doc = driftwood_store::empty_document();
         for delta in &deltas {

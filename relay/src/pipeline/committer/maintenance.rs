@@ -80,7 +80,7 @@ fn make(
     failed: &mut BTreeSet<DocumentName>,
 ) -> Duration {
     let begun = Instant::now();
-    let made = builds.maintain(store, name, None, |_| store.checkpoint(name));
+    let made = builds.checkpoint(store, name, || store.checkpoint(name));
     let rest = rest_after(begun.elapsed());
     let (document, had_failed) = (name.as_str(), failed.remove(name));
     let error = match made {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::DocumentName;
+use driftwood_sync::{deletion, DocumentName};
 
 /// The size of the cache, including overhead.
 const BYTES_MAX: usize = 1 << 20;
@@ -32,8 +32,8 @@ struct Tail {
 }
 
 impl Recent {
-    /// Caches a delta that was appended at version `held`. If the delta erases content, the document's cached deltas
-    /// are evicted instead.
+    /// Caches a delta that was appended at version `held`. If the delta erases content or may discard the document, the document's
+    /// cached deltas are evicted instead.
     pub(super) fn note(
         &self,
         document: &DocumentName,
@@ -41,7 +41,7 @@ impl Recent {
         delta: &Arc<[u8]>,
         to: &VersionVector,
     ) {
-        let erases = Delta::is_erasing(delta);
+        let erases = Delta::is_erasing(delta) || deletion::may_change_state(to);
         let mut tails = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if erases {
             return tails.drop_all_of(document);

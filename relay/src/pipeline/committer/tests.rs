@@ -117,7 +117,7 @@ fn load_returns_deltas_only_after_they_are_flushed() {
         link: LinkId(1),
         document: document.clone(),
         since: VersionVector::new(),
-        anchors: Vec::new(),
+        extra: Extra::None,
     });
     gated.loads.wait_for_one();
     committer.ask(Task::Append {

@@ -1,4 +1,4 @@
-//! The threads that run *trials*, which decide whether a write fits within a size limit or quota.
+//! The threads that run *trials*, which decide whether a write fits within a size limit or quota, or whether it can be merged.
 //!
 //! If the only limit exceeded is that on the estimated decoded size, a trial first measures the real decoded size of the
 //! stored deltas, which is quick. Otherwise it compacts the document, and merges the write into a copy to measure the
@@ -8,12 +8,12 @@ use std::sync::{mpsc as blocking, Arc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use driftwood_crdt::Delta;
+use driftwood_crdt::{Delta, ImportError, MergeError};
 use driftwood_store::Store;
-use driftwood_sync::{counted_bytes, DocumentName, Growth};
+use driftwood_sync::{counted_bytes, AnchorCheck, DocumentName, Growth};
 
 use super::{Done, Results};
-use crate::builds::{BuildError, Builds};
+use crate::builds::{BuildError, Builds, Needs};
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
 
@@ -39,6 +39,24 @@ pub(crate) struct Trial {
     pub(crate) decoded_counter: u64,
     /// The HTTP write that waits for this result; `None` if the delta came from a sync client.
     pub(crate) request: Option<(Commit, Answer)>,
+    /// Set if the trial checks the delta's anchors and not its size. It receives the result.
+    pub(crate) anchors: Option<AnchorCheck>,
+}
+
+impl Trial {
+    pub(crate) fn new(document: DocumentName, delta: Arc<[u8]>) -> Self {
+        Self {
+            document,
+            delta,
+            merges: false,
+            compact: Vec::new(),
+            growth: Growth::default(),
+            decoded_bytes: None,
+            decoded_counter: 0,
+            request: None,
+            anchors: None,
+        }
+    }
 }
 
 pub(super) fn run_trials(
@@ -59,9 +77,14 @@ pub(crate) fn run_trial(
     done: &Results,
     is_stopping: &dyn Fn() -> bool,
 ) {
+    if trial.anchors.is_some() {
+        trial.anchors = Some(check_anchors(store, builds, &trial));
+        let _ = done.send(Done::Tried(trial));
+        return;
+    }
     let (started, merges) = (Instant::now(), trial.merges);
     for document in trial.compact.iter().take_while(|_| !is_stopping()) {
-        match builds.maintain(store, document, None, |_| store.compact(document)) {
+        match builds.checkpoint(store, document, || store.compact(document)) {
             Ok(()) | Err(BuildError::SetAside | BuildError::TooLarge(_)) => {}
             Err(error) => tracing::warn!(document = document.as_str(), %error, "compaction failed"),
         }
@@ -108,4 +131,35 @@ fn merge(store: &dyn Store, builds: &Builds, trial: &Trial) -> Option<(u64, Grow
         }))
     });
     merged.ok().flatten()
+}
+
+/// Merges the write into a copy of the document, to find out whether it refers to tombstones that the log lacks.
+fn check_anchors(store: &dyn Store, builds: &Builds, trial: &Trial) -> AnchorCheck {
+    let needs = Needs {
+        delta: Some(&trial.delta),
+        ..Needs::default()
+    };
+    if builds.set_aside.contains(&trial.document, builds.budget()) {
+        return AnchorCheck::Failed;
+    }
+    let build = match builds.load(store, &trial.document, needs) {
+        Ok(build) => build,
+        Err(BuildError::TooLarge(_)) => return AnchorCheck::Impossible,
+        Err(_) => return AnchorCheck::Failed,
+    };
+    let mut doc = driftwood_store::empty_document();
+    if build
+        .log
+        .iter()
+        .any(|it| doc.merge_without_events(it).is_err())
+    {
+        return AnchorCheck::Impossible;
+    }
+    let elements = doc.whole().elements();
+    match doc.merge_without_events(&trial.delta) {
+        Err(ImportError::Merge(MergeError::MissingAnchors { anchors })) => {
+            AnchorCheck::Missing(anchors)
+        }
+        _ => AnchorCheck::Present(elements),
+    }
 }

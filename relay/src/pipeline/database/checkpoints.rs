@@ -80,8 +80,8 @@ async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentN
     let (store, database) = (Arc::clone(&connections.store), connections.database.clone());
     let (builds, name) = (Arc::clone(builds), name.clone());
     let written = spawn_blocking(move || {
-        let checkpoint = |_| Handle::current().block_on(database.checkpoint(&name));
-        builds.maintain(&*store, &name, None, checkpoint)
+        let checkpoint = || Handle::current().block_on(database.checkpoint(&name));
+        builds.checkpoint(&*store, &name, checkpoint)
     });
     match written.await {
         Ok(Ok(won)) => tracing::debug!(document, won, "checkpoint written"),

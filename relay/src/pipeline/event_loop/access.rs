@@ -52,16 +52,16 @@ impl EventLoop {
                 driftwood_net::clock::now(),
             );
             match effect {
-                Effect::Access(link, Resource::Document(document), Ok(right)) => {
+                Effect::Access(link, Resource::Document(document), Ok(right), _) => {
                     outputs.extend(node.set_access(now, link, &document, right));
                 }
-                Effect::Access(link, Resource::Document(document), Err(_)) => {
+                Effect::Access(link, Resource::Document(document), Err(_), _) => {
                     outputs.extend(node.access_unavailable(now, link, &document));
                 }
-                Effect::Access(link, Resource::Workspace(prefix), Ok(right)) => {
-                    outputs.extend(node.set_workspace_access(now, link, &prefix, right));
+                Effect::Access(link, Resource::Workspace(prefix), Ok(right), shares) => {
+                    outputs.extend(node.set_workspace_shares(now, link, &prefix, right, shares));
                 }
-                Effect::Access(link, Resource::Workspace(prefix), Err(_)) => {
+                Effect::Access(link, Resource::Workspace(prefix), Err(_), _) => {
                     outputs.extend(node.workspace_access_unavailable(now, link, &prefix));
                 }
                 Effect::Deny(link, denial) => outputs.extend(node.deny(now, link, denial)),

@@ -172,10 +172,7 @@ impl EventLoop {
                 version,
                 accepted,
             } => {
-                self.commits.flushed(&document, &version);
-                if let Some(changed) = &self.changed {
-                    changed.note(&document, ChangeKind::New);
-                }
+                self.committed(&document, &version);
                 let (now, instant) = (clock::now(), Instant::now());
                 for time in accepted {
                     self.metrics

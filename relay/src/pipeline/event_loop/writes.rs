@@ -5,7 +5,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_net::clock;
 use driftwood_sync::{
-    counted_bytes, DocumentName, ErrorCode, Growth, Input, ProtocolError, Reporter,
+    counted_bytes, AnchorCheck, DocumentName, ErrorCode, Growth, Input, ProtocolError, Reporter,
 };
 
 use super::shared::Waiting;
@@ -30,14 +30,17 @@ impl EventLoop {
                     ..growth
                 },
             ),
-            document,
-            delta,
-            compact: Vec::new(),
             growth,
-            decoded_bytes: None,
-            decoded_counter: 0,
             request,
+            ..Trial::new(document, delta)
         }));
+    }
+
+    pub(super) fn check_anchors(&mut self, document: DocumentName, delta: Arc<[u8]>) {
+        self.ask(Task::Try(Box::new(Trial {
+            anchors: Some(AnchorCheck::Failed),
+            ..Trial::new(document, delta)
+        })));
     }
 
     fn queue_trial(&mut self, mut trial: Box<Trial>) {
@@ -53,7 +56,13 @@ impl EventLoop {
     /// Refreshes the tracked sizes of the documents that were compacted to make room for a write. Then finishes that
     /// write's size check (`trial`).
     pub(super) fn update_sizes(&mut self, mut trial: Box<Trial>) {
-        if let Some(shared) = self.storage.shared() {
+        if let Some(result) = trial.anchors {
+            let outputs = self
+                .node
+                .anchors_checked(clock::now(), &trial.document, result);
+            self.outputs.extend(outputs);
+            self.drain();
+        } else if let Some(shared) = self.storage.shared() {
             let document = trial.document.clone();
             self.node.recheck_quotas(&document, trial.growth.bytes);
             shared.refresh(&mut self.node, &document, Waiting::Tried(trial));
@@ -137,6 +146,7 @@ impl EventLoop {
             return refuse(answer, error);
         }
         self.commits.wait(document.clone(), commit.last, answer);
+        self.node.set_local_user(commit.principal);
         if self.storage.shared().is_some() {
             let outputs = self
                 .node

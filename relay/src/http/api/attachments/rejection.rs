@@ -46,6 +46,8 @@ impl Rejection {
                 AttachmentError::Missing => (404, "ATTACHMENT_MISSING"),
                 AttachmentError::Offset(_) => (409, "OFFSET_MISMATCH"),
                 AttachmentError::Purged => (410, "PURGED"),
+                // Only a linked relay gets this answer, and it does not retry after a 410.
+                AttachmentError::Freed => (410, "ATTACHMENT_MISSING"),
                 AttachmentError::TooLarge { .. } => (413, "LIMIT_ATTACHMENT_SIZE"),
                 AttachmentError::HashMismatch => (422, "HASH_MISMATCH"),
                 AttachmentError::Unavailable | AttachmentError::Storage(_) => (503, "UNAVAILABLE"),

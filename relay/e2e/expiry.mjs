@@ -1,0 +1,88 @@
+// The tests of expiry that run on the embedded store, in a mesh and on PostgreSQL.
+import assert from "node:assert/strict";
+import { randomBytes, randomUUID } from "node:crypto";
+import { isDeepStrictEqual } from "node:util";
+import { WebSocket } from "ws";
+import "../../wasm/dist/attachments.js";
+import { fileStorage } from "../../wasm/dist/file-storage.js";
+import { workspace } from "../../wasm/dist/index.node.js";
+import { scratch, until } from "./support.mjs";
+
+globalThis.WebSocket ??= WebSocket;
+
+export async function device(t, relay, storage = fileStorage(scratch())) {
+  const notes = await workspace("notes/", { relay: relay.url, namespace: randomUUID(), storage });
+  t.after(() => notes.close());
+  return {
+    notes,
+    lists: (...names) => until(`the names [${names.join()}]`, () => isDeepStrictEqual(notes.names(), names)),
+    shows: (name, text) => until(`"${text}" in ${name}`, async () => (await notes.read(name))?.body === text),
+    edit: async (name, change) => {
+      const note = await notes.open(name);
+      const result = await change(note);
+      await note.close();
+      return result;
+    },
+  };
+}
+
+export async function expired(relay, name) {
+  await until(`${name} expires`, async () => (await relay.read(name)).text.trim() === "{}");
+}
+
+export async function hasFile(relay, name, { sha256 }) {
+  const response = await fetch(`http://${relay.host}/api/attachments/${sha256}?document=${name}`, { method: "HEAD", headers: { connection: "close" } });
+  return response.status === 200;
+}
+
+/** The relays need `--expire notes/:deleted=1s`. */
+export async function recoversAnOfflineEdit(t, first, second, storage) {
+  const [ada, bob] = [await device(t, first), await device(t, second, storage)];
+  await ada.edit("notes/plan", (note) => note.text("body").insert(0, "Milk and bread").saved("relay"));
+  await bob.shows("notes/plan", "Milk and bread");
+  const announced = [];
+  bob.notes.on("expired", (name) => announced.push(name));
+  bob.notes.offline(true);
+  await bob.edit("notes/plan", (note) => void note.text("body").insert(4, ", eggs"));
+  await ada.notes.delete("notes/plan");
+  for (const relay of [first, second]) await expired(relay, "notes/plan");
+  await ada.shows("notes/plan", undefined);
+
+  bob.notes.offline(false);
+  await ada.lists("notes/plan");
+  for (const it of [ada, bob]) await it.shows("notes/plan", ", eggs");
+  await until("the event", () => announced.length > 0);
+  assert.deepEqual([announced, await bob.notes.expiredNames(), await ada.notes.expiredNames()], [["notes/plan"], ["notes/plan"], []]);
+  assert.equal(await ada.notes.recover("notes/plan"), false);
+  await ada.edit("notes/plan", (note) => note.text("body").insert(6, "!").saved("relay"));
+  assert.equal(await bob.notes.recover("notes/plan"), true);
+  for (const it of [ada, bob]) await it.shows("notes/plan", "Milk, eggs! and bread");
+  assert.deepEqual([await bob.notes.expiredNames(), await bob.notes.recover("notes/plan")], [[], false]);
+}
+
+/** The relays need `--expire notes/:attachments=3s`. Returns the references of the unused file and of those that stay. */
+export async function freesOnlyUnusedFiles(t, first, second) {
+  const { notes } = await device(t, first);
+  const note = await notes.open("notes/album");
+  t.after(() => note.close());
+  const attach = () => note.attach(new Blob([randomBytes(100)]));
+  const everywhere = (ref, wanted) => until(`the file is ${wanted ? "stored" : "gone"}`, async () =>
+    (await hasFile(first, note.name, ref)) === wanted && (await hasFile(second, note.name, ref)) === wanted);
+
+  // The reference to this file reaches the relay before the file.
+  const late = { bytes: randomBytes(100) };
+  late.sha256 = Buffer.from(await crypto.subtle.digest("SHA-256", late.bytes)).toString("hex");
+  note.text("body").insert(0, `see ${late.sha256}`);
+  notes.offline(true);
+  const [unused, mapped, picture] = [await attach(), await attach(), await attach()];
+  note.map("files").set("unused", unused);
+  note.map("files").set("mapped", mapped);
+  note.text("body").embed(0, { image: `attachment:${picture.sha256}?size=100&type=image%2Fpng` });
+  notes.offline(false);
+  await everywhere(unused, true);
+  await note.attach(new Blob([late.bytes]));
+  await note.map("files").delete("unused").saved("relay");
+  await everywhere(unused, false);
+  for (const ref of [mapped, picture, late]) await everywhere(ref, true);
+  return { note, unused, kept: [mapped, picture, late], everywhere };
+}

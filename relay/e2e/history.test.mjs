@@ -1,0 +1,147 @@
+// Version history on the embedded store and in a mesh.
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, it } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { device } from "./expiry.mjs";
+import { AUTH, creditsEveryKindOfWrite, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, routes, signedIn } from "./history.mjs";
+import { run, scratch, startRelay, until } from "./support.mjs";
+
+const files = (folder) => readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile()).map((it) => join(it.parentPath, it.name));
+const histories = (data) => files(join(data, "history")).filter((path) => /[0-9a-f]{32}$/.test(path));
+
+function holds(folder, text) {
+  try {
+    return files(folder).some((path) => readFileSync(path).includes(text));
+  } catch (error) {
+    // The relay has just replaced a file.
+    if (error.code !== "ENOENT") throw error;
+    return holds(folder, text);
+  }
+}
+
+async function mesh(t, flags, data = scratch()) {
+  const keeper = await startRelay(t, [...flags, ...HISTORY, "--data", data]);
+  return [keeper, await startRelay(t, [...flags, ...HISTORY, "--peer", keeper.url, "--history-at", keeper.url])];
+}
+
+async function succeeds(...args) {
+  const { ok, output } = await run(args);
+  assert.ok(ok, output);
+  return output;
+}
+
+await describe("version history", { concurrency: 3 }, () => {
+  void it("names the author of every kind of write in a mesh, also after restore and migrate", async (t) => {
+    const [data, backup, restored, migrated] = [scratch(), scratch(), scratch(), scratch()];
+    const [keeper, other] = await mesh(t, AUTH, data);
+    const blame = await creditsEveryKindOfWrite(t, keeper, other);
+    const versions = await routes(keeper).list();
+    assert.match(await succeeds("backup", backup, "--data", data), /1 histories/);
+    await succeeds("restore", backup, "--data", restored);
+    await succeeds("migrate", "--from", restored, "--to", migrated, "--store", "redb");
+    for (const folder of [restored, migrated]) {
+      const history = routes(await startRelay(t, [...AUTH, ...HISTORY, "--data", folder]));
+      assert.deepEqual([await history.blame(), await history.list()], [blame, versions]);
+    }
+    await keeper.stop();
+    const { status, code, error } = await routes(other).call("GET", "");
+    assert.deepEqual([status, code, error.includes("--history-at")], [503, "UNAVAILABLE", true]);
+  });
+
+  void it("has no author for a change that entered through a relay without history", async (t) => {
+    const keeper = await startRelay(t, [...AUTH, ...HISTORY]);
+    const plain = await startRelay(t, [...AUTH, "--peer", keeper.url]);
+    await (await signedIn(t, plain, "ada")).text("body").insert(0, "ab").saved("replicated");
+    const [{ users, verified }] = await routes(keeper).list();
+    assert.deepEqual([users, verified, await routes(keeper).blame()], [[], false, [["undefined?", 2]]]);
+    assert.equal((await routes(plain).call("GET", "")).code, "HISTORY_UNSUPPORTED");
+  });
+
+  void it("does not verify changes that an admin uploads under another user's replica ID", async (t) => {
+    const relay = await startRelay(t, [...AUTH, ...HISTORY]);
+    const [ada, admin] = [await signedIn(t, relay, "ada"), await signedIn(t, relay, "backend")];
+    admin.setToken(key.admin);
+    await ada.text("body").insert(0, "a").saved("relay");
+    ada.offline(true);
+    ada.text("body").insert(1, "bb");
+    admin.import(ada.export());
+    await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), [["ada", 1], ["ada?", 2]]));
+  });
+
+  void it("erases and purges every version in a mesh", async (t) => {
+    const data = scratch();
+    const [keeper, other] = await mesh(t, AUTH, data);
+    await erasesAndPurgesEveryVersion(t, keeper, other, (text) => holds(join(data, "history"), text));
+    await until("no file names the document or its author", () => !holds(data, NAME) && !holds(data, "note credit"));
+  });
+
+  void it("keeps the files of named versions on both relays of a mesh", async (t) => {
+    await keepsTheFilesOfNamedVersions(t, ...(await mesh(t, ["--expire", "notes/:attachments=1s"])));
+  });
+
+  void it("loses no confirmed name when the relay is killed", async (t) => {
+    const data = scratch();
+    await losesNoConfirmedName(t, 1, (_, port) => startRelay(t, [...HISTORY, "--data", data, "--listen", `127.0.0.1:${port}`]));
+  });
+
+  void it("starts with existing documents, ends versions after a pause, and drops the history of a discarded one", async (t) => {
+    const data = scratch();
+    const before = await startRelay(t, ["--data", data]);
+    await before.write(NAME, "old");
+    await before.stop();
+    const relay = await startRelay(t, [...HISTORY, "--history-idle", "1s", "--data", data]);
+    await until("the first version", () => holds(join(data, "history"), "old"));
+    for (const value of ["newer", "newest"]) {
+      await relay.write(NAME, value);
+      await until(`the version ${value}`, () => holds(join(data, "history"), value));
+    }
+    const versions = await routes(relay).list();
+    assert.deepEqual(await Promise.all(versions.map(async ({ id }) => (await routes(relay).read(id)).m.value)), ["newest", "newer", "old"]);
+    const { notes, lists } = await device(t, relay);
+    await lists(NAME);
+    await notes.delete(NAME, { discard: true });
+    await until("the history is dropped", () => histories(data).length === 0);
+  });
+
+  void it("refuses to start without the prefix of a stored history, unless told to drop it", async (t) => {
+    const data = scratch();
+    const relay = await startRelay(t, [...HISTORY, "--data", data]);
+    await relay.write(NAME, 1);
+    await routes(relay).name("Kept");
+    await relay.stop();
+    for (const flags of [[], ["--history", "other/"]]) await assert.rejects(startRelay(t, ["--data", data, ...flags]), /notes\/plan.*--history-drop/);
+    assert.equal(histories(data).length, 1);
+    await startRelay(t, ["--data", data, "--history-drop"]);
+    assert.equal(histories(data).length, 0);
+  });
+
+  void it("reports a damaged history, and keeps syncing its document", async (t) => {
+    const data = scratch();
+    const relay = await startRelay(t, [...HISTORY, "--data", data]);
+    await relay.write(NAME, 1);
+    await routes(relay).list();
+    const [path] = histories(data);
+    writeFileSync(path, readFileSync(path).subarray(0, -1));
+    assert.equal((await relay.write(NAME, 2)).status, 200);
+    const { code, error } = await routes(relay).call("GET", "");
+    assert.deepEqual([code, /backup/.test(error)], ["STORE_CORRUPT", true]);
+    const { ok, output } = await run(["verify", "--data", data]);
+    assert.deepEqual([ok, /1 histories, 1 damaged/.test(output)], [false, true]);
+  });
+
+  void it("lets readers see the history only with --history-access read", async (t) => {
+    const reader = key.token({ sub: "guest", docs: [{ prefix: "", right: "read" }] });
+    for (const [flags, status] of [[[], 403], [["--history-access", "read"], 200]]) {
+      const relay = await startRelay(t, ["--auth-key", key.file, ...HISTORY, ...flags]);
+      await relay.write(NAME, 1, key.admin);
+      const [{ id }] = await routes(relay).list();
+      const { call } = routes(relay, reader);
+      assert.equal((await call("GET", `/versions/${id}`)).status, status);
+      for (const request of [["POST", `/versions/${id}/restore`], ["PUT", `/versions/${id}/name`, {}, { label: "x" }], ["DELETE", "", { before: id }], ["POST", "/peer", {}, {}]]) {
+        assert.equal((await call(...request)).code, "HISTORY_FORBIDDEN", request[1]);
+      }
+    }
+  });
+});

@@ -1,0 +1,41 @@
+// Version history on relays that share a database.
+import assert from "node:assert/strict";
+import { AUTH, creditsEveryKindOfWrite, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, routes } from "../history.mjs";
+import { scratch } from "../support.mjs";
+import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, suite } from "./support.mjs";
+
+const FLAGS = [...AUTH.slice(0, 4), ...HISTORY];
+
+await suite("version history across relays", 3, (test) => {
+  test("the author of every kind of write is named, also after restore and migrate", async (t, server) => {
+    const [database, restored, backup, folder] = [await server.createDatabase(), await server.createDatabase(), scratch(), scratch()];
+    const [first, second] = await readyRelays(t, 2, [...database.flags, ...FLAGS]);
+    const blame = await creditsEveryKindOfWrite(t, first, second);
+    const versions = await routes(first).list();
+    await prints(["backup", backup, ...database.flags], /1 histories/);
+    await prints(["restore", backup, ...restored.flags], /1 histories/);
+    await prints(["migrate", "--from", database.url, "--to", folder], /1 histories/);
+    for (const flags of [restored.flags, ["--data", folder]]) {
+      await refusesToStart(t, flags, /--history-drop/);
+      const history = routes(await readyRelay(t, [...flags, ...FLAGS]));
+      assert.deepEqual([await history.blame(), await history.list()], [blame, versions]);
+    }
+  });
+
+  test("erasing and purging reach every version", async (t, server) => {
+    const database = await server.createDatabase();
+    const [first, second] = await readyRelays(t, 2, [...database.flags, ...FLAGS]);
+    await erasesAndPurgesEveryVersion(t, first, second, async (text) => (await database.holds(text))[0]);
+    assert.deepEqual([await database.rows("histories", NAME), await database.rows("owners", NAME)], [0, 0]);
+  });
+
+  test("no confirmed name is lost when relays are killed", async (t, server) => {
+    const { flags } = await server.createDatabase();
+    await losesNoConfirmedName(t, 2, (_, port) => readyRelay(t, [...flags, ...HISTORY, "--listen", `127.0.0.1:${port}`]));
+  });
+
+  test("the files of named versions stay in the bucket", async (t, server) => {
+    const [env, flags] = [await startSeaweed(t), ["--attachments", "s3://files/live", "--expire", "notes/:attachments=1s", ...HISTORY]];
+    await keepsTheFilesOfNamedVersions(t, ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...flags], env)));
+  }, needsSeaweed());
+});

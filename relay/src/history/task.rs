@@ -1,0 +1,106 @@
+//! The background task that ends versions, and that examines every history at start-up and once a day.
+//!
+//! That sweep starts the history of existing documents, finishes the cuts that a restart has interrupted, and thins.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_store::Stored;
+use driftwood_sync::{deletion, PurgeId};
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, Instant};
+
+use super::error::Result;
+use super::{now_ms, Cut, History};
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(86_400);
+
+/// The pause after a step that has failed.
+const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The number of checks for ended versions within one idle period.
+const CHECKS_PER_PERIOD: u32 = 4;
+
+const PAGE_DOCUMENTS: usize = 64;
+
+/// The position of a sweep: each remaining prefix, with the name at which it continues.
+pub(crate) type Sweep = VecDeque<(Arc<str>, String)>;
+
+impl History {
+    pub(crate) fn start_sweep(&self) -> Sweep {
+        let prefixes = self.settings.prefixes.iter();
+        prefixes
+            .map(|it| (Arc::clone(it), it.to_string()))
+            .collect()
+    }
+
+    /// Examines the next documents of a sweep. Blocks.
+    pub(crate) fn continue_sweep(&self, sweep: &mut Sweep) -> Result<()> {
+        let Some((prefix, from)) = sweep.front_mut() else {
+            return Ok(());
+        };
+        let mut names = self.store.names(from, PAGE_DOCUMENTS)?;
+        names.retain(|it| it.as_str().starts_with(&**prefix));
+        for stored in self.store.describe(&names)? {
+            // A document that is being edited gets its version when that editing pauses.
+            if !stored.damaged
+                && self.edits.period(&stored.name).is_none()
+                && self.needs_cut(&stored)?
+            {
+                self.cut_or_warn(&stored.name, Cut::Final);
+            }
+        }
+        match names.last() {
+            Some(last) => *from = format!("{last}\0"),
+            None => drop(sweep.pop_front()),
+        }
+        Ok(())
+    }
+
+    fn needs_cut(&self, stored: &Stored) -> Result<bool> {
+        Ok(match self.shelf.head(PurgeId::of(&stored.name)) {
+            Ok((_, Some(head))) => {
+                head.newest != stored.version.digest()
+                    || head.due_ms <= now_ms()
+                    || head.schedule != self.settings.schedule.checksum()
+            }
+            Ok((_, None)) => !stored.version.is_empty() && !deletion::is_discarded(&stored.version),
+            Err(error) if error.is_unreadable() => true,
+            Err(error) => return Err(error),
+        })
+    }
+
+    /// Runs the task of a relay with `--history`. Never returns.
+    pub(crate) async fn run(self: Arc<Self>) {
+        if let Some(keeper) = &self.keeper {
+            return keeper.report_for_ever(&self).await;
+        }
+        let (mut sweep, mut swept) = (self.start_sweep(), Instant::now());
+        loop {
+            let mut pause = self.settings.idle / CHECKS_PER_PERIOD;
+            for name in self.edits.due() {
+                let this = Arc::clone(&self);
+                let cut = spawn_blocking(move || this.cut_or_warn(&name, Cut::Final));
+                if !cut.await.unwrap_or(false) {
+                    pause = pause.max(RETRY_PAUSE);
+                }
+            }
+            if !sweep.is_empty() {
+                let (this, mut rest, begun) = (Arc::clone(&self), sweep.clone(), Instant::now());
+                match spawn_blocking(move || this.continue_sweep(&mut rest).map(|()| rest)).await {
+                    // The sweep takes at most half of one core.
+                    Ok(Ok(rest)) => (sweep, pause) = (rest, begun.elapsed()),
+                    Ok(Err(error)) => {
+                        tracing::warn!(%error, "cannot list the documents that have a history");
+                        pause = RETRY_PAUSE;
+                    }
+                    Err(_panicked) => sweep.clear(),
+                }
+            } else if swept.elapsed() >= SWEEP_INTERVAL {
+                (sweep, swept) = (self.start_sweep(), Instant::now());
+            }
+            sleep(pause).await;
+        }
+    }
+}

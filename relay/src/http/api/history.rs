@@ -1,0 +1,424 @@
+//! The routes under `/api/history`. `docs/relay/history.md` specifies them.
+
+mod json;
+mod mesh;
+mod rejection;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::body::{to_bytes, Body};
+use axum::extract::{Extension, Query, State};
+use axum::http::{header, request, HeaderValue, Method, Request};
+use bytes::Bytes;
+use driftwood_crdt::{limits, Delta, Doc, Unit};
+use driftwood_net::clock;
+use driftwood_net::connection::Charge;
+use driftwood_store::empty_document;
+use driftwood_sync::{DocumentName, Right};
+use serde::Deserialize;
+use serde_json::json;
+use tokio::time::timeout;
+
+use self::rejection::Rejection;
+use super::caller::Caller;
+use super::problem::Problem;
+use super::{
+    apply_changes, cors, document, document_body, json_body_response, json_response, open,
+};
+use super::{Answer, Edit, Write, BODY_TIME_MAX};
+use crate::builds::Builds;
+use crate::history::{Cut, History};
+use crate::http::proxy::Remote;
+use crate::http::HttpState;
+use crate::util::json::TextFormat;
+use crate::util::merge;
+
+const PAGE: usize = 100;
+const PAGE_MAX: usize = 3_000;
+
+/// The largest body of a request to name a version.
+const NAME_BODY_BYTES_MAX: usize = 8 << 10;
+
+/// The memory that restoring takes for the past state and the new edit, as a multiple of that state's decoded size.
+const RESTORE_FACTOR: u64 = 8;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    document: String,
+    limit: Option<usize>,
+    before: Option<String>,
+    from: Option<String>,
+    to: Option<String>,
+    version: Option<String>,
+    path: Option<String>,
+    #[serde(default)]
+    texts: TextFormat,
+    format: Option<Format>,
+    unit: Option<Offsets>,
+    values: Option<Tagging>,
+    paths: Option<Tagging>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Format {
+    Json,
+    Binary,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Offsets {
+    Utf16,
+    Chars,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Tagging {
+    Plain,
+    Tagged,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Naming {
+    // The field is required, so that an empty object does not remove a name.
+    #[serde(deserialize_with = "Option::deserialize")]
+    label: Option<String>,
+}
+
+enum Route {
+    List,
+    Read(String),
+    Name(String),
+    Restore(String),
+    Diff,
+    Blame,
+    Authors,
+    Forget,
+}
+
+impl Route {
+    fn parse(method: &Method, path: &[&str]) -> Result<Self, Rejection> {
+        let (route, allowed) = match path {
+            [] if method == Method::DELETE => return Ok(Self::Forget),
+            [] => (Self::List, "GET, DELETE"),
+            ["versions", id] => (Self::Read((*id).into()), "GET"),
+            ["versions", id, "name"] => (Self::Name((*id).into()), "PUT"),
+            ["versions", id, "restore"] => (Self::Restore((*id).into()), "POST"),
+            ["diff"] => (Self::Diff, "GET"),
+            ["blame"] => (Self::Blame, "GET"),
+            ["authors"] => (Self::Authors, "GET"),
+            _ => return Err(Rejection::NoRoute),
+        };
+        let is_allowed = allowed.split(", ").any(|it| method == it);
+        is_allowed
+            .then_some(route)
+            .ok_or(Rejection::Method(allowed))
+    }
+
+    /// The right that the request needs in addition to the one for reading the history.
+    fn right(&self) -> Right {
+        match self {
+            Self::Name(_) | Self::Restore(_) => Right::Write,
+            Self::Forget => Right::Admin,
+            _ => Right::Read,
+        }
+    }
+}
+
+/// Handles every history request, so that every response has the CORS headers.
+pub(crate) async fn handle(
+    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(remote): Extension<Remote>,
+    request: Request<Body>,
+) -> Answer {
+    let (head, body) = request.into_parts();
+    let routed = route(state, remote, &head, body).await;
+    let mut response = routed.unwrap_or_else(Rejection::into_response);
+    cors::allow_any_origin(&mut response);
+    response
+}
+
+async fn read_body(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+    let body = timeout(BODY_TIME_MAX, to_bytes(body, bytes_max)).await;
+    let problem = || {
+        Problem::Bad(format!(
+            "the request body is longer than {bytes_max} bytes or timed out"
+        ))
+    };
+    body.ok().and_then(Result::ok).ok_or_else(problem)
+}
+
+async fn route(
+    state: HttpState,
+    remote: Remote,
+    head: &request::Parts,
+    body: Body,
+) -> Result<Answer, Rejection> {
+    if head.method == Method::OPTIONS {
+        return Ok(cors::preflight("GET, POST, PUT, DELETE"));
+    }
+    let caller = Caller::authenticate(&state, remote, &head.headers)?;
+    let path: Vec<&str> = head.uri.path().split('/').skip(3).collect();
+    if path == ["peer"] && head.method == Method::POST {
+        return mesh::answer_peer(&state, &caller, body).await;
+    }
+    let route = Route::parse(&head.method, &path)?;
+    let Query(parameters) = Query::<Parameters>::try_from_uri(&head.uri)
+        .map_err(|error| Problem::Bad(error.body_text()))?;
+    let (name, history) = (
+        document(&parameters.document)?,
+        Arc::clone(&state.api.history),
+    );
+    let charge = state.api.charge(&caller, 0)?;
+    if !history.settings.covers(&name) {
+        return Err(Rejection::Unsupported);
+    }
+    let right = route.right().max(history.settings.access);
+    match caller.require(&state, &name, right).await {
+        Err(Problem::Forbidden) => return Err(Rejection::Forbidden(right)),
+        allowed => allowed?,
+    }
+    let body = read_body(body, NAME_BODY_BYTES_MAX).await?;
+    if head.method != Method::GET {
+        state.api.count(
+            (remote.address, caller.principal()),
+            body.len(),
+            &state.links.limits,
+        )?;
+    }
+    let purge = state
+        .handle
+        .purge(name.clone(), None, std::time::Duration::ZERO)
+        .await;
+    if purge.ok_or(Problem::Busy)?.is_some_and(|it| it.purged) {
+        return Err(Problem::Gone.into());
+    }
+    if let Some(keeper) = &history.keeper {
+        keeper
+            .catch_up(&history, &name, std::collections::BTreeSet::new())
+            .await?;
+        return mesh::forward(keeper, head, body, charge).await;
+    }
+
+    let (api, principal) = (Arc::clone(&state.api), caller.principal().cloned());
+    let call = Call {
+        history,
+        name: name.clone(),
+        parameters,
+    };
+    let Route::Restore(id) = route else {
+        let answer = api.read(principal, move |store, builds| {
+            Ok(call.answer(route, &body, charge, (store, builds)))
+        });
+        return answer.await?;
+    };
+    let edit = api
+        .read(principal.clone(), move |_, _| Ok(call.restoration(&id)))
+        .await??;
+    // A separate task completes the change even if the client disconnects.
+    let task = tokio::spawn(apply_changes(
+        state,
+        name,
+        Write { principal, edit },
+        (None, None),
+    ));
+    Ok(task.await.map_err(|_| Problem::Busy)??)
+}
+
+/// An authorized request. Its methods block.
+struct Call {
+    history: Arc<History>,
+    name: DocumentName,
+    parameters: Parameters,
+}
+
+fn required<'a>(value: Option<&'a String>, parameter: &str) -> Result<&'a str, Problem> {
+    let problem = || Problem::Bad(format!("the query parameter `{parameter}` is required"));
+    value.map(String::as_str).ok_or_else(problem)
+}
+
+impl Call {
+    fn answer(
+        &self,
+        route: Route,
+        body: &[u8],
+        mut charge: Charge,
+        stored: (&dyn driftwood_store::Store, &Builds),
+    ) -> Result<Answer, Rejection> {
+        let (history, name) = (&self.history, &self.name);
+        let text = match route {
+            Route::List => self.list()?,
+            Route::Read(id) => return self.read(&id, charge),
+            Route::Name(id) => return self.name(&id, body),
+            Route::Diff => self.diff(&mut charge)?,
+            Route::Blame => self.blame(stored)?,
+            Route::Authors => json::authors(&history.authors(name)?),
+            Route::Forget => {
+                let dropped =
+                    history.forget(name, required(self.parameters.before.as_ref(), "before")?)?;
+                return Ok(json_response(&json!({ "dropped": dropped }), None));
+            }
+            Route::Restore(_) => unreachable!("the caller restores"),
+        };
+        Ok(json_body_response(
+            document_body::charged(text, charge)?,
+            None,
+        ))
+    }
+
+    fn unit(&self) -> Unit {
+        match self.parameters.unit {
+            Some(Offsets::Chars) | None => Unit::Chars,
+            Some(Offsets::Utf16) => Unit::Utf16,
+        }
+    }
+
+    fn list(&self) -> Result<Vec<u8>, Rejection> {
+        let before = self.parameters.before.as_deref();
+        let loaded = self
+            .history
+            .read(&self.name, before.map_or(Cut::Final, |_| Cut::IfErased))?;
+        let end = before.map_or(Ok(loaded.timeline.versions().len()), |id| loaded.find(id))?;
+        let limit = self.parameters.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
+        let authors = self.history.authors(&self.name)?;
+        let versions = loaded.timeline.versions()[..end].iter().rev().take(limit);
+        let versions: Vec<_> = versions.map(|it| json::version(it, &authors)).collect();
+        Ok(json::line(&json!({ "versions": versions })))
+    }
+
+    fn read(&self, id: &str, charge: Charge) -> Result<Answer, Rejection> {
+        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        let doc = loaded
+            .timeline
+            .at(loaded.find(id)?)
+            .map_err(Rejection::damaged)?;
+        if self.parameters.format != Some(Format::Binary) {
+            let format = document_body::Format {
+                texts: self.parameters.texts,
+                bytes_max: None,
+                accepts_gzip: false,
+            };
+            let decoded_bytes = loaded.timeline.decoded_bytes();
+            let (body, headers) = document_body::of(doc, format, decoded_bytes, charge)?;
+            let mut answer = json_body_response(body, None);
+            answer.headers_mut().extend(headers);
+            return Ok(answer);
+        }
+        let mut answer = json_body_response(
+            document_body::charged(doc.encode_for_reading(), charge)?,
+            None,
+        );
+        let kind = HeaderValue::from_static("application/octet-stream");
+        answer.headers_mut().insert(header::CONTENT_TYPE, kind);
+        Ok(answer)
+    }
+
+    fn name(&self, id: &str, body: &[u8]) -> Result<Answer, Rejection> {
+        let naming = serde_json::from_slice(body);
+        let Naming { label } = naming.map_err(|error| {
+            Problem::Bad(format!(
+                "expected a body such as {{\"label\":\"Draft\"}}: {error}"
+            ))
+        })?;
+        if label
+            .as_ref()
+            .is_some_and(|it| it.is_empty() || it.len() > limits::KEY_BYTES_MAX)
+        {
+            let max = limits::KEY_BYTES_MAX;
+            return Err(Problem::Bad(format!(
+                "a label must have 1 to {max} bytes; pass null to remove a name"
+            ))
+            .into());
+        }
+        let version = self.history.name(
+            &self.name,
+            Some(id).filter(|it| *it != "now"),
+            label.as_deref(),
+        )?;
+        Ok(json_response(
+            &json::version(&version, &self.history.authors(&self.name)?),
+            None,
+        ))
+    }
+
+    fn diff(&self, charge: &mut Charge) -> Result<Vec<u8>, Rejection> {
+        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        let to = loaded.find(required(self.parameters.to.as_ref(), "to")?)?;
+        let from = self
+            .parameters
+            .from
+            .as_deref()
+            .map(|id| loaded.find(id))
+            .transpose()?;
+        if from > Some(to) {
+            return Err(Problem::Bad(
+                "the version `from` is newer than the version `to`; swap them".into(),
+            )
+            .into());
+        }
+        let comparison = loaded
+            .timeline
+            .compare(from, to)
+            .map_err(Rejection::damaged)?;
+        let tags = json::Tags {
+            values: self.parameters.values == Some(Tagging::Tagged),
+            paths: self.parameters.paths == Some(Tagging::Tagged),
+        };
+        json::diff(
+            &comparison,
+            &self.history.authors(&self.name)?,
+            (self.unit(), tags),
+            charge,
+        )
+    }
+
+    fn blame(
+        &self,
+        (store, builds): (&dyn driftwood_store::Store, &Builds),
+    ) -> Result<Vec<u8>, Rejection> {
+        let path = required(self.parameters.path.as_ref(), "path")?;
+        let blame = |doc: &Doc| {
+            let text = json::text_at(doc, path)?;
+            Ok(json::ranges(
+                &self.history.authors(&self.name)?.blame(text, self.unit()),
+            ))
+        };
+        let Some(id) = &self.parameters.version else {
+            let built = open(store, builds, &self.name, 0)?;
+            return blame(built.doc.as_ref().unwrap_or(&empty_document()));
+        };
+        let loaded = self.history.read(&self.name, Cut::IfErased)?;
+        blame(
+            &loaded
+                .timeline
+                .at(loaded.find(id)?)
+                .map_err(Rejection::damaged)?,
+        )
+    }
+
+    fn restoration(&self, id: &str) -> Result<Edit, Rejection> {
+        // The present becomes a version, so that the restore can be reversed.
+        let loaded = self.history.read(&self.name, Cut::Final)?;
+        let state = loaded
+            .timeline
+            .at(loaded.find(id)?)
+            .map_err(Rejection::damaged)?
+            .encode_for_reading();
+        let decoded = Delta::decode_within(&state, usize::MAX).ok().flatten();
+        let bytes = decoded.map_or(0, |(_, size)| size as u64 * RESTORE_FACTOR);
+        Ok(Edit::Restore(state, bytes))
+    }
+}
+
+/// Restores an encoded earlier state, and returns that edit.
+pub(super) fn revert(doc: &mut Doc, state: &[u8]) -> Result<Delta, Problem> {
+    let mut past = empty_document();
+    merge(&mut past, state).map_err(Problem::Damaged)?;
+    let reverted = doc.revert_to(&past, clock::system().as_millis());
+    reverted.map_err(|error| Problem::Bad(format!("the version cannot be restored: {error}")))
+}

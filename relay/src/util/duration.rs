@@ -1,0 +1,21 @@
+//! Durations as operators write them.
+
+use std::time::Duration;
+
+const UNITS: [(&str, u64); 4] = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
+
+/// Parses a whole number with a unit, such as `45s`, `20m`, `12h` or `30d`.
+pub(crate) fn parse(text: &str) -> Option<Duration> {
+    let number = text.trim_end_matches(|letter: char| !letter.is_ascii_digit());
+    let (_, unit) = UNITS.iter().find(|(it, _)| *it == &text[number.len()..])?;
+    let number: u64 = number.parse().ok()?;
+    Some(Duration::from_secs(number.saturating_mul(*unit)))
+}
+
+/// Formats a duration in the largest unit of which it has at least two, rounded up.
+pub(crate) fn format(duration: Duration) -> String {
+    let seconds = duration.as_millis().div_ceil(1_000) as u64;
+    let fitting = UNITS.iter().find(|(_, unit)| seconds >= 2 * unit);
+    let (name, unit) = fitting.unwrap_or(&UNITS[3]);
+    format!("{}{name}", seconds.div_ceil(*unit))
+}
