@@ -1,16 +1,20 @@
 //! Checks the promises. The checks compare what clients tell their apps with the ledger and the disks.
 
+mod ageing;
 mod copies;
 mod ending;
 mod files;
+mod history;
 mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use driftwood_client_core::attachments::FileId;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 
 use crate::ledger::Ledger;
+use crate::search::Tally;
 use crate::server::{Server, Versions};
 use crate::story::{DeviceSetup, Notebook, Setup, User};
 use crate::violation::{Kind, Lack, Violation};
@@ -39,8 +43,9 @@ pub(crate) struct Monitor {
     /// The versions of discarded documents that a device need not upload, because a quota has refused them.
     abandoned: BTreeMap<(usize, User, DocumentName), VersionVector>,
     pub(crate) violations: Vec<Violation>,
-    /// How often a device dropped tombstones.
-    pub(crate) collections: usize,
+    /// The files that a relay has deleted as unused.
+    freed: BTreeSet<FileId>,
+    pub(crate) tally: Tally,
 }
 
 impl Monitor {
@@ -53,7 +58,8 @@ impl Monitor {
             first_release: Versions::default(),
             abandoned: BTreeMap::new(),
             violations: Vec::new(),
-            collections: 0,
+            freed: BTreeSet::new(),
+            tally: Tally::default(),
         }
     }
 

@@ -2,10 +2,12 @@
 //!
 //! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
 
+use std::error::Error;
+
 use driftwood_client_core::Action;
-use driftwood_crdt::{Delta, Doc, Dot, Value, VersionVector};
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
 use driftwood_relay::simulation::sha256;
-use driftwood_sync::deletion;
+use driftwood_sync::deletion::Content;
 
 use crate::rng::Rng;
 
@@ -20,13 +22,15 @@ pub(crate) enum Edit {
     Refer(char),
     /// Removes the reference to the file with this letter.
     Detach(char),
-    /// Removes all content.
+    /// Deletes or restores the document. The flag is whether a deletion may be counted.
+    Mark(Action, Content, bool),
+    /// The part of a discard that removes all content.
     Clear,
-    /// Deletes or restores the document.
-    Mark(Action),
+    /// The part of a relay's expiry that removes all content.
+    Expire,
 }
 
-/// What an [`Edit`] did.
+/// What an [`Edit`] did under one replica ID.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
     pub(crate) edit: Edit,
@@ -56,7 +60,12 @@ pub(crate) fn text(doc: &Doc) -> String {
 }
 
 /// Applies and commits an edit, unless it changes nothing.
-pub(crate) fn apply(doc: &mut Doc, edit: Edit, now_ms: u64, rng: &Rng) -> Option<(Delta, Change)> {
+pub(crate) fn apply(
+    doc: &mut Doc,
+    edit: Edit,
+    now_ms: u64,
+    rng: &Rng,
+) -> Option<(Delta, Vec<Change>)> {
     const FITS: &str = "the document is far below every limit";
     let (base, before) = (doc.version().clone(), text(doc));
     let length = before.chars().count();
@@ -103,23 +112,47 @@ pub(crate) fn apply(doc: &mut Doc, edit: Edit, now_ms: u64, rng: &Rng) -> Option
             edits.map("files").delete(&letter.to_string()).expect(FITS);
             edits.commit()
         }
-        Edit::Clear => {
-            deletion::clear(doc, now_ms).expect(FITS);
-            doc.edit(now_ms).commit()
+        Edit::Mark(action, content, may_count) => {
+            let delta = action.delta::<Box<dyn Error>>(doc, content, may_count, now_ms);
+            let delta = delta.expect(FITS)?;
+            doc.merge(&delta).expect(FITS);
+            delta
         }
-        Edit::Mark(action) => {
-            let marker = action.marker(&base)?;
-            doc.merge(&marker).expect(FITS);
-            marker
-        }
+        Edit::Clear | Edit::Expire => unreachable!("they are parts of a deletion"),
     };
-    let (replica, seq) = doc.version().difference(&base).next()?;
     let after = text(doc);
-    let change = Change {
-        edit,
-        last: Dot::new(replica, seq),
-        removed: before.chars().filter(|it| !after.contains(*it)).collect(),
-        base,
+    let removed = before.chars().filter(|it| !after.contains(*it)).collect();
+    let own = if let Edit::Mark(..) = edit {
+        Edit::Clear
+    } else {
+        edit
     };
-    Some((delta, change))
+    let changes = changes((own, edit), doc.replica(), (base, doc.version()), removed);
+    (!changes.is_empty()).then_some((delta, changes))
+}
+
+/// Describes the step between two versions: first the edit under the ID `writer`, if there is one, and then the markers.
+pub(crate) fn changes(
+    (edit, mark): (Edit, Edit),
+    writer: ReplicaId,
+    (mut base, after): (VersionVector, &VersionVector),
+    removed: Vec<char>,
+) -> Vec<Change> {
+    let (mut all, last) = (Vec::new(), Dot::new(writer, after.get(writer)));
+    if base.get(writer) < last.seq {
+        all.push(Change {
+            edit,
+            base: base.clone(),
+            last,
+            removed,
+        });
+        base.advance(writer, last.seq);
+    }
+    all.extend(after.difference(&base).map(|(replica, seq)| Change {
+        edit: mark,
+        base: base.clone(),
+        last: Dot::new(replica, seq),
+        removed: Vec::new(),
+    }));
+    all
 }

@@ -12,6 +12,7 @@ use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::{Action, Core};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_relay::simulation::{sha256, FileResponse};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::{Backoff, DocumentName, ErrorCode, Frame, Input, Level, LinkId};
 
 use self::browser::Browser;
@@ -66,8 +67,8 @@ pub(crate) trait Shell {
     /// Edits a document, if the app has it open.
     fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit);
 
-    /// Deletes or restores a document of the workspace. `discards` first removes its content.
-    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, discards: bool);
+    /// Deletes or restores a document of the workspace.
+    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, content: Content);
 
     /// Returns a document that the app has open.
     fn document(&self, name: &DocumentName) -> Option<&Doc>;

@@ -1,4 +1,4 @@
-//! The record of every change that a user made. It tells what a copy at a given version must contain.
+//! The record of every change that a user or a relay made. It tells what a copy at a given version must contain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +10,8 @@ use crate::content::{Change, Edit};
 use crate::story::User;
 
 pub(crate) struct Entry {
-    pub(crate) device: usize,
-    pub(crate) user: User,
+    /// `None` for a relay.
+    pub(crate) user: Option<User>,
     pub(crate) change: Change,
 }
 
@@ -26,8 +26,8 @@ impl Ledger {
         let entries = self.0.entry(name.clone()).or_default();
         let (replica, count) = (entry.change.last.replica, entries.len());
         let first = Dot::new(replica, entry.change.base.get(replica) + 1);
-        // Equal deletions on two devices have the same marker by design.
-        if !matches!(entry.change.edit, Edit::Mark(_)) {
+        // Equal deletions on two devices, and equal expiries on two relays, have the same dots by design.
+        if !matches!(entry.change.edit, Edit::Mark(..) | Edit::Expire) {
             entries
                 .retain(|it| it.change.last.replica != replica || it.change.last.seq < first.seq);
         }
@@ -62,22 +62,40 @@ impl Ledger {
 
     /// Returns whether a version includes a deletion that has seen all of its other changes.
     pub(crate) fn is_deleted(&self, name: &DocumentName, version: &VersionVector) -> bool {
-        let is_deletion = |change: &&Change| matches!(change.edit, Edit::Mark(Action::Delete));
         let changes = self.within(name, version).map(|entry| &entry.change);
-        changes.clone().filter(is_deletion).any(|deletion| {
-            let mut edits = changes.clone().filter(|change| !is_deletion(change));
-            edits.all(|edit| deletion.base.contains(edit.last))
-        })
+        changes
+            .clone()
+            .filter(|it| is_deletion(it))
+            .any(|deletion| {
+                let mut edits = changes.clone().filter(|change| !is_deletion(change));
+                edits.all(|edit| deletion.base.contains(edit.last))
+            })
     }
 
-    /// Returns the device and the user that made the change which ends with this dot. A marker can have several.
-    pub(crate) fn authors(
+    /// Returns whether a version includes any deletion.
+    pub(crate) fn has_deletion(&self, name: &DocumentName, version: &VersionVector) -> bool {
+        self.within(name, version).any(|it| is_deletion(&it.change))
+    }
+
+    /// Returns the last dot and the user of each insertion that a version includes.
+    pub(crate) fn insertions(
         &self,
         name: &DocumentName,
-        last: Dot,
-    ) -> impl Iterator<Item = (usize, User)> + '_ {
-        let entries = self.0.get(name).into_iter().flatten();
-        let made = entries.filter(move |entry| entry.change.last == last);
-        made.map(|entry| (entry.device, entry.user))
+        version: &VersionVector,
+    ) -> Vec<(Dot, Option<User>)> {
+        let all = self
+            .within(name, version)
+            .filter(|it| matches!(it.change.edit, Edit::Insert(..)));
+        all.map(|it| (it.change.last, it.user)).collect()
     }
+
+    /// Returns whether a user made the change which ends with this dot. A marker can have several authors.
+    pub(crate) fn is_author(&self, name: &DocumentName, last: Dot, user: User) -> bool {
+        let mut entries = self.0.get(name).into_iter().flatten();
+        entries.any(|entry| entry.change.last == last && entry.user == Some(user))
+    }
+}
+
+fn is_deletion(change: &Change) -> bool {
+    matches!(change.edit, Edit::Mark(Action::Delete, ..))
 }

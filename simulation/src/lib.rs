@@ -7,6 +7,7 @@ mod checks;
 mod content;
 mod device;
 mod dialler;
+pub mod direct;
 mod ledger;
 mod network;
 mod rng;
@@ -14,8 +15,9 @@ mod search;
 mod server;
 mod story;
 mod violation;
+mod visitor;
 mod world;
 
-pub use search::{run, shrink, shrink_while, Run};
+pub use search::{run, shrink, shrink_while, Run, Tally};
 pub use story::Story;
 pub use violation::{Promise, Violation};

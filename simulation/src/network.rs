@@ -13,6 +13,7 @@ const LATENCY_MAX_MS: u64 = 40;
 pub(crate) enum End {
     Device(usize),
     Relay(usize),
+    Visitor(usize),
 }
 
 pub(crate) struct Packet {

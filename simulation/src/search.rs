@@ -14,8 +14,25 @@ pub struct Run {
     pub violations: Vec<Violation>,
     /// A hash of every message and its time.
     pub digest: u64,
-    /// How often a device dropped tombstones.
+    /// How often the rare events occurred.
+    pub tally: Tally,
+}
+
+/// The events that only some stories reach.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tally {
+    /// A device dropped tombstones.
     pub collections: usize,
+    /// A visitor wrote under a replica ID that a relay had lent.
+    pub loans: usize,
+    /// A visitor downloaded a state that lacks some of the relay's tombstones.
+    pub lean_downloads: usize,
+    /// A relay expired a document.
+    pub expiries: usize,
+    /// A relay deleted an unused file.
+    pub freed_files: usize,
+    /// An expired document was recovered.
+    pub recoveries: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.
@@ -41,7 +58,7 @@ pub fn run(story: &Story, prints_trace: bool) -> Run {
     }
     Run {
         digest: world.trace.digest.finish(),
-        collections: world.monitor.collections,
+        tally: world.monitor.tally,
         violations: world.monitor.violations,
     }
 }

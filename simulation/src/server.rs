@@ -4,20 +4,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::FileId;
-use driftwood_crdt::{Doc, VersionVector};
+use driftwood_crdt::{Doc, Timeline, VersionVector};
 use driftwood_relay::config::Options;
 use driftwood_relay::simulation::{token, AttachmentFolder, FileResponse, Relay};
 use driftwood_store::{LogStore, SimulatedDisk, Store};
-use driftwood_sync::{Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
+use driftwood_sync::{Authors, Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
 use serde_json::json;
 
 use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
-use crate::story::Quota;
+use crate::story::{Quota, Setup};
 
 /// The longest time that one step of a store thread takes.
 const STORAGE_LATENCY_MAX_MS: u64 = 8;
+
+/// The longest time that the expiry task needs to react.
+const SWEEP_LATENCY_MAX_MS: u64 = 200;
+
+/// The retention periods of a story with expiry. They are shorter than many outages.
+const RETENTION: &str = ":deleted=10s,attachments=20s";
+
+/// The effects of one run of the expiry task.
+pub(crate) struct Sweep {
+    /// Each changed document, with its versions before and after.
+    pub(crate) changes: Vec<(DocumentName, VersionVector, VersionVector)>,
+    pub(crate) freed: Vec<FileId>,
+}
 
 /// The version of each document.
 #[derive(Clone, Default)]
@@ -69,6 +82,7 @@ pub(crate) struct Process {
     /// The connection to the first relay, which only the second one dials.
     pub(crate) dialler: Option<Dialler>,
     storage_due: Option<u64>,
+    sweep_due: Option<u64>,
 }
 
 pub(crate) struct Server {
@@ -81,6 +95,9 @@ pub(crate) struct Server {
     rollback: Option<Time>,
     pub(crate) process: Option<Process>,
     pub(crate) quota: Option<Quota>,
+    setup: Setup,
+    /// Whether the relay was restored or wiped.
+    pub(crate) has_lost_data: bool,
     pub(crate) down_until: u64,
     pub(crate) full_until: u64,
     /// The changes that are durable on this relay.
@@ -91,7 +108,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn new(rng: Rng, dials: bool, quota: Option<Quota>) -> Self {
+    pub(crate) fn new(rng: Rng, dials: bool, setup: &Setup) -> Self {
         Self {
             id: RelayId(rng.next()),
             rng,
@@ -100,7 +117,9 @@ impl Server {
             backup: SimulatedDisk::default(),
             rollback: None,
             process: None,
-            quota,
+            quota: setup.quota,
+            setup: setup.clone(),
+            has_lost_data: false,
             down_until: 0,
             full_until: 0,
             holds: Versions::default(),
@@ -115,6 +134,14 @@ impl Server {
             Quota::Bytes(bytes) => format!("*/:bytes={bytes}"),
             Quota::Documents(count) => format!("*/:documents={count}"),
         }));
+        options
+            .expire
+            .extend(self.setup.expires.then(|| RETENTION.to_owned()));
+        if self.setup.has_history {
+            options.history.push("*".into());
+            options.history_idle = Some("1s".into());
+            options.history_keep = Some("all=10s,5s=forever".into());
+        }
         let docs = json!([{ "prefix": "", "right": "admin" }]);
         let peer = token(json!({ "sub": "peer", "role": "relay", "exp": u32::MAX, "docs": docs }));
         let config = Config {
@@ -125,7 +152,7 @@ impl Server {
         };
         let store = Arc::new(self.disk.open().expect("the log opens after any power cut"));
         let files = &self.files.folder;
-        let relay = Relay::start(config, &options, store.clone(), files, self.rollback);
+        let relay = Relay::start(config, &options, store.clone(), files, self.rollback, true);
         self.files.is_replicated = false;
         let dialler = || Dialler::new(Backoff::between_relays(rng.next()), now);
         self.process = Some(Process {
@@ -133,6 +160,7 @@ impl Server {
             store,
             dialler: self.dials.then(dialler),
             storage_due: None,
+            sweep_due: None,
         });
         let before = std::mem::take(&mut self.holds);
         self.read_versions();
@@ -172,6 +200,7 @@ impl Server {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
         self.files.replace(self.files.backup.copy());
+        self.has_lost_data = true;
     }
 
     pub(crate) fn wipe(&mut self) {
@@ -179,6 +208,7 @@ impl Server {
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
         self.files.replace(AttachmentFolder::default());
         self.id = RelayId(self.rng.next());
+        self.has_lost_data = true;
     }
 
     /// Answers a request about an attachment, if the relay runs.
@@ -205,11 +235,30 @@ impl Server {
         Some(store.merged(name).expect("the log is intact"))
     }
 
+    /// Returns the documents of the running relay that have a history.
+    pub(crate) fn histories(&self) -> Vec<(DocumentName, Timeline, Authors)> {
+        let Some(process) = self.process.as_ref().filter(|_| self.setup.has_history) else {
+            return Vec::new();
+        };
+        let all = self.holds.0.keys().map(|name| {
+            let (timeline, authors) = process.relay.history(name).expect("the history is intact");
+            (name.clone(), timeline, authors)
+        });
+        all.collect()
+    }
+
     /// Schedules the store's work. Call it after each event of the relay.
     pub(crate) fn schedule(&mut self, now: u64) {
         if let Some(process) = &mut self.process {
             if process.storage_due.is_none() && process.relay.has_storage_work() {
                 process.storage_due = Some(now + self.rng.within(0..=STORAGE_LATENCY_MAX_MS));
+            }
+            let due = process.relay.next_sweep_ms().max(now);
+            if process
+                .sweep_due
+                .is_none_or(|it| it > due + SWEEP_LATENCY_MAX_MS)
+            {
+                process.sweep_due = Some(due + self.rng.within(1..=SWEEP_LATENCY_MAX_MS));
             }
         }
     }
@@ -220,17 +269,40 @@ impl Server {
         };
         let deadline = process.relay.node().next_deadline().map(Time::as_millis);
         let dial = process.dialler.as_ref().and_then(|dialler| dialler.due);
-        [deadline, dial, process.storage_due]
+        [deadline, dial, process.storage_due, process.sweep_due]
             .into_iter()
             .flatten()
             .min()
     }
 
-    /// Does the work that is due, except dialling.
+    /// Runs the expiry task, if it is due. The store's earlier work is done first, so that every further change is the task's.
+    pub(crate) fn sweep(&mut self, now: u64) -> Option<Sweep> {
+        let process = self.process.as_mut()?;
+        process.sweep_due.take_if(|due| *due <= now)?;
+        self.disk.set_full(now < self.full_until);
+        while process.relay.has_storage_work() {
+            let result = process.relay.do_storage_work(self.rng.next() as usize);
+            result.expect("a full disk does not break the store");
+        }
+        self.read_versions();
+        let (versions, files) = (self.holds.clone(), self.files.holds.clone());
+        self.process.as_mut()?.relay.sweep();
+        self.read_versions();
+        self.files.read();
+        let all = self.holds.0.iter();
+        let all = all.map(|(name, after)| (name.clone(), versions.of(name), after.clone()));
+        Some(Sweep {
+            changes: all.filter(|(_, before, after)| before != after).collect(),
+            freed: files.difference(&self.files.holds).cloned().collect(),
+        })
+    }
+
+    /// Does the work that is due, except dialling and sweeping.
     pub(crate) fn wake(&mut self, now: u64) {
         let Some(process) = &mut self.process else {
             return self.start(now);
         };
+        process.relay.end_versions();
         let deadline = process.relay.node().next_deadline();
         if deadline.is_some_and(|due| due.as_millis() <= now) {
             process.relay.tick();

@@ -2,6 +2,7 @@
 //!
 //! Every step is valid in any state, and a fault carries its own duration. Any subset of the steps is therefore a story too.
 
+mod ageing;
 mod display;
 mod generate;
 
@@ -80,6 +81,10 @@ pub(crate) struct Setup {
     pub(crate) is_shared: bool,
     pub(crate) token_lifetime_ms: u64,
     pub(crate) quota: Option<Quota>,
+    /// Whether the relays expire deleted documents and unused files.
+    pub(crate) expires: bool,
+    /// Whether each relay keeps a history.
+    pub(crate) has_history: bool,
 }
 
 impl Setup {
@@ -160,10 +165,23 @@ pub(crate) enum RelayEvent {
     Wipe,
 }
 
+/// The life of a process without storage, which downloads a document, inserts a letter, and ends once that is saved.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Visit {
+    /// Whether it writes before the download.
+    pub(crate) is_hasty: bool,
+    /// Whether it ends without returning its replica ID.
+    pub(crate) is_killed: bool,
+    /// It ends after this time at the latest.
+    pub(crate) lifetime_ms: u64,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Op {
     /// A device, a document's index in the [`Notebook`], and the user's action.
     Note(usize, usize, Use),
+    /// The device whose user and relay the visitor has, and a document's index.
+    Visit(usize, usize, Visit),
     Device(usize, DeviceEvent),
     Relay(usize, RelayEvent),
     /// Changes what a user's next tokens grant.

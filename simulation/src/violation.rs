@@ -81,6 +81,12 @@ pub(crate) enum Kind {
     StaleRefusal(ErrorCode),
     /// The refusal remains after the user has discarded a document that the relay never accepted.
     RefusedAfterDiscard(ErrorCode),
+    /// A relay has expired a live document, or deleted a file that the document refers to.
+    FreedInUse,
+    /// The copy from before an expiry does not bring the content back.
+    NotRecovered(String),
+    /// A relay's history lacks the present, has a wrong version, or names a wrong author.
+    WrongHistory(String),
     DotReused,
     /// The text is not the one that the version stands for.
     WrongContent(String),
@@ -109,7 +115,11 @@ impl Violation {
     /// Returns the promise that was broken.
     pub fn promise(&self) -> Promise {
         match self.kind {
-            Kind::NotStored | Kind::JournalGap | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::NotStored
+            | Kind::JournalGap
+            | Kind::FreedInUse
+            | Kind::NotRecovered(_)
+            | Kind::Crash(_) => Promise::NothingIsLost,
             Kind::NotUploaded(..)
             | Kind::FileNotUploaded(..)
             | Kind::FileNeverSaved
@@ -126,6 +136,7 @@ impl Violation {
             Kind::FalseClaim(..)
             | Kind::FalseFileClaim(..)
             | Kind::SyncedTooEarly
+            | Kind::WrongHistory(_)
             | Kind::ReplicaIdChanged => Promise::StatusIsTrue,
             Kind::DotReused
             | Kind::WrongContent(_)

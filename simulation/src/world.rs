@@ -2,6 +2,7 @@
 
 mod files;
 mod steps;
+mod visitors;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::mem::take;
@@ -14,6 +15,7 @@ use crate::network::{End, Network, Packet};
 use crate::rng::Rng;
 use crate::server::Server;
 use crate::story::Story;
+use crate::visitor::Visitor;
 
 /// The time at which every story begins.
 pub(crate) const START_MS: u64 = 1_800_000_000_000;
@@ -33,28 +35,32 @@ pub(crate) struct World {
     pub(crate) now: u64,
     pub(crate) devices: Vec<Device>,
     pub(crate) servers: Vec<Server>,
+    visitors: Vec<Visitor>,
     pub(crate) network: Network,
     pub(crate) monitor: Monitor,
     pub(crate) trace: Trace,
     /// Until when the relays cannot reach each other.
     partitioned_until: u64,
     events: u64,
+    rng: Rng,
 }
 
 impl World {
     pub(crate) fn new(story: &Story) -> Self {
         let (rng, setup) = (Rng::new(!story.seed), &story.setup);
         let device = |&device| Device::new(setup, device, rng.fork());
-        let server = |index| Server::new(rng.fork(), index > 0, setup.quota);
+        let server = |index| Server::new(rng.fork(), index > 0, setup);
         let mut world = Self {
             now: 0,
             devices: setup.devices.iter().map(device).collect(),
             servers: (0..setup.relays).map(server).collect(),
+            visitors: Vec::new(),
             network: Network::new(rng.fork()),
             monitor: Monitor::new(setup),
             trace: Trace::default(),
             partitioned_until: 0,
             events: 0,
+            rng: rng.fork(),
         };
         world.set_time(START_MS);
         world
@@ -82,8 +88,11 @@ impl World {
             let servers = servers.map(|(index, it)| (it.next_wake(), Some(End::Relay(index))));
             let devices = self.devices.iter().enumerate();
             let devices = devices.map(|(index, it)| (it.next_wake(), Some(End::Device(index))));
+            let visitors = self.visitors.iter().enumerate();
+            let visitors = visitors.map(|(index, it)| (it.deadline, Some(End::Visitor(index))));
             let all = servers
                 .chain(devices)
+                .chain(visitors)
                 .chain([(self.network.next_arrival(), None)]);
             let due = all.filter_map(|(at, who)| Some((at.filter(|&at| at <= end)?, who)));
             let Some((at, who)) = due.min_by_key(|(at, _)| *at) else {
@@ -95,6 +104,10 @@ impl World {
             match who {
                 Some(End::Device(index)) => self.wake_device(index),
                 Some(End::Relay(index)) => self.wake_server(index),
+                Some(End::Visitor(index)) => {
+                    self.visitors[index].end(self.now);
+                    self.after_visitor(index);
+                }
                 None => self.deliver(),
             }
         }
@@ -112,6 +125,10 @@ impl World {
             End::Device(index) => {
                 self.devices[index].receive(link, frame.as_ref());
                 self.after_device(index);
+            }
+            End::Visitor(index) => {
+                self.visitors[index].receive(self.now, frame.as_ref());
+                self.after_visitor(index);
             }
             End::Relay(index) => {
                 match (frame, &mut self.servers[index].process) {
@@ -165,6 +182,10 @@ impl World {
     fn wake_server(&mut self, index: usize) {
         let (now, server) = (self.now, &mut self.servers[index]);
         server.wake(now);
+        if let Some(sweep) = server.sweep(now) {
+            self.check_sweep(index, sweep);
+        }
+        let server = &self.servers[index];
         let dialler = server.process.as_ref().and_then(|it| it.dialler.as_ref());
         if dialler.and_then(|it| it.due).is_some_and(|due| due <= now) {
             let is_reachable = now >= self.partitioned_until;

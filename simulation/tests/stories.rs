@@ -8,12 +8,15 @@
 //! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing story | 1 |
 //! | `DRIFTWOOD_TRACE` | 1: print every step and message | 0 |
 
+mod ageing;
+mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
 use std::{env, thread};
 
-use driftwood_simulation::{run, shrink, shrink_while, Story, Violation};
+use driftwood_simulation::{run, shrink, shrink_while, Story, Tally, Violation};
 
 /// The number of stories that the gate runs.
 const GATE_STORIES: u64 = 1_000;
@@ -88,7 +91,7 @@ fn random_stories_keep_the_promises() {
 #[test]
 fn stories_with_rare_combinations_of_faults_keep_the_promises() {
     let seeds = [
-        10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
+        7_491, 9_656, 10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
     ];
     for seed in seeds {
         let violations = run(&Story::generate(seed), false).violations;
@@ -106,20 +109,43 @@ fn same_seed_gives_the_same_messages_at_the_same_times() {
 }
 
 #[test]
-fn some_story_of_the_gate_drops_tombstones() {
-    assert!((1..=GATE_STORIES).any(|seed| run(&Story::generate(seed), false).collections > 0));
+fn the_stories_of_the_gate_reach_every_rare_event() {
+    let mut missing = vec![0, 1, 2, 3, 4, 5];
+    for seed in 1..=GATE_STORIES {
+        let Tally {
+            collections,
+            loans,
+            lean_downloads,
+            expiries,
+            freed_files,
+            recoveries,
+        } = run(&Story::generate(seed), false).tally;
+        let counts = [
+            collections,
+            loans,
+            lean_downloads,
+            expiries,
+            freed_files,
+            recoveries,
+        ];
+        missing.retain(|&index| counts[index] == 0);
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no story reaches the events with the indexes {missing:?}");
 }
 
 #[test]
 fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
     // Dropping tombstones stands in for a violation: it is rare, and it takes several steps.
-    let collects = |story: &Story| run(story, false).collections > 0;
+    let collects = |story: &Story| run(story, false).tally.collections > 0;
     let seed = (1..=GATE_STORIES).find(|&seed| collects(&Story::generate(seed)));
     let seed = seed.expect("a story drops tombstones");
     let story = shrink_while(&Story::generate(seed), collects);
     let replay = |numbers: &[usize]| Story::generate(seed).only(numbers);
     let numbers = story.numbers();
-    assert!((2..=8).contains(&numbers.len()), "{story}");
+    assert!((2..=12).contains(&numbers.len()), "{story}");
     assert!(collects(&replay(&numbers)));
     assert_eq!(
         run(&replay(&numbers), false).digest,

@@ -19,8 +19,7 @@ impl World {
             Effect::Changed(user, name, change) => {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
                 let entry = Entry {
-                    device,
-                    user,
+                    user: Some(user),
                     change,
                 };
                 let Some(dot) = self.monitor.ledger.add(&name, entry) else {
@@ -40,14 +39,14 @@ impl World {
             Effect::Abandoned(user, name, version) => {
                 self.monitor.abandoned.insert((device, user, name), version);
             }
-            Effect::Collected => self.monitor.collections += 1,
+            Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),
             Effect::Send(..) | Effect::Request(_) => unreachable!("the world sends messages"),
         }
     }
 
     /// Compares a copy's text with the letters that its version stands for.
-    fn wrong_content(&self, name: &DocumentName, doc: &Doc) -> Option<Kind> {
+    pub(super) fn wrong_content(&self, name: &DocumentName, doc: &Doc) -> Option<Kind> {
         let (text, expected) = (text(doc), self.monitor.ledger.letters(name, doc.version()));
         let is_right = text.chars().count() == expected.len()
             && text.chars().collect::<BTreeSet<_>>() == expected;
@@ -108,10 +107,7 @@ impl World {
             .map(|((user, name), copy)| (*user, name, &copy.version));
         let crossed = open.chain(stored).find(|&(user, name, version)| {
             let prefix = self.monitor.notebooks[user as usize].prefix;
-            let is_foreign = |(replica, seq)| {
-                let mut authors = ledger.authors(name, Dot::new(replica, seq));
-                authors.all(|(_, author)| author != user)
-            };
+            let is_foreign = |(replica, seq)| !ledger.is_author(name, Dot::new(replica, seq), user);
             !version.is_empty() && !name.as_str().starts_with(prefix)
                 || version.difference(&self.published(name)).any(is_foreign)
         });

@@ -43,6 +43,7 @@ impl World {
     pub(crate) fn finish(&mut self) {
         self.log(format_args!("END of the faults"));
         self.heal();
+        self.wait_for_visitors();
         let (refused, stuck): (Vec<_>, _) = self
             .settle(SETTLE_MAX_MS)
             .into_iter()
@@ -89,6 +90,8 @@ impl World {
                 .for_each(|it| self.report(it));
         }
         self.check_copies();
+        self.check_recoveries();
+        self.check_histories();
     }
 
     /// Waits until no work remains, or the time is up. Returns what remains.
@@ -229,6 +232,10 @@ impl World {
                 self.lack(index, name, &stored),
                 shell.refusal(host, name),
             ))
+        } else if stored.is_empty() && open.is_none() && self.monitor.ledger.is_deleted(name, &held)
+        {
+            // A workspace lists a deleted document without downloading it.
+            None
         } else if downloads && !stored.includes(&held) {
             Some(Kind::NotDownloaded)
         } else {

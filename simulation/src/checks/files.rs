@@ -39,10 +39,9 @@ impl World {
         } else {
             &relay.has_held
         };
-        for (id, file) in host
-            .files(name)
-            .filter(|(_, it)| it.reference != Reference::Removed)
-        {
+        for (id, file) in host.files(name).filter(|(id, it)| {
+            it.reference != Reference::Removed && !self.monitor.freed.contains(id)
+        }) {
             let holders = self.servers.iter();
             if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
                 && is_saved(Level::Replicated)
@@ -110,7 +109,9 @@ impl World {
             let refusal = files.refusal(host, id, file);
             if file.reference == Reference::Removed {
                 found.extend((file.state == FileState::Unsent).then_some(Kind::FileNeverSaved));
-            } else if !holds.contains(id) {
+            } else if !holds.contains(id)
+                && (file.state == FileState::Unsent || !self.monitor.freed.contains(id))
+            {
                 let lack = self.lack_of_file(index, id, file);
                 found.push(Kind::FileNotUploaded(lack, refusal));
             } else if file.state == FileState::Unsent && refusal != Some("FORBIDDEN") {

@@ -87,6 +87,14 @@ impl World {
         }
         let present = match shell.document(name) {
             Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
+            None if stored.is_empty()
+                && self
+                    .monitor
+                    .ledger
+                    .has_deletion(name, &server.has_held.of(name)) =>
+            {
+                None
+            }
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
                 .then_some(&stored),
         };

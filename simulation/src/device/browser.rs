@@ -13,6 +13,7 @@ use driftwood_client_core::{
     Readiness,
 };
 use driftwood_crdt::{Delta, Doc, ImportError, Journal, ReplicaId, VersionVector};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, LinkKind, Token};
 
 use self::documents::{Document, Retained};
@@ -82,7 +83,7 @@ impl Storage {
 /// A running `delete()` or `restore()` of the workspace.
 struct Task {
     action: Action,
-    discards: bool,
+    content: Content,
     /// `None` once the action is applied.
     deletion: Option<Deletion>,
     /// Whether the task has opened the document, and must close it.
@@ -485,7 +486,7 @@ impl Browser {
     }
 
     /// Starts a task, or starts it again because its document was closed.
-    fn attempt(&mut self, host: &mut Host, name: &DocumentName, action: Action, discards: bool) {
+    fn attempt(&mut self, host: &mut Host, name: &DocumentName, action: Action, content: Content) {
         let has_opened = !self.documents.contains_key(name);
         if has_opened {
             self.load(host, name, false);
@@ -493,7 +494,7 @@ impl Browser {
         let version = self.documents[name].doc.version();
         let task = Task {
             action,
-            discards,
+            content,
             deletion: Some(Deletion::new(name.clone(), action, version)),
             has_opened,
         };
@@ -514,16 +515,18 @@ impl Browser {
         let mut task = self.tasks.remove(&name).expect("it was just found");
         match task.deletion.take() {
             Some(_) if !self.documents.contains_key(&name) => {
-                self.attempt(host, &name, task.action, task.discards);
+                self.attempt(host, &name, task.action, task.content);
             }
             Some(deletion)
                 if self.core.readiness(&deletion, may_connect) == Readiness::Ready
                     && !self.core.is_read_only(host.notebook().prefix, &name) =>
             {
-                if task.discards {
-                    self.edit_as_stranger(host, &name, Edit::Clear);
-                }
-                self.edit_as_stranger(host, &name, Edit::Mark(task.action));
+                let may_count = self.core.node().may_count_deletions();
+                self.apply_edit(
+                    host,
+                    &name,
+                    Edit::Mark(task.action, task.content, may_count),
+                );
                 self.tasks.insert(name, task);
             }
             _ => {
@@ -657,15 +660,15 @@ impl Shell for Browser {
 
     fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
         if self.document(name).is_some() {
-            self.edit_as_app(host, name, edit);
+            self.apply_edit(host, name, edit);
             self.run(host);
         }
     }
 
-    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, discards: bool) {
+    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, content: Content) {
         if !self.tasks.contains_key(name) {
             self.core.acquire(name, Goal::Upload);
-            self.attempt(host, name, action, discards);
+            self.attempt(host, name, action, content);
             self.run(host);
         }
     }

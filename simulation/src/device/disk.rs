@@ -27,6 +27,8 @@ pub(crate) struct StoredCopy {
     pub(super) is_from_first_release: bool,
     pub(super) journal: Option<Vec<u8>>,
     pub(super) scan: Scan,
+    /// The snapshot from before an expiry.
+    pub(crate) expired: Option<Vec<u8>>,
 }
 
 impl StoredCopy {
@@ -68,6 +70,7 @@ pub(super) enum Write {
     Outbox(Option<Destination>),
     Journal(Vec<u8>),
     Scan(Scan),
+    Expired(Option<Vec<u8>>),
 }
 
 /// The changes that a commit has made durable.
@@ -153,6 +156,7 @@ impl Disk {
                 Write::Salt(salt) => copy.salt = Some(salt),
                 Write::Outbox(entry) => (copy.outbox, copy.is_from_first_release) = (entry, false),
                 Write::Journal(journal) => copy.journal = Some(journal),
+                Write::Expired(saved) => copy.expired = saved,
                 Write::Scan(scan) => copy.scan = scan,
             }
         }

@@ -242,10 +242,11 @@ impl Files {
         }
     }
 
-    /// Queues the file of a copied reference, with the content that another document has on this device.
+    /// Queues the file of an added reference, with the content that any document has on this device.
     fn carry(&mut self, host: &mut Host, id: &FileId, size: u64) {
         let key = (host.user, id.clone());
-        if host.disk.files.contains_key(&key) || host.disk.fault(host.now).is_some() {
+        let is_unsent = |it: &LocalFile| it.state == FileState::Unsent;
+        if host.disk.files.get(&key).is_some_and(is_unsent) || host.disk.fault(host.now).is_some() {
             return;
         }
         let all = host.notebook().notes.iter().flat_map(|it| host.files(it));
@@ -340,11 +341,9 @@ impl Files {
     fn read_outbox(&mut self, host: &mut Host) {
         if self.has_lost_data && host.disk.fault(host.now).is_none() {
             self.has_lost_data = false;
-            let own = host
-                .disk
-                .files
-                .iter_mut()
-                .filter(|((user, _), _)| *user == host.user);
+            let own = host.disk.files.iter_mut().filter(|((user, _), file)| {
+                *user == host.user && file.reference != Reference::Removed
+            });
             own.for_each(|(_, file)| file.state = FileState::Unsent);
         }
         self.has_read_outbox = host.can_read();

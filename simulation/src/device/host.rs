@@ -6,6 +6,7 @@ use driftwood_client_core::attachments::{FileId, Written};
 use driftwood_client_core::gc::{self, Peers};
 use driftwood_client_core::{Core, Settings};
 use driftwood_crdt::{Delta, Doc, VersionVector};
+use driftwood_sync::expiry::{self, Precaution};
 use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, Time};
 use serde_json::json;
 
@@ -190,14 +191,29 @@ impl Host {
 
     /// Edits a document of the current user, and returns the delta unless nothing changed.
     pub(super) fn edit(&mut self, name: &DocumentName, doc: &mut Doc, edit: Edit) -> Option<Delta> {
-        let (delta, change) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
+        let (delta, changes) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
         self.written
             .entry(name.clone())
             .or_default()
             .note(&delta.encode());
-        self.effects
-            .push(Effect::Changed(self.user, name.clone(), change));
+        let effect = |change| Effect::Changed(self.user, name.clone(), change);
+        self.effects.extend(changes.into_iter().map(effect));
+        self.prepare_for_expiry(self.user, name, doc, delta.to());
         Some(delta)
+    }
+
+    /// Queues or removes the snapshot from before an expiry, before a document merges a delta that raises the entries in `to`.
+    pub(super) fn prepare_for_expiry(
+        &mut self,
+        user: User,
+        name: &DocumentName,
+        doc: &Doc,
+        to: &VersionVector,
+    ) {
+        if let Some(precaution) = expiry::precaution(doc, to) {
+            let saved = (precaution == Precaution::KeepCopy).then(|| doc.save());
+            self.disk.put(user, name, Write::Expired(saved));
+        }
     }
 
     /// Scans the tombstones of a document that was just read, and drops the expired ones, if the core finds that due.

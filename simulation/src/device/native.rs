@@ -9,6 +9,7 @@ use driftwood_client_core::{
     Outcome, Readiness,
 };
 use driftwood_crdt::{Delta, Doc, Dot, Journal, VersionVector};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::{
     DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level, LinkId, LinkKind, Time,
     Token,
@@ -53,7 +54,7 @@ impl Uplink {
 struct Waiting {
     deletion: Deletion,
     action: Action,
-    discards: bool,
+    content: Content,
 }
 
 pub(super) struct Native {
@@ -196,6 +197,8 @@ impl Native {
                 let mut version = host.disk.version(host.user, &document);
                 let refusal = if let Some(doc) = self.content(host, &document) {
                     version.clone_from(doc.version());
+                    let (_, to) = Delta::span(&delta).expect("the node passes only valid deltas");
+                    host.prepare_for_expiry(host.user, &document, doc, &to);
                     doc.merge_without_events(&delta).err().map(Into::into)
                 } else {
                     self.unreadable.push(document);
@@ -440,10 +443,12 @@ impl Native {
                 Readiness::Failed(_) => {}
                 _ if self.core.is_read_only(host.notebook().prefix, &name) => {}
                 Readiness::Ready | Readiness::Offline => {
-                    if waiting.discards {
-                        self.commit(host, &name, Edit::Clear);
-                    }
-                    self.commit(host, &name, Edit::Mark(waiting.action));
+                    let may_count = self.core.node().may_count_deletions();
+                    self.commit(
+                        host,
+                        &name,
+                        Edit::Mark(waiting.action, waiting.content, may_count),
+                    );
                 }
             }
             self.core.release(&name);
@@ -561,12 +566,12 @@ impl Shell for Native {
         }
     }
 
-    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, discards: bool) {
+    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, content: Content) {
         if !self.waiting.contains_key(name) && self.acquire(host, name) {
             let waiting = Waiting {
                 deletion: Deletion::new(name.clone(), action, self.loaded[name].version()),
                 action,
-                discards,
+                content,
             };
             self.waiting.insert(name.clone(), waiting);
         }

@@ -21,6 +21,12 @@ impl Display for Story {
         if let Some(quota) = setup.quota {
             write!(f, ", quota {quota:?}")?;
         }
+        if setup.expires {
+            write!(f, ", expiry")?;
+        }
+        if setup.has_history {
+            write!(f, ", history")?;
+        }
         if setup.relays > 1 {
             write!(f, ", {} linked relays", setup.relays)?;
         }
@@ -50,6 +56,9 @@ impl Display for Step {
         write!(f, "{:>4}. ", self.number)?;
         match self.op {
             Op::Note(device, note, usage) => write!(f, "device {device} {usage} note {note}"),
+            Op::Visit(device, note, visit) => {
+                write!(f, "note {note} gets a {visit:?} like device {device}")
+            }
             Op::Device(device, event) => write!(f, "device {device} {event}"),
             Op::Relay(relay, event) => write!(f, "relay {relay} {event}"),
             Op::Right(user, right) => write!(f, "{}'s right becomes {right:?}", user.name()),

@@ -6,8 +6,8 @@
 use driftwood_sync::Right;
 
 use super::{
-    DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent, Setup, Step, Story, Use,
-    User, DAY_MS, NOTES,
+    ageing, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent, Setup, Step,
+    Story, Use, User, DAY_MS, NOTES,
 };
 use crate::rng::Rng;
 
@@ -129,6 +129,8 @@ impl Story {
         if generator.rng.one_in(4) {
             add_files(&generator.rng, &mut setup, &mut steps);
         }
+        ageing::add(&generator.rng, &mut setup, &mut steps, generator.notes);
+        setup.has_history = seed % 5 == 4;
         Self { seed, setup, steps }
     }
 }
@@ -154,6 +156,8 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         is_shared: !rng.one_in(4),
         token_lifetime_ms: if has_short_tokens { 40_000 } else { 3_600_000 },
         quota: faults.contains(&Fault::Quotas).then(|| quota(rng)),
+        expires: false,
+        has_history: false,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use driftwood_client_core::Action;
 use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
 
 use super::World;
@@ -23,6 +24,10 @@ impl World {
                 let name = self.devices[index].host.notebook().notes[note].clone();
                 self.use_note(index, &name, usage, letter);
                 self.after_device(index);
+            }
+            Op::Visit(index, note, visit) => {
+                let name = self.devices[index].host.notebook().notes[note].clone();
+                self.visit(index, name, visit, letter);
             }
             Op::Device(index, event) => {
                 self.disturb_device(index, event);
@@ -51,7 +56,7 @@ impl World {
 
     fn use_note(&mut self, index: usize, name: &DocumentName, usage: Use, letter: char) {
         let (device, setup) = (&mut self.devices[index], self.monitor.setup(index));
-        let (action, discards) = match usage {
+        let (action, content) = match usage {
             Use::Open => return self.open(index, name),
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
@@ -71,12 +76,12 @@ impl World {
                     .first_release
                     .add(name, &after.difference(&before).collect());
             }
-            Use::Delete => (Action::Delete, false),
-            Use::Discard => (Action::Delete, true),
-            Use::Restore => (Action::Restore, false),
+            Use::Delete => (Action::Delete, Content::Kept),
+            Use::Discard => (Action::Delete, Content::Discarded),
+            Use::Restore => (Action::Restore, Content::Kept),
         };
         if setup.has_workspace {
-            device.with(|shell, host| shell.act(host, name, action, discards));
+            device.with(|shell, host| shell.act(host, name, action, content));
         }
     }
 

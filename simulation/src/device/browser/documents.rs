@@ -7,6 +7,7 @@ use driftwood_client_core::account::Destination;
 use driftwood_client_core::identity::{Identity, Opening, Trust};
 use driftwood_client_core::{journal, Core, Goal, LocalCopy};
 use driftwood_crdt::{Delta, Doc, Journal, MergeError, VersionVector};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, Input};
 
 use super::Browser;
@@ -43,6 +44,8 @@ pub(super) struct Document {
     /// Whether the app has opened it, rather than the core or the workspace.
     pub(super) is_held: bool,
     pub(super) closing: Option<Closing>,
+    /// Whether the next open must learn which replica IDs were used.
+    remembers_ids: bool,
     has_stored_salt: bool,
     has_outbox_entry: bool,
     pub(super) has_new_acks: bool,
@@ -61,6 +64,7 @@ impl Document {
     }
 
     pub(super) fn merge(&mut self, host: &mut Host, delta: &Delta) -> Result<(), MergeError> {
+        host.prepare_for_expiry(self.owner, &self.name, &self.doc, delta.to());
         self.doc.merge(delta)?;
         self.record(host, delta);
         Ok(())
@@ -151,8 +155,9 @@ impl Browser {
             is_volatile: false,
             is_damaged: false,
         };
-        let previous = is_held.then(|| self.previous_ids.remove(&(owner, name.clone())));
-        let previous = previous.flatten().unwrap_or_default();
+        let previous = self.previous_ids.remove(&(owner, name.clone()));
+        let (remembers_ids, previous) =
+            (is_held || previous.is_some(), previous.unwrap_or_default());
         let ids = Identity::open(&opening, &previous, &|| host.rng.replica());
         let _nothing_uncommitted = doc.set_replica(ids.current());
         host.collect_garbage(name, &mut doc);
@@ -179,6 +184,7 @@ impl Browser {
             ids,
             is_held,
             closing: None,
+            remembers_ids,
             has_stored_salt: copy.salt.is_some(),
             has_outbox_entry: false,
             has_new_acks: false,
@@ -262,29 +268,21 @@ impl Browser {
         self.pump(host);
     }
 
-    pub(super) fn edit_as_app(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
-        let Document { doc, ids, .. } = self.documents.get_mut(name).expect("the document is open");
-        if ids.before_edit(Some(self.lease.replica), doc.version(), &|| {
-            host.rng.replica()
-        }) {
+    pub(super) fn apply_edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
+        let document = self.documents.get_mut(name).expect("the document is open");
+        let needs_id = !matches!(edit, Edit::Mark(_, Content::Kept, _));
+        document.remembers_ids |= needs_id;
+        let (lease, version) = (Some(self.lease.replica), document.doc.version());
+        if needs_id
+            && document
+                .ids
+                .before_edit(lease, version, &|| host.rng.replica())
+        {
             self.announce(host, name);
         }
         let document = self.documents.get_mut(name).expect("the document is open");
         if let Some(delta) = host.edit(name, &mut document.doc, edit) {
             document.record(host, &delta);
-            self.submit(host, name, &delta);
-        }
-    }
-
-    /// Edits a copy under a new ID and merges the result, as a workspace does.
-    pub(super) fn edit_as_stranger(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
-        let document = self.documents.get_mut(name).expect("the document is open");
-        let mut copy = Doc::new(host.rng.replica());
-        let merged = copy.merge_without_events(&document.doc.encode_whole());
-        merged.expect("a whole state can be merged");
-        if let Some(delta) = host.edit(name, &mut copy, edit) {
-            let merged = document.merge(host, &delta);
-            merged.expect("the edit starts from this version");
             self.submit(host, name, &delta);
         }
     }
@@ -342,9 +340,23 @@ impl Browser {
                     .and_modify(|(code, told)| *told = Some(*code));
             }
             self.storage.written.insert(name.clone());
+        } else if self.is_stored(&name) && self.core.continue_upload(&name) {
+            self.move_to_background(host, &name);
+            return true;
         }
         self.detach(host, &name);
         true
+    }
+
+    /// Leaves a document that the app has closed to the core.
+    fn move_to_background(&mut self, host: &mut Host, name: &DocumentName) {
+        let document = self.documents.get_mut(name).expect("the document is open");
+        document.store_journal(host);
+        document.store_acks(host, &self.core);
+        (document.journal, document.is_held) = (None, false);
+        self.core.release(name);
+        self.storage.wakes_workspace = true;
+        self.pump(host);
     }
 
     /// Closes a document at once. Unsent changes that storage lacks are kept in memory.
@@ -361,10 +373,12 @@ impl Browser {
                 state: document.doc.whole(),
             });
         }
-        if document.is_held {
+        if document.remembers_ids {
             let previous = document.ids.close(document.doc.version(), true);
             self.previous_ids
                 .insert((document.owner, name.clone()), previous);
+        }
+        if document.is_held {
             self.core.release(name);
         }
         self.storage.wakes_workspace = true;

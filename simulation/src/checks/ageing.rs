@@ -1,0 +1,119 @@
+//! Checks what relays free, what visitors get, and that expired documents can be recovered.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+
+use driftwood_client_core::Action;
+use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_relay::simulation::sha256;
+use driftwood_sync::deletion::Content;
+use driftwood_sync::{expiry, DocumentName};
+
+use crate::content::{self, referred, text, Change, Edit};
+use crate::ledger::Entry;
+use crate::server::Sweep;
+use crate::story::User;
+use crate::violation::Kind;
+use crate::world::World;
+
+/// The top 24 bits of the replica ID of an expiry.
+const EXPIRY_TAG: u64 = 0x00de_1e7d;
+
+impl World {
+    /// Records the changes that a relay's expiry task has made, and checks that it has freed nothing in use.
+    pub(crate) fn check_sweep(&mut self, index: usize, sweep: Sweep) {
+        for (name, before, after) in sweep.changes {
+            self.log(format_args!("Relay({index}) frees {name}: {after:?}"));
+            let ledger = &mut self.monitor.ledger;
+            let mut raised = after.difference(&before).map(|(replica, _)| replica);
+            let writer = raised.find(|it| it.get() >> 40 == EXPIRY_TAG);
+            drop(raised);
+            let is_allowed = ledger.is_deleted(&name, &before)
+                && (writer.is_none() || self.monitor.setup.expires);
+            let removed = ledger.letters(&name, &before).into_iter().collect();
+            let edits = (
+                Edit::Expire,
+                Edit::Mark(Action::Delete, Content::Discarded, false),
+            );
+            self.monitor.tally.expiries += usize::from(writer.is_some());
+            let writer = writer.unwrap_or(ReplicaId::new(0));
+            for change in content::changes(edits, writer, (before, &after), removed) {
+                ledger.add(&name, Entry { user: None, change });
+            }
+            if !is_allowed {
+                self.report(self.violation(Kind::FreedInUse, None, Some(&name)));
+            }
+        }
+        for id in sweep.freed {
+            self.log(format_args!("Relay({index}) frees {id:?}"));
+            let doc = self.servers[index]
+                .read(&id.document)
+                .expect("the relay runs");
+            let is_it = |letter| sha256(&content::file(letter)) == *id.sha256;
+            if referred(&doc).into_iter().any(is_it) {
+                self.report(self.violation(Kind::FreedInUse, None, Some(&id.document)));
+            }
+            self.monitor.tally.freed_files += 1;
+            self.monitor.freed.insert(id);
+        }
+    }
+
+    /// Records a visitor's edit. Nothing excuses the reuse of a dot.
+    pub(crate) fn check_visitors_edit(&mut self, user: User, name: &DocumentName, change: Change) {
+        self.log(format_args!("a visitor changes {name}: {change:?}"));
+        self.monitor.tally.loans += usize::from(change.base.get(change.last.replica) > 0);
+        let user = Some(user);
+        if self
+            .monitor
+            .ledger
+            .add(name, Entry { user, change })
+            .is_some()
+        {
+            self.report(self.violation(Kind::DotReused, None, Some(name)));
+        }
+    }
+
+    /// Checks the document that a visitor has just downloaded from a relay.
+    pub(crate) fn check_download(&mut self, relay: usize, name: &DocumentName, doc: &Doc) {
+        if let Some(kind) = self.wrong_content(name, doc) {
+            self.report(self.violation(kind, None, Some(name)));
+        }
+        let full = self.servers[relay].read(name);
+        let is_lean = full.is_some_and(|full| {
+            let mut doc = doc.clone();
+            full.version() == doc.version() && doc.restore_tombstones(&full.whole()) == Ok(true)
+        });
+        self.monitor.tally.lean_downloads += usize::from(is_lean);
+    }
+
+    /// Checks that each copy from before an expiry brings back its letters, and keeps the later ones.
+    pub(super) fn check_recoveries(&mut self) {
+        let mut wrong = Vec::new();
+        for (index, device) in self.devices.iter().enumerate() {
+            for ((_, name), stored) in &device.host.disk.copies {
+                let Some(saved) = &stored.expired else {
+                    continue;
+                };
+                let mut doc = stored.load(ReplicaId::new(1));
+                let copy = Doc::load(doc.replica(), saved).expect("a stored snapshot loads");
+                let expected: BTreeSet<_> = (text(&copy) + &text(&doc)).chars().collect();
+                let result = expiry::recover::<Box<dyn Error>>(&doc, copy);
+                let merged = match result {
+                    Ok(None) => continue,
+                    Ok(Some(delta)) => doc.merge(&delta).map_err(Into::into),
+                    Err(error) => Err(error),
+                };
+                self.monitor.tally.recoveries += 1;
+                let mut letters: Vec<_> = text(&doc).chars().collect();
+                letters.sort_unstable();
+                if merged.is_err() || !letters.iter().eq(&expected) {
+                    let what = format!("{letters:?} instead of {expected:?}, {:?}", merged.err());
+                    wrong.push((Kind::NotRecovered(what), index, name.clone()));
+                }
+            }
+        }
+        for (kind, index, name) in wrong {
+            self.report_on(kind, index, &name);
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Adds the steps to a story that make documents age: visitors, expiry, and many deletions.
+
+use super::{DeviceEvent, Op, Setup, Step, Use, Visit};
+use crate::rng::Rng;
+
+/// Inserts runs of steps at random places. `notes` is the number of documents in use.
+pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: usize) {
+    let (note, devices) = (rng.below(notes), &setup.devices);
+    let deleter = devices.iter().position(|it| it.has_workspace).unwrap_or(0);
+    let other = (deleter + 1) % devices.len();
+    let (on, write) = (|device, usage| Op::Note(device, note, usage), Use::Write(0));
+    let visit = || {
+        let visit = Visit {
+            is_hasty: rng.one_in(8),
+            is_killed: rng.one_in(6),
+            lifetime_ms: rng.within(0..=rng.pick(&[400, 3_000, 3_000])),
+        };
+        let op = Op::Visit(rng.below(devices.len()), note, visit);
+        (op, rng.pick(&[0, 100, 600, 600]))
+    };
+    let mut runs = Vec::new();
+    if rng.one_in(5) {
+        runs.extend([(); 3].map(|()| vec![visit(), visit(), visit()]));
+    }
+    // A device keeps an erased letter while it is offline, and a visitor downloads the document without it.
+    if rng.one_in(12) {
+        let mut run = vec![(on(deleter, write), 300); 4];
+        run.extend([
+            (on(other, Use::Open), 1_000),
+            (
+                Op::Device(other, DeviceEvent::Offline(9 * super::DAY_MS)),
+                0,
+            ),
+        ]);
+        run.extend([(on(deleter, Use::Erase), 300); 3]);
+        run.extend([
+            (on(deleter, write), 1_000),
+            (Op::Hibernate, 0),
+            visit(),
+            (on(other, write), 600),
+            visit(),
+        ]);
+        run.push((Op::Device(other, DeviceEvent::Offline(0)), 1_000));
+        runs.push(run);
+    }
+    let expires = rng.one_in(5);
+    if expires {
+        let offline = Op::Device(other, DeviceEvent::Offline(rng.within(8_000..=30_000)));
+        runs.push(vec![
+            (on(other, write), 1_000),
+            (offline, 0),
+            (on(deleter, Use::Delete), 0),
+            (on(other, write), rng.within(0..=30_000)),
+        ]);
+    }
+    // A document's deletions are counted after the eighth.
+    if rng.one_in(25) {
+        let cycle = [
+            (on(deleter, Use::Delete), 300),
+            (on(deleter, Use::Restore), 300),
+        ];
+        runs.push([vec![(on(deleter, write), 300)], cycle.repeat(9)].concat());
+    }
+    setup.expires = expires;
+    for run in runs {
+        let (start, numbers) = (rng.below(steps.len() + 1), steps.len()..);
+        let run = run.into_iter().zip(numbers);
+        steps.splice(
+            start..start,
+            run.map(|((op, pause_ms), number)| Step {
+                number,
+                op,
+                pause_ms,
+            }),
+        );
+    }
+}
