@@ -82,6 +82,51 @@ pub(crate) enum Command {
         /// Print only the raw text
         #[arg(long, conflicts_with = "json")]
         body: bool,
+        /// Show this version from the relay's history: an ID from `log`, its start, or a name
+        #[arg(long, value_name = "VERSION")]
+        at: Option<String>,
+        /// Relay URL for --at: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+        relay: Option<String>,
+    },
+    /// List a note's versions on the relay, newest first
+    Log {
+        /// The note
+        #[arg(value_parser = name)]
+        name: NoteName,
+        /// The most versions to list
+        #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u16).range(1..=3000))]
+        limit: u16,
+        /// First give the present version this name, so that the relay keeps it
+        #[arg(long = "name", value_name = "LABEL")]
+        label: Option<String>,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+        relay: Option<String>,
+    },
+    /// Show who changed what between two versions of a note
+    Diff {
+        /// The note
+        #[arg(value_parser = name)]
+        name: NoteName,
+        /// The older version: an ID from `log`, its start, or a name [default: the one before the newest]
+        from: Option<String>,
+        /// The newer version [default: the newest]
+        to: Option<String>,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+        relay: Option<String>,
+    },
+    /// Restore a version of a note on all devices, as a new change
+    Restore {
+        /// The note
+        #[arg(value_parser = name)]
+        name: NoteName,
+        /// An ID from `log`, its start, or a name
+        version: String,
+        /// Relay URL: ws://, wss:// or quic:// [default: the last relay used]
+        #[arg(long, value_name = "URL", env = "DRIFTWOOD_RELAY")]
+        relay: Option<String>,
     },
     /// List the notes
     List {
@@ -163,6 +208,12 @@ pub(crate) enum Command {
         #[arg(long)]
         unsynced: bool,
     },
+    /// Bring back the content of a note that a relay has expired
+    Recover {
+        /// The note
+        #[arg(value_parser = name)]
+        name: NoteName,
+    },
     /// Upload and download changes until this device and the relay are in sync
     Sync {
         /// The documents [default: the notebook and everything in it]
@@ -236,8 +287,12 @@ impl Command {
             Self::New { name, .. }
             | Self::Edit { name, .. }
             | Self::Show { name, .. }
+            | Self::Log { name, .. }
+            | Self::Diff { name, .. }
+            | Self::Restore { name, .. }
             | Self::Set { name, .. }
             | Self::Forget { name, .. }
+            | Self::Recover { name }
             | Self::Rename { name, .. }
             | Self::Watch { name, .. }
             | Self::Replay { name, .. } => std::slice::from_mut(name),
@@ -253,9 +308,13 @@ impl Command {
             Self::New { .. } => "new",
             Self::Edit { .. } => "edit",
             Self::Show { .. } => "show",
+            Self::Log { .. } => "log",
+            Self::Diff { .. } => "diff",
+            Self::Restore { .. } => "restore",
             Self::List { .. } => "list",
             Self::Set { .. } => "set",
             Self::Forget { .. } => "forget",
+            Self::Recover { .. } => "recover",
             Self::Sync { .. } => "sync",
             Self::Tui { .. } => "tui",
             Self::Watch { .. } => "watch",

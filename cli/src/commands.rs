@@ -2,10 +2,12 @@
 
 mod edit;
 mod forget;
+mod history;
 mod list;
 mod manual;
 mod mirror;
 mod new;
+mod recover;
 mod rename;
 mod replay;
 mod search;
@@ -94,7 +96,16 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
             json,
         ),
         Command::Edit { name, from } => edit::run(storage, &name, from.as_deref(), json),
-        Command::Show { name, body } => show::run(storage, &name, body, json),
+        Command::Show {
+            name,
+            body,
+            at: None,
+            ..
+        } => show::run(storage, &name, body, json),
+        Command::Show { .. }
+        | Command::Log { .. }
+        | Command::Diff { .. }
+        | Command::Restore { .. } => block_on(history::run((storage, access), command, json)),
         Command::List { all } => list::run(storage, all, json),
         Command::Set { name, key, value } => set::run(storage, &name, &key, &value, json),
         Command::Search { query, regex } => search::run(storage, &query, regex, json),
@@ -120,6 +131,7 @@ fn dispatch(command: Command, storage: &Storage, access: &Access, json: bool) ->
         Command::Completions { .. } | Command::Man { .. } => {
             unreachable!("they need no data folder")
         }
+        Command::Recover { name } => block_on(recover::run(storage, &name, json)),
         Command::Forget { name, unsynced } => forget::run(storage, &name, unsynced, json),
         Command::Sync {
             names,

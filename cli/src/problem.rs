@@ -65,6 +65,9 @@ pub(crate) fn warning(event: &Event) -> Option<String> {
             "warning: `{document}` {}",
             near_limit(*code, *used, *limit)
         )),
+        Event::Expired(document) => Some(format!(
+            "warning: `{document}` was deleted elsewhere and has expired, so only its newest edits remain; `driftwood recover {document}` brings back the rest"
+        )),
         Event::ReplicaChanged {
             forked: Some(document),
             ..

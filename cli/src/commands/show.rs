@@ -17,13 +17,17 @@ pub(super) fn run(
     as_json: bool,
 ) -> Result<Outcome> {
     let doc = load_existing(&storage.transaction()?, name, None)?;
+    print(name, &doc, body, as_json)
+}
+
+pub(super) fn print(name: &NoteName, doc: &Doc, body: bool, as_json: bool) -> Result<Outcome> {
     let mut out = stdout();
     if body {
         out.text(&doc.text(BODY).to_string())?;
     } else if as_json || name.document == notebook() {
         out.pretty_json(&json::from_value(&doc.to_value()))?;
     } else {
-        out.text(&page(name.as_str(), &doc))?;
+        out.text(&page(name.as_str(), doc))?;
     }
     Ok(Outcome::Done)
 }

@@ -9,6 +9,7 @@ mod encodings;
 mod environment;
 mod folders;
 mod guarded;
+mod history;
 mod limits;
 mod mirror;
 mod naming;

@@ -401,3 +401,35 @@ fn copy_folder(from: &Path, to: &Path) {
         }
     }
 }
+
+#[test]
+fn sync_warns_of_an_expired_note_and_recover_brings_back_its_text() -> anyhow::Result<()> {
+    let (device, mut relay) = (Device::new(), Relay::start());
+    device.run(&["new", "trip"]);
+    device.write("trip", "Tent\n");
+    device.run(&["sync", "--relay", &relay.url()]);
+    assert!(device.fails(1, &["recover", "trip"]).contains("no copy"));
+
+    // Another device uploads the deletion, and the change that a relay's expiry makes.
+    let other = Device::new();
+    other.run(&["sync", "--relay", &relay.url()]);
+    let mut store = driftwood_client::storage::Storage::open(other.folder())?.transaction()?;
+    let name = "trip".try_into()?;
+    let deletion = driftwood_sync::deletion::delete(&store.version(&name)?).unwrap();
+    store.append(&name, &deletion)?;
+    store.append(&name, &driftwood_sync::expiry::expire(store.read(&name)?)?)?;
+    store.commit()?;
+    other.run(&["sync"]);
+
+    device.write("trip", "Tent\nBoots\n");
+    let said = String::from_utf8(device.command(&["sync"]).output()?.stderr)?;
+    assert!(said.contains("`driftwood recover trip`"), "{said}");
+    assert_eq!(device.body("trip"), "Boots\n");
+    device.run(&["recover", "trip"]);
+    for it in [&device, &other] {
+        it.run(&["sync"]);
+        assert_eq!(it.body("trip"), "Tent\nBoots\n");
+    }
+    relay.stop();
+    Ok(())
+}
