@@ -12,11 +12,19 @@ await stat(module).catch(() => {
   throw new Error("wasm/pkg is missing: run `cargo xtask build`, which builds it first");
 });
 await copyFile(module, at("dist/core.wasm"));
-await copyFile(at("pkg/driftwood_wasm.js"), at("dist/core.js"));
+// V8 11, which Node 20 has, aborts the process if it deoptimises a function during an inlined WebAssembly call that returns an
+// object. A call through a proxy is never inlined.
+const signatures = await readFile(at("pkg/driftwood_wasm_bg.wasm.d.ts"), "utf8");
+const returnsObject = new Set(Array.from(signatures.matchAll(/const (\w+): .*=> any;/g), ([, name]) => name));
+const bindings = await readFile(at("pkg/driftwood_wasm.js"), "utf8");
+await writeFile(at("dist/core.js"), bindings.replaceAll(/\bwasm\.(\w+)\(/g, (call, name) => (returnsObject.has(name) ? `new Proxy(wasm.${name}, {})(` : call)));
 for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${types}`), at(`dist/${types}`));
 
 // Editors and frameworks are those of the app.
-const entries = ["index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js"];
+const entries = [
+  "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "tanstack.js",
+  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js",
+];
 const { output } = await build({
   input: entries.map((name) => fileURLToPath(at(`dist/${name}`))),
   external: /^(node:|@codemirror\/|prosemirror-|react$)/,
@@ -25,9 +33,15 @@ const { output } = await build({
     // What both editors use is in a file of its own.
     codeSplitting: {
       groups: [
-        { name: "editors", test: /\/editors\//, priority: 2 },
-        // The Node entry shares the attachment code with its own entry. Browsers load it only through the latter.
-        { name: "driftwood", test: (id) => !/dist[\\/]attachments[\\/]|@noble/.test(id), minShareCount: 2, priority: 1 },
+        { name: "early-edits", test: /codemirror[\\/](early-edits|line-ends)/, priority: 4 },
+        { name: "editors", test: /\/editors\//, priority: 3 },
+        // The Node entry shares the code for attachments and schemas with their own entries. Browsers load it only through those.
+        { name: "driftwood", test: (id) => !/dist[\\/](attachments|history|prosemirror|schema)[\\/]|dist[\\/]relay-http|@noble/.test(id), minShareCount: 2, priority: 2 },
+        { name: "relay-http", test: /dist[\\/]relay-http/, priority: 1 },
+        { name: "history-style", test: /dist[\\/]history[\\/]text-changes/, priority: 1 },
+        { name: "history-shared", test: /dist[\\/]history[\\/]/, minShareCount: 2, priority: 1 },
+        { name: "prosemirror-shared", test: /dist[\\/]prosemirror[\\/]/, minShareCount: 2, priority: 1 },
+        { name: "schema-shared", test: /dist[\\/]schema[\\/]/, priority: 1 },
         { name: "attachments-shared", minShareCount: 2 },
       ],
     },
@@ -36,10 +50,12 @@ const { output } = await build({
   },
   write: false,
 });
+// A page loads this entry before all others, so it gets its own copy of the few functions that it shares with them.
+const preview = await build({ input: fileURLToPath(at("dist/preview.js")), output: { minify: true }, write: false });
 for (const name of await readdir(at("dist"), { recursive: true })) {
   if (name.endsWith(".js")) await rm(at(`dist/${name}`));
 }
-for (const { fileName, code } of output) await writeFile(at(`dist/${fileName}`), code);
+for (const { fileName, code } of [...output, ...preview.output]) await writeFile(at(`dist/${fileName}`), code);
 // The licences of bundled packages require their notices to ship with them.
 const notices = [["diff", "diff/package.json"], ["@noble/hashes", "@noble/hashes/sha2.js"]].map(async ([name, file]) =>
   `This package bundles part of the npm package "${name}".\n\n${await readFile(new URL("LICENSE", import.meta.resolve(file)), "utf8")}`);

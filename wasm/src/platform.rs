@@ -2,6 +2,7 @@
 
 pub(crate) mod convert;
 pub(crate) mod error;
+pub(crate) mod fields;
 pub(crate) mod host;
 pub(crate) mod locks;
 pub(crate) mod memory;

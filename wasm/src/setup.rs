@@ -4,9 +4,10 @@ use std::rc::Rc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::Settings;
-use serde::Deserialize;
 use wasm_bindgen::JsValue;
 
+use crate::platform::error::Failure;
+use crate::platform::fields::{field, option, FromJs};
 use crate::platform::host;
 
 /// The database of the default namespace.
@@ -18,8 +19,7 @@ pub(crate) const ADAPTER_PREFIX: &str = "driftwood-adapter:";
 pub(crate) type Owner = Option<Rc<str>>;
 
 /// A token and its unverified claims; see `ts/login.ts`.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) token: String,
     pub(crate) user: Option<String>,
@@ -28,30 +28,52 @@ pub(crate) struct Login {
     pub(crate) expires_ms: Option<f64>,
 }
 
+impl FromJs for Login {
+    fn from_js(login: &JsValue) -> Option<Self> {
+        Some(Self {
+            token: field(login, "token")?,
+            user: field(login, "user")?,
+            identity: field(login, "identity")?,
+            expires_ms: field(login, "expiresMs")?,
+        })
+    }
+}
+
 /// The options of `open` that select a client; see `Setup` in `ts/core.d.ts`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Setup {
     pub(crate) namespace: Option<String>,
     /// Addresses of relays, sorted.
     pub(crate) relays: Vec<String>,
     pub(crate) login: Option<Login>,
     /// The app's token function if there is a namespace, and otherwise `undefined`. It selects the client while there is no login.
-    #[serde(with = "serde_wasm_bindgen::preserve")]
     pub(crate) provider: JsValue,
     /// A promise of the login, while the token function has not answered. It resolves to `undefined` if the function fails.
-    #[serde(with = "serde_wasm_bindgen::preserve", rename = "lateLogin")]
     pub(crate) late_login: JsValue,
     /// Whether documents are kept only in memory, and never stored.
     pub(crate) memory: bool,
     /// The registered name of the storage adapter that replaces IndexedDB.
     pub(crate) adapter: Option<String>,
     /// Whether the client is private to one caller, and connects to relays but not to other tabs.
-    #[serde(skip)]
     pub(crate) isolated: bool,
 }
 
 impl Setup {
+    /// # Errors
+    /// `INVALID_ARGUMENT` if a property has the wrong type.
+    pub(crate) fn read(setup: &JsValue) -> Result<Self, Failure> {
+        Ok(Self {
+            namespace: option(setup, "namespace")?,
+            relays: option::<Option<_>>(setup, "relays")?.unwrap_or_default(),
+            login: option(setup, "login")?,
+            provider: host::member(setup, "provider"),
+            late_login: host::member(setup, "lateLogin"),
+            memory: option::<Option<_>>(setup, "memory")?.unwrap_or_default(),
+            adapter: option(setup, "adapter")?,
+            isolated: false,
+        })
+    }
+
     /// The name of the namespace's database and `BroadcastChannel`.
     pub(crate) fn database(&self) -> String {
         if let Some(adapter) = &self.adapter {

@@ -2,6 +2,7 @@
 
 pub(crate) mod adapter;
 pub(crate) mod comparison;
+pub(crate) mod copy_reads;
 pub(crate) mod database;
 pub(crate) mod fence;
 pub(crate) mod first_release;

@@ -2,10 +2,11 @@
 /** Single edits with the commands and key bindings of Tiptap and BlockNote, and how they merge. */
 import { SuggestionMenu } from "@blocknote/core/extensions";
 import { Node } from "@tiptap/core";
+import { CellSelection, cellAround, mergeCells, moveTableColumn, moveTableRow } from "prosemirror-tables";
 import { describe, expect, test, vi } from "vitest";
 
 import { nodeOf } from "driftwood-sync/prosemirror";
-import { after, before, blockNotes, dragToEnd, linesOf, press, select, sync, tiptap, tiptaps, type } from "./real-editors/node.js";
+import { after, before, blockNotes, dragToEnd, linesOf, press, select, sync, tiptap, tiptaps, type, uniqueIds } from "./real-editors/node.js";
 import type { BlockNoteUser, TiptapUser, User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
@@ -25,10 +26,11 @@ const typeBefore = (words: string, typed: string): Edit<User> => (user) => {
   type(user, typed);
 };
 const deleteWords = (words: string): Edit<User> => (user) => user.view.dispatch(user.view.state.tr.delete(before(user, words), after(user, words)));
-const pasteOver = (words: string, pasted: string): Edit<User> => (user) => {
-  select(user, before(user, words), after(user, words));
+const pasteAcross = (first: string, last: string, pasted: string): Edit<User> => (user) => {
+  select(user, before(user, first), after(user, last));
   user.view.pasteText(pasted, {} as ClipboardEvent);
 };
+const pasteOver = (words: string, pasted: string): Edit<User> => pasteAcross(words, words, pasted);
 const drag = (words: string): Edit<User> => (user) => dragToEnd(user, before(user, words));
 const dragToStart = (words: string): Edit<User> => (user) => {
   const { tr, doc } = user.view.state;
@@ -59,11 +61,12 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["two numbers pasted over one", "<p>pay 1500 now</p>", pasteOver("1500", "1200"), pasteOver("1500", "1800"), /^pay (12001800|18001200) now$/],
   [
     "a word pasted over a selection across blocks, and typing in the selection", "<p>starting</p><p>running late</p>",
-    (user) => {
-      select(user, before(user, "starting"), after(user, "running"));
-      user.view.pasteText("sting", {} as ClipboardEvent);
-    },
-    typeAfter("start", "X"), /^(stingX|Xsting) late$/,
+    pasteAcross("starting", "running", "sting"), typeAfter("start", "X"), /^(stingX|Xsting) late$/,
+  ],
+  ["two pastes over a selection up to the end of a block", "<p>pay now</p><p>or later</p>", pasteAcross("now", "later", "much later"), pasteAcross("now", "later", "a bit later"), /^pay (much latera bit later|a bit latermuch later)$/],
+  [
+    "two pastes over a selection up to the end of a list", "<p>pay now</p><ul><li>or later</li></ul><p>end</p>",
+    pasteAcross("now", "later", "much later"), pasteAcross("now", "later", "a bit later"), /^pay (much latera bit later|a bit latermuch later)\nend$/,
   ],
   ["two numbers changed by setContent", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 1200 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (12001800|18001200) now$/],
   ["a digit added by setContent, and another number", "<p>pay 1500 now</p>", ({ editor }) => editor.commands.setContent("<p>pay 15000 now</p>"), ({ editor }) => editor.commands.setContent("<p>pay 1800 now</p>"), /^pay (150001800|180015000) now$/],
@@ -85,6 +88,7 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["an undone move, and a move of the block with much more text", THREE, all(drag("two"), (user) => press(user, "Mod-z")), all(typeAfter("words", " and a great many more"), dragToStart("two")), ["two words and a great many more", "one", "three"]],
   ["two moves, with typing at the start of the losing one", THREE, all(typeBefore("two", "just "), drag("two")), all(typeAfter("words", "!"), dragToStart("two")), ["just two words!", "one", "three"]],
   ["two moves, with a word extended and the one before it deleted", THREE, all(typeAfter("words", "mith"), deleteWords("two "), drag("words")), dragToStart("two"), ["two wordsmith", "one", "three"]],
+  ["two moves, with a word extended in the winner and typing after the loser", THREE, all(drag("two"), typeAfter("words", " here")), all(typeAfter("words", "mith"), dragToStart("two")), /^two words(mith here| heremith)\none\nthree$/],
   ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
   ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
 ])("Tiptap merges %s", async (_, html, first, second, lines) => {
@@ -97,6 +101,46 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
     if (Array.isArray(lines)) expect(result, `seed ${seed}`).toEqual(lines);
     else expect(result.join("\n")).toMatch(lines);
   }
+});
+
+describe("a type or attribute that is set while someone else moves the block", () => {
+  const heading = (level: 1 | 2): Edit => all<TiptapUser>(caretBefore("two"), ({ editor }) => editor.commands.setHeading({ level }));
+  const paragraph = all<TiptapUser>(caretBefore("two"), ({ editor }) => editor.commands.setParagraph());
+  const last = ({ view }: User): unknown[] => [view.state.doc.lastChild!.type.name, view.state.doc.lastChild!.attrs["level"]];
+
+  test("follows the block", async () => {
+    const [ada, bob] = await tiptaps(THREE);
+    drag("two")(ada!);
+    all(heading(2), typeAfter("two", " long"))(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["one", "three", "two long words"]);
+    expect(last(ada!)).toEqual(["heading", 2]);
+  });
+
+  test("does not return if the mover has seen it and changed it", async () => {
+    const [ada, bob] = await tiptaps(THREE);
+    heading(2)(bob!);
+    await sync(ada!, bob!);
+    all(paragraph, drag("two"))(ada!);
+    await merged(ada!, bob!);
+    expect(last(ada!)).toEqual(["paragraph", undefined]);
+  });
+
+  test("does not return if its author has undone it", async () => {
+    const [ada, bob] = await tiptaps(THREE);
+    heading(2)(bob!);
+    await sync(ada!, bob!);
+    all((user: User) => press(user, "Mod-z"), drag("two"))(bob!);
+    await merged(ada!, bob!);
+    expect(last(ada!)).toEqual(["paragraph", undefined]);
+  });
+
+  test("follows an item of a moved list", async () => {
+    const [ada, bob] = await tiptaps('<ul data-type="taskList"><li data-type="taskItem">tea</li><li data-type="taskItem">milk</li></ul><p>end</p>');
+    drag("tea")(ada!);
+    all<TiptapUser>(caretBefore("milk"), ({ editor }) => editor.commands.updateAttributes("taskItem", { checked: true }))(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["end", "tea", "milk"]);
+    expect(ada!.view.state.doc.lastChild!.children.map(({ attrs }) => attrs["checked"])).toEqual([false, true]);
+  });
 });
 
 test("the next edit removes the copy that lost a concurrent move from the text", async () => {
@@ -117,8 +161,8 @@ test("a block stays once when one of two concurrent moves is undone", async () =
   expect(await merged(ada!, bob!)).toEqual(["one", "three", "two words"]);
 });
 
-test("undoing a move takes along what someone else has typed in the block since", async () => {
-  const [ada, bob] = await tiptaps(THREE);
+test.each([["without", false], ["with", true]])("undoing a move takes along what someone else has typed in the block since, %s UniqueID", async (_, hasIds) => {
+  const [ada, bob] = await tiptaps(THREE, 2, { extensions: hasIds ? [uniqueIds()] : [] });
   dragToStart("two")(ada!);
   await sync(ada!, bob!);
   typeAfter("two", " long")(bob!);
@@ -201,6 +245,198 @@ describe("beside a table", () => {
   });
 });
 
+describe("moving rows and columns", () => {
+  const html = (grid: string): string => `<p>top</p><table>${grid.split(" / ").map((row) => `<tr><td>${row.replaceAll("|", "</td><td>")}</td></tr>`).join("")}</table><p>end</p>`;
+  const GRID = html("Name|City|Owes / Ann|Oslo|100 / Bob|Rome|250");
+  const move = (command: typeof moveTableRow) => (from: number, to: number): Edit<User> => all(caretBefore("Name"), ({ view }) => command({ from, to })(view.state, view.dispatch));
+  const [column, row] = [move(moveTableColumn), move(moveTableRow)];
+  const run = (words: string, name: "addRowAfter" | "addColumnAfter" | "deleteRow" | "deleteColumn"): Edit => all<TiptapUser>(caretBefore(words), ({ editor }) => editor.commands[name]());
+
+  /** Syncs, checks that no text has left the table, and returns its cells. */
+  async function mergedGrid(...users: User[]): Promise<string> {
+    await merged(...users);
+    const { doc } = users[0]!.view.state;
+    expect(doc.children.map((node) => (node.isTextblock ? node.textContent : node.type.name))).toEqual(["top", "table", "end"]);
+    return doc.child(1).children.map(({ children }) => children.map(({ textContent }) => textContent).join("|")).join(" / ");
+  }
+
+  async function expectMerge(_: string, first: Edit, second: Edit, ...grids: string[]): Promise<void> {
+    for (const seed of SEEDS) {
+      seedRandomness(seed);
+      const [ada, bob] = await tiptaps(GRID);
+      first(ada!);
+      second(bob!);
+      expect(grids, `seed ${seed}`).toContain(await mergedGrid(ada!, bob!));
+    }
+  }
+
+  test.each<[string, Edit, Edit, ...string[]]>([
+    ["a column moved right and left", column(1, 2), column(1, 0), "City|Name|Owes / Oslo|Ann|100 / Rome|Bob|250", "Name|Owes|City / Ann|100|Oslo / Bob|250|Rome"],
+    ["two equal column moves", column(1, 2), column(1, 2), "Name|Owes|City / Ann|100|Oslo / Bob|250|Rome"],
+    ["two equal row moves", row(0, 2), row(0, 2), "Ann|Oslo|100 / Bob|Rome|250 / Name|City|Owes"],
+    ["a column move and a row move", column(0, 2), row(2, 0), "Rome|250|Bob / City|Owes|Name / Oslo|100|Ann"],
+    ["a column move and the column's deletion", column(0, 2), run("Ann", "deleteColumn"), "City|Owes / Oslo|100 / Rome|250"],
+    ["a row move and the row's deletion", row(2, 0), run("Bob", "deleteRow"), "Name|City|Owes / Ann|Oslo|100"],
+  ])("keeps each cell once after %s", expectMerge);
+
+  const typeEverywhere = all(...["Name", "City", "Owes", "Ann", "Oslo", "100", "Bob", "Rome", "250"].map((word, i) => typeAfter(word, `.${i}`)));
+  /** Types a letter into each empty cell. */
+  const fill: Edit<User> = ({ view }) => {
+    const empty: number[] = [];
+    view.state.doc.descendants((node, pos) => {
+      if (node.isTextblock && node.childCount === 0) empty.unshift(pos + 1);
+    });
+    empty.forEach((pos, i) => view.dispatch(view.state.tr.insertText("zyx"[i]!, pos)));
+  };
+
+  test.each<[string, Edit, Edit, string]>([
+    ["a column move and typing in every cell", column(1, 2), typeEverywhere, "Name.0|Owes.2|City.1 / Ann.3|100.5|Oslo.4 / Bob.6|250.8|Rome.7"],
+    ["a move of the first column and typing in every cell", column(0, 2), typeEverywhere, "City.1|Owes.2|Name.0 / Oslo.4|100.5|Ann.3 / Rome.7|250.8|Bob.6"],
+    ["a move of the last column and typing in every cell", column(2, 0), typeEverywhere, "Owes.2|Name.0|City.1 / 100.5|Ann.3|Oslo.4 / 250.8|Bob.6|Rome.7"],
+    ["a row move and typing in every cell", row(0, 2), typeEverywhere, "Ann.3|Oslo.4|100.5 / Bob.6|Rome.7|250.8 / Name.0|City.1|Owes.2"],
+    ["a column move and typing at the start of cells", column(0, 2), all(typeBefore("Name", "a"), typeBefore("Ann", "b"), typeBefore("Oslo", "c")), "City|Owes|aName / cOslo|100|bAnn / Rome|250|Bob"],
+    ["two column moves with typing before each", all(typeAfter("Ann", " Lee"), column(0, 2)), all(typeAfter("Bob", " Ray"), column(0, 2)), "City|Owes|Name / Oslo|100|Ann Lee / Rome|250|Bob Ray"],
+    ["a column move and a new row", column(1, 2), all(run("Ann", "addRowAfter"), fill), "Name|Owes|City / Ann|100|Oslo / x|z|y / Bob|250|Rome"],
+    ["a row move and a new column", row(0, 2), all(run("Ann", "addColumnAfter"), fill), "Ann|y|Oslo|100 / Bob|z|Rome|250 / Name|x|City|Owes"],
+  ])("keeps edits in their cells after %s", expectMerge);
+
+  test.each<[string, Edit, string]>([
+    ["column", column(0, 2), "City|Owes|Name / Oslo|100|Ann / Rome|250|BoXb"],
+    ["row", row(2, 0), "BoXb|Rome|250 / Name|City|Owes / Ann|Oslo|100"],
+  ])("keeps a caret in its cell when its %s is moved", async (_, edit, grid) => {
+    const [ada, bob] = await tiptaps(GRID);
+    typeAfter("Bo", "")(bob!);
+    edit(ada!);
+    await sync(ada!, bob!);
+    type(bob!, "X");
+    expect(await mergedGrid(ada!, bob!)).toBe(grid);
+  });
+
+  const setGrid = (grid: string): Edit => ({ editor }) => editor.commands.setContent(html(grid));
+  const typeInCorners = all(typeAfter("Name", "s"), typeAfter("Ann", " Lee"), typeAfter("250", "0"));
+
+  test.each<[string, Edit, Edit, string]>([
+    ["moves a column and changes a cell", setGrid("City|Owes|Name / Bonn|100|Ann / Rome|250|Bob"), typeInCorners, "City|Owes|Names / Bonn|100|Ann Lee / Rome|2500|Bob"],
+    ["moves a row and changes one of its cells", setGrid("Bob|Bonn|250 / Name|City|Owes / Ann|Oslo|100"), typeInCorners, "Bob|Bonn|2500 / Names|City|Owes / Ann Lee|Oslo|100"],
+    ["moves a row and a column", setGrid("City|Owes|Name / Rome|250|Bob / Oslo|100|Ann"), typeInCorners, "City|Owes|Names / Rome|2500|Bob / Oslo|100|Ann Lee"],
+    ["moves a column and adds a row", setGrid("City|Owes|Name / Oslo|100|Ann / Bonn|7|Cy / Rome|250|Bob"), typeInCorners, "City|Owes|Names / Oslo|100|Ann Lee / Bonn|7|Cy / Rome|2500|Bob"],
+    ["moves a row and deletes a column", setGrid("Bob|250 / Name|Owes / Ann|100"), typeInCorners, "Bob|2500 / Names|Owes / Ann Lee|100"],
+    ["only exchanges two values", setGrid("Name|City|Owes / Ann|Rome|100 / Bob|Oslo|250"), typeInCorners, "Names|City|Owes / Ann Lee|Rome|100 / Bob|Oslo|2500"],
+  ])("keeps typing in its cells when one transaction %s", expectMerge);
+
+  const merge = (first: string, last: string, offset = 0): Edit<User> => (user) => {
+    const { view } = user;
+    const cell = (pos: number) => cellAround(view.state.doc.resolve(pos))!;
+    view.dispatch(view.state.tr.setSelection(new CellSelection(cell(before(user, first)), cell(before(user, last) + offset))));
+    expect(mergeCells(view.state, view.dispatch)).toBe(true);
+  };
+
+  test.each<[string, Edit, Edit, string]>([
+    ["side by side", merge("Ann", "Oslo"), typeEverywhere, "Name.0|City.1|Owes.2 / Ann.3Oslo.4|100.5 / Bob.6|Rome.7|250.8"],
+    ["of a column", merge("City", "Rome"), typeEverywhere, "Name.0|City.1Oslo.4Rome.7|Owes.2 / Ann.3|100.5 / Bob.6|250.8"],
+    ["of two whole rows", merge("Ann", "250"), typeEverywhere, "Name.0|City.1|Owes.2 / Ann.3Oslo.4100.5Bob.6Rome.7250.8 / "],
+    ["of two whole columns", merge("Name", "Rome"), typeEverywhere, "Name.0City.1Ann.3Oslo.4Bob.6Rome.7|Owes.2 / 100.5 / 250.8"],
+    ["at whose start it was typed", merge("City", "Rome"), all(typeBefore("Oslo", "a"), typeBefore("Rome", "b")), "Name|CityaOslobRome|Owes / Ann|100 / Bob|250"],
+    ["that the typist merges too", merge("City", "Oslo"), all(typeAfter("Oslo", " West"), merge("City", "Oslo")), "Name|CityOslo West|Owes / Ann|100 / Bob|Rome|250"],
+  ])("keeps typing when someone merges cells %s", expectMerge);
+
+  test.each<[string, string, Edit, string]>([
+    ["beside it", "a| / b|c", merge("a", "a", 5), "az / b|c"],
+    ["below it", "a|b / |c", merge("a", "c", -4), "az|b / c"],
+    ["above it", "a| / b|c", merge("c", "a", 5), "a|cz / b"],
+  ])("keeps typing in an empty cell that someone merges with the cell %s", async (_, grid, edit, result) => {
+    for (const seed of SEEDS) {
+      seedRandomness(seed);
+      const [ada, bob] = await tiptaps(html(grid));
+      edit(ada!);
+      fill(bob!);
+      expect([result, result.replace("cz", "zc")], `seed ${seed}`).toContain(await mergedGrid(ada!, bob!));
+    }
+  });
+
+  test("keeps typing in a cell that a paste across the end of the table replaces", async () => {
+    const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
+    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "the end" }]);
+    select(ada!, after(ada!, "Ann"), before(ada!, "end"));
+    ada!.view.pasteText("ual ", {} as ClipboardEvent);
+    typeBefore("Oslo", "typed")(bob!);
+    bob!.editor.insertBlocks([{ content: "new" }], bob!.editor.document[0]!, "after");
+    await merged(ada!, bob!);
+    expect(ada!.view.state.doc.nodeAt(2)!.lastChild!.children.map(({ textContent }) => textContent)).toEqual(["Annual end", "typed"]);
+  });
+
+  test("keeps typing in its cell when one transaction changes a cell and swaps the columns around an empty one", async () => {
+    const [ada, bob] = await tiptaps(html("Name||Owes / Ann||100"));
+    setGrid("Owes||Name / 150||Ann")(ada!);
+    all(typeAfter("Ann", " Lee"), typeAfter("Owes", " us"))(bob!);
+    expect(await mergedGrid(ada!, bob!)).toBe("Owes us||Name / 150||Ann Lee");
+  });
+
+  test("keeps a BlockNote table whole when it is moved while one of its columns is moved", async () => {
+    const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
+    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "middle" }, { content: "end" }]);
+    column(0, 1)(ada!);
+    caretBefore("Name")(bob!);
+    bob!.editor.moveBlocksDown();
+    expect((await merged(ada!, bob!)).join(" ")).toContain("City Name Oslo Ann");
+    expect(ada!.editor.document.filter((block) => block.type === "table")).toHaveLength(1);
+  });
+
+  test("keeps text typed in an undone paragraph when a cell of a deleted row is moved behind it", async () => {
+    const [ada, bob, cy] = await tiptaps(GRID, 3);
+    newItem("top", "")(ada!);
+    await sync(ada!, bob!, cy!);
+    bob!.view.dispatch(bob!.view.state.tr.insertText("typed", after(bob!, "top") + 2));
+    run("Name", "deleteRow")(bob!);
+    press(ada!, "Mod-z");
+    column(2, 0)(cy!);
+    expect(await merged(ada!, bob!, cy!)).toEqual(["top", "typed", "100", "Ann", "Oslo", "250", "Bob", "Rome", "end"]);
+  });
+
+  test("keeps typing when BlockNote merges cells, and when that is undone", async () => {
+    const rows = [{ cells: ["Name", "City"] }, { cells: ["Ann", "Oslo"] }];
+    const [ada, bob] = await blockNotes([{ type: "table", content: { type: "tableContent", rows } }, { content: "end" }]);
+    merge("Name", "Ann")(ada!);
+    typeAfter("Ann", " Lee")(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["Name", "Ann Lee", "City", "Oslo", "end"]);
+    ada!.editor.undo();
+    expect(await merged(ada!, bob!)).toEqual(["Name", "City", "Ann Lee", "Oslo", "end"]);
+  });
+
+  test("takes along later typing and a later row when a column move is undone", async () => {
+    const [ada, bob] = await tiptaps(GRID);
+    column(0, 2)(ada!);
+    await sync(ada!, bob!);
+    all(typeAfter("Ann", " Lee"), run("Bob", "addRowAfter"), fill)(bob!);
+    await sync(ada!, bob!);
+    press(ada!, "Mod-z");
+    expect(await mergedGrid(ada!, bob!)).toBe("Name|City|Owes / Ann Lee|Oslo|100 / Bob|Rome|250 / z|x|y");
+  });
+
+  test("keeps typing in its cell when BlockNote reorders the columns", async () => {
+    const content = (...rows: string[]) => ({ type: "tableContent" as const, rows: rows.map((cells) => ({ cells: cells.split("|") })) });
+    const [ada, bob] = await blockNotes([{ id: "table", type: "table", content: content("Name|City|Owes", "Ann|Oslo|100") }, { content: "end" }]);
+    ada!.editor.updateBlock("table", { content: content("City|Owes|Name", "Oslo|100|Ann") });
+    all(typeAfter("Name", "s"), typeAfter("Ann", " Lee"), typeAfter("100", "0"))(bob!);
+    expect(await merged(ada!, bob!)).toEqual(["City", "Owes", "Names", "Oslo", "1000", "Ann Lee", "end"]);
+    expect(ada!.editor.document.map(({ type: name, children }) => [name, children.length])).toEqual([["table", 0], ["paragraph", 0]]);
+  });
+
+  test("stores the cells in their new order, which is what format 1 displays", async () => {
+    const [ada] = await tiptaps(GRID, 1);
+    all(column(0, 2), row(2, 1))(ada!);
+    expect(ada!.text.toString()).toBe("top City Owes Name Rome 250 Bob Oslo 100 Ann end ".replaceAll(" ", "\n"));
+  });
+
+  test("keeps headers in place, and merged cells whole", async () => {
+    const [ada, bob] = await tiptaps('<p>top</p><table><tr><th>Name</th><td colspan="2">Trip</td></tr><tr><th>Ann</th><td>Oslo</td><td>Rome</td></tr></table><p>end</p>');
+    for (const user of [ada!, bob!]) column(0, 2)(user);
+    const moved = ada!.view.state.doc.toJSON();
+    expect(await mergedGrid(ada!, bob!)).toBe("Trip|Name / Oslo|Rome|Ann");
+    expect(ada!.view.state.doc.toJSON()).toEqual(moved);
+  });
+});
+
 test("a rule that two users moved is still there after the winning move is undone", async () => {
   const [ada, bob] = await tiptaps("<p>a</p><hr><p>b</p>");
   for (const [{ view }, target] of [[ada!, 6], [bob!, 0]] as const) view.dispatch(view.state.tr.delete(3, 4).insert(target, view.state.doc.child(1)));
@@ -217,6 +453,17 @@ test("text stays with the block that it was joined to when a new block comes bet
   all(pressBefore("two", "Backspace"), pressBefore("three", "Backspace"))(ada!);
   all(caretBefore("two"), (user) => type(user, "X"), newItem("two", "new"))(bob!);
   expect(await merged(ada!, bob!)).toEqual(["oneXtwothree", "new"]);
+});
+
+test("two users can edit a block whose text a merge has interleaved with that of the next block", async () => {
+  const [ada, bob] = [await tiptap(), await tiptap()];
+  const start = (id: string, insert: string) => ({ insert, attributes: { "block:start": id } });
+  const end = (id: string) => ({ insert: "\n", attributes: { block: { ids: [id] } } });
+  ada.text.applyDelta([start("b", "early "), start("a", "one"), end("a"), start("c", "late "), start("b", "two"), end("b"), { insert: "three" }, end("c")]);
+  expect(await merged(ada, bob)).toEqual(["one", "early two", "late three"]);
+  typeBefore("early", "very ")(ada);
+  typeAfter("two", "!")(bob);
+  expect(await merged(ada, bob)).toEqual(["one", "very early two!", "late three"]);
 });
 
 test("deleting from a paragraph into a table adds no column", async () => {
@@ -344,6 +591,31 @@ describe("BlockNote", () => {
     type(users[2]!, " pole");
     expect(await merged(...users)).toEqual(["north", "south pole", "east", "west"]);
     expect(ids(users[0]!)).toEqual(["north", "south", "east", "west"]);
+  });
+
+  test.each([
+    ["north", "north", ["north#", "east", "south", "west"]],
+    ["north", "no", ["no#rth", "east", "south", "west"]],
+    ["east", "east", ["north", "east#", "south", "west"]],
+  ])("takes later typing along when a move of %s is undone, typed after %s", async (id, words, lines) => {
+    const [ada, bob] = await blockNotes(compass);
+    ada!.editor.setTextCursorPosition(id);
+    ada!.editor.moveBlocksDown();
+    await sync(ada!, bob!);
+    typeAfter(words, "#")(bob!);
+    await sync(ada!, bob!);
+    ada!.editor.undo();
+    expect(await merged(ada!, bob!)).toEqual(lines);
+    expect(ids(ada!)).toEqual(["north", "east", "south", "west"]);
+  });
+
+  test("takes typing along when the mover receives it before the typist receives the move", async () => {
+    const [ada, bob] = await blockNotes(compass);
+    ada!.editor.setTextCursorPosition("north");
+    ada!.editor.moveBlocksDown();
+    typeAfter("north", "#")(bob!);
+    ada!.doc.import(bob!.doc.export());
+    expect(await merged(ada!, bob!)).toEqual(["east", "north#", "south", "west"]);
   });
 
   test("displays what only the losing copy of a moved table has as whole words in a paragraph", async () => {

@@ -58,8 +58,7 @@ async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ pro
     await Promise.resolve();
     if (other >= 3 || other === who) continue;
     log.push(`sync ${who} and ${other}`);
-    ledger.recordSync(users[who]!, users[other]!);
-    await sync(users[who]!, users[other]!);
+    await ledger.recordSync(users[who]!, users[other]!, () => sync(users[who]!, users[other]!));
   }
   await sync(...users);
   const { doc } = users[0]!.view.state;

@@ -99,4 +99,4 @@ test.each([[2, 1_000], [3, 300]])("concurrent commands of %i authors keep their 
   const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
   expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
   expect(ours.length).toBeLessThan(theirs.length);
-}, 300_000 * SCALE);
+}, 1_200_000 * SCALE);

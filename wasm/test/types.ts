@@ -1,7 +1,7 @@
 // Checked by `tsc`, not run: what a user writes must have the types a user expects.
-import { destroy, list, onSaving, open, DriftwoodError } from "driftwood-sync";
+import { destroy, list, onSaving, open, workspace, DriftwoodError } from "driftwood-sync";
 import type {
-  Conflict, Doc, DocMap, Item, ListPatch, MapSnapshot, Status, TextPatch, TreeSnapshot, Value,
+  Conflict, Doc, DocCounter, DocList, DocMap, DocSet, DocText, Item, ListPatch, MapSnapshot, OpenOptions, Schema, Status, TextPatch, TreeSnapshot, Value,
 } from "driftwood-sync";
 
 /** Holds only when both types are the same. */
@@ -137,4 +137,46 @@ export async function declared(): Promise<void> {
   // Whoever takes any document takes this one.
   const name = ({ name }: Doc<any>) => name;
   name(doc);
+}
+
+/** A schema gives the document's type, and `get` follows it. */
+export async function inferred(options: OpenOptions): Promise<void> {
+  interface Author { name: string }
+  type Meta = { title: string; state: "open" | "done"; votes: number; pinned?: boolean; labels: string[]; author: Author };
+  const schema = undefined as unknown as Schema<{ meta: Meta }>;
+  const doc = await open("issue", { schema, schemaVersion: 2 });
+  same<typeof doc, Doc<{ meta: Meta }>>(true);
+  const issues = await workspace("issues/", { schema, summarize: ({ meta }) => meta?.state });
+  same<ReturnType<typeof issues.summaries>, ReadonlyMap<string, Meta["state"] | undefined>>(true);
+
+  const meta = doc.map("meta");
+  const [title, state, votes] = [meta.get("title"), meta.get("state"), meta.get("votes")];
+  const pinned = meta.get("pinned");
+  const labels = meta.get("labels");
+  same<typeof title, string | DocText | undefined>(true);
+  same<typeof state, "open" | "done" | undefined>(true);
+  same<typeof votes, number | DocCounter | undefined>(true);
+  same<typeof pinned, boolean | undefined>(true);
+  same<typeof labels, string[] | DocList<string> | DocSet<string> | undefined>(true);
+
+  // Each of these compiled when `get` returned any item.
+  const explicit = meta.get<string>("title");
+  same<typeof explicit, string | undefined>(true);
+  const annotated: string | undefined = meta.get("title");
+  const withDefault: number = meta.get("votes") ?? 0;
+  const author = meta.get("author");
+  const items: (Item | undefined)[] = [title, labels, author, annotated, withDefault, meta.get("author")];
+  (meta.get("title") as DocText).insert(items.length, "!");
+  const anyMap: DocMap<any> = meta;
+  const unknownItem = anyMap.get("title");
+  same<typeof unknownItem, Item | undefined>(true);
+  const untyped: DocMap = undefined as unknown as DocMap<{ [key: string]: Value }>;
+  const generic = <T>(map: DocMap<T>, key: keyof T & string): Item | undefined => map.get(key);
+  generic(untyped, "title");
+  const wrapper = <I extends Item>(key: string): I | undefined => untyped.get<I>(key) ?? untyped.get(key);
+  wrapper("title");
+  await open<{ meta: Meta }>("issue", options as Parameters<typeof open>[1]);
+  same<Awaited<ReturnType<typeof plain>>, Doc>(true);
+  const plain = () => open("issue", options);
+  await open<{ meta: Meta }>("issue", options);
 }

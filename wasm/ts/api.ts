@@ -3,6 +3,7 @@ export type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 export { onSaving, type SavingState } from "./badge.js";
 export { DriftwoodError } from "./error.js";
 export { persist } from "./persistence.js";
+export type { Schema, SchemaIssue, SchemaOptions, SchemaStatus } from "./schema-types.js";
 export type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./storage/types.js";
 export type {
   Attributes, Blame, Change, Conflict, Container, DeltaInsert, DeltaOp, Difference, Differences, Doc, DocChange,
@@ -11,4 +12,4 @@ export type {
   NamedVersion, OpenOptions, Origin, Presence, Range, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
   TreeChange, TreeNode, TreeSnapshot, UndoManager, UndoOptions, UndoState, Unsubscribe, Value, Write,
 } from "./types.js";
-export type { Workspace, WorkspaceChange, WorkspaceEvents, WorkspaceOptions, WorkspaceStatus } from "./workspace/types.js";
+export type { UpdateOptions, UpdateResult, Workspace, WorkspaceChange, WorkspaceEvents, WorkspaceOptions, WorkspaceStatus } from "./workspace/types.js";

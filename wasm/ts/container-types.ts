@@ -11,6 +11,21 @@ export type Container = DocMap<any> | DocList<any> | DocText | DocSet<any> | Doc
 /** What a place in a map or a list shows: a plain value, or a handle of the container there. */
 export type Item = Value | Container;
 
+/** The result of `get` for a key of type `V`. It is any item if the map's type does not say more. */
+type ItemAt<V> = Value extends V ? Item : Extract<ItemOf<Exclude<V, undefined>>, Item>;
+
+/** An `interface` is not assignable to {@link Value}, but the result of `get` must be. */
+type Stored<V> = V extends Value ? V : V & { readonly [key: string]: Value | undefined };
+
+/** A value of type `V`, or a container whose snapshot can have that type. */
+type ItemOf<V> =
+  V extends string ? (string extends V ? V | DocText : V)
+  : V extends number ? (number extends V ? V | DocCounter : V)
+  : V extends null | boolean | bigint | Uint8Array ? V
+  : V extends TreeSnapshot<infer Data> ? Stored<V> | DocTree<Data> | DocList<V[number]>
+  : V extends readonly (infer Element)[] ? Stored<V> | DocList<Element> | DocSet<Element>
+  : Stored<V> | DocMap<V>;
+
 /**
  * Every subscriber is called once per transaction (a write outside `transact` is a transaction of its own) before the
  * write returns, and once per task for what arrives from elsewhere; what is imported in the midst of a transaction is told
@@ -44,7 +59,12 @@ export interface DocMap<T = MapSnapshot> extends Observable<T, MapChange> {
   delete(key: Key<T>): Write;
   /** Deletes `key` for good; see {@link Doc.erase}. */
   erase(key: Key<T>): Write;
-  /** What `key` shows: a value, a handle where a container is, `undefined` where nothing is. */
+  /**
+   * What `key` shows: a value, a handle where a container is, `undefined` where nothing is. In a typed document the result is the key's
+   * type or a container that shows it, such as `string | DocText`. A type argument overrides that: `get<string>("title")`.
+   */
+  // This signature requires two type arguments, so a call with one selects the next.
+  get<K extends Key<T>, V extends T[K], I extends Item = ItemAt<V>>(key: K): I | undefined;
   get<I extends Item = Item>(key: Key<T>): I | undefined;
   has(key: Key<T>): boolean;
   /** The keys, in the order of their code points. */

@@ -174,6 +174,12 @@ export interface WorkspaceSink {
   entry(name: string, state: string, change: string | undefined): void;
   /** A local copy has changed, in this tab or another. */
   written(name: string): void;
+  /** Whether {@link closing} needs a document's content, or `undefined` if it need not be called for the document. */
+  needsCopy(name: string): boolean | undefined;
+  /** A stored document is about to leave memory. */
+  closing(copy: CopyInfo): void;
+  /** This tab has kept a copy of a document that a relay has expired. */
+  expired(name: string): void;
   /** Any local copy may have appeared or disappeared. */
   rescan(): void;
   /** Decodes the document snapshot of this length from the shared buffer. */
@@ -181,8 +187,8 @@ export interface WorkspaceSink {
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "store" | "delete" | "discard" | "restore";
-export type StorageWrite = [key: unknown, value: Uint8Array | string];
+export type WorkspaceAction = "store" | "download" | "delete" | "discard" | "restore" | "recover";
+export type StorageWrite = [key: unknown, value: unknown];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
 export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];
 
@@ -191,8 +197,6 @@ export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "
   readonly listed: boolean;
   /** The number of documents to download. */
   readonly pending: number;
-  /** Whether an edit is on its way to storage. */
-  readonly storing: boolean;
 }
 
 export interface RawOutcome {
@@ -214,10 +218,13 @@ export class RawWorkspace {
   private constructor();
   attach(): Promise<boolean>;
   client(): RawClient;
+  owner(): string | undefined;
   references(name: string): Promise<[sha256: string, size: number][]>;
   storedNames(): Promise<string[]>;
   readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
   isOpen(name: string): boolean;
+  isStoring(): boolean;
+  isReadOnly(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
   takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
   listingRecord(): StorageWrite;
@@ -226,7 +233,8 @@ export class RawWorkspace {
   setStored(name: string, version: Uint8Array, isNew: boolean): void;
   fetchDone(name: string, isStored: boolean): void;
   refresh(name: string): void;
-  run(name: string, action: WorkspaceAction): Promise<void>;
+  run(name: string, action: WorkspaceAction): Promise<boolean>;
+  expiredNames(): Promise<string[]>;
   start(): void;
   emitEntries(all: boolean): void;
   setLeading(isLeading: boolean, keepsAll: boolean): void;
@@ -258,6 +266,8 @@ export class RawDocument {
   setTokenProvider(provider: () => Promise<Login>): void;
   client(): RawClient;
   owner(): string | undefined;
+  revision(): string | undefined;
+  storeView(value: unknown): void;
   hasWrittenHashes(commits: boolean): boolean;
   references(): [sha256: string, size: number][];
   discardUnsent(): Promise<void>;
@@ -315,6 +325,8 @@ export class RawDocument {
   listCursor(handle: Handle, at: number, right: boolean): Uint8Array;
   listResolve(handle: Handle, cursor: Uint8Array): number;
   textBlame(handle: Handle, start: number, end: number): Blame[];
+  /** The visible runs in order, flat: `[UTF-16 length, replica, first sequence number, characters, time]*`. */
+  textDots(handle: Handle): (number | string)[];
 
   setAdd(handle: Handle, value: unknown): Mark;
   setDelete(handle: Handle, value: unknown): Mark;
@@ -374,6 +386,8 @@ export class RawDocument {
   journalAt(version: Uint8Array): number;
   journalForget(before: Uint8Array): void;
   revert(version: Uint8Array): Changes;
+  /** As `revert`, to an encoded document. Undo managers record it. Returns the concatenated {@link Changes} of zero or more edits. */
+  revertTo(state: Uint8Array): unknown[];
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */
   importShort(length: number): number;

@@ -12,6 +12,7 @@ export class CounterNode extends ContainerNode<number, Change> implements DocCou
 
   add(n = 1): Write {
     if (!Number.isSafeInteger(n)) throw new DriftwoodError("INVALID_ARGUMENT", "a counter increment must be a safe integer");
+    this.session.guard?.checkIncrement(this, n);
     return this.session.write(this, (raw) => raw.counterAdd(this.handle, n), {});
   }
 

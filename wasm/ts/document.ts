@@ -3,6 +3,7 @@ import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { DocumentAttachments } from "./attachments/document.js";
 import { checkedBytes, checkedCharacters, checkedFunction, checkedName } from "./check.js";
 import type { Changes, Handle, Login, RawDocument, Sink } from "./core.js";
+import { editWatchers } from "./edit-watchers.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
 import { JournalFace } from "./journal.js";
@@ -16,10 +17,11 @@ import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Presence, Seed,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Origin, Presence, Seed,
   Status, StorageReport, TokenProvider, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
+import { ViewWriter } from "./view.js";
 
 /** What the module may say before the document is there. */
 type News = Parameters<Sink["tell"]>;
@@ -28,6 +30,11 @@ type News = Parameters<Sink["tell"]>;
 export class DocumentFace implements Doc {
   static {
     opaque(this);
+  }
+
+  /** For the optional entry points. */
+  static sessionOf(document: DocumentFace): Session {
+    return document.#session;
   }
 
   readonly #session: Session;
@@ -52,6 +59,7 @@ export class DocumentFace implements Doc {
   readonly #deltas: Uint8Array[] = [];
   readonly #forget: () => void;
   readonly #unwatch = watchPersistence(() => this.#statusMoved());
+  #view: ViewWriter | undefined;
   #snapshot: DocSnapshot | undefined;
   #stale = true;
   /** What listeners know; whoever reads the status may be ahead of them. */
@@ -72,18 +80,25 @@ export class DocumentFace implements Doc {
     private readonly ended: () => void,
     usesAdapter: boolean,
   ) {
-    this.#session = new Session(raw, () => { this.#stale = true; }, (batch) => this.#ready(batch), this.#audience);
+    this.#session = new Session(raw, (origin) => this.#touched(origin), (batch) => this.#ready(batch), this.#audience);
     this.#session.status.usesAdapter = usesAdapter;
     this.#presence = new PresenceState(this.#session);
     this.#journal = new JournalFace(this.#session);
     this.#forget = onPoison((error) => {
       this.#hasFailed = true;
+      this.#view?.stop();
       this.#session.saving.end(error);
       this.#session.status.end(error);
       this.#events.error.call(error);
     });
     // Nobody can be listening yet: what happened while opening is told when the opener has had the chance.
     setTimeout(() => { for (const item of news) this.hear(...item); });
+  }
+
+  #touched(origin: Origin): void {
+    this.#stale = true;
+    this.#session.guard?.changed();
+    if (origin === "local" && editWatchers.size > 0) for (const watcher of editWatchers) watcher.edited(this, this.#session);
   }
 
   /** Takes what the module says. It is called from inside the module: what is told is told later. */
@@ -221,6 +236,7 @@ export class DocumentFace implements Doc {
     queueMicrotask(() => {
       this.#statusDue = false;
       if (this.#hasFailed) return;
+      this.#view?.schedule();
       this.#session.saving.look();
       this.#session.status.update();
       this.#session.attachments?.update();
@@ -356,8 +372,16 @@ export class DocumentFace implements Doc {
     await guardedAsync(() => this.#session.raw.journalOpen());
   }
 
+  /** Stores the result of `compute` for previews from now on. */
+  keepView(compute: () => unknown): void {
+    if (this.#session.closed) return;
+    this.#view?.stop();
+    this.#view = new ViewWriter(this.name, this.#session, compute, (error) => this.report(error));
+  }
+
   revert(version: string | Uint8Array): Write {
     const bytes = this.#journal.version(version);
+    this.#session.guard?.checkWritable();
     this.#session.take("local", this.#session.demand((raw) => raw.revert(bytes)));
     this.#session.settle();
     return this.#soFar;
@@ -399,6 +423,10 @@ export class DocumentFace implements Doc {
 
   /** The last holder has let go. */
   async end(): Promise<void> {
+    for (const watcher of editWatchers) watcher.closing(this);
+    this.#view?.store();
+    this.#view?.stop();
+    this.#view = undefined;
     this.#session.closed = true;
     this.#forget();
     this.#unwatch();

@@ -1,8 +1,9 @@
-import { readFileSync } from "node:fs";
-
 import { installAttachments } from "./attachments/install.js";
 import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
+import { readModule } from "./module-file.js";
 import { openAt } from "./open.js";
+import type { SchemaOptions } from "./schema-types.js";
+import { installSchemas } from "./schema/install.js";
 import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
 import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
 import { workspaceAt } from "./workspace/workspace.js";
@@ -11,12 +12,13 @@ export * from "./api.js";
 
 // Only browser bundles need to opt in.
 installAttachments();
+installSchemas();
 
 // Read at once, as `import` does: by way of the threads it takes three times as long.
-const locate = () => WebAssembly.compile(readFileSync(new URL("./core.wasm", import.meta.url)));
+const locate = () => WebAssembly.compile(readModule());
 
 /** Opens a document, in memory unless `storage` is an adapter. Relays need a global `WebSocket`; see the browser's entry. */
-export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>>): Promise<Doc<S, P>> =>
+export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>> & SchemaOptions<S>): Promise<Doc<S, P>> =>
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 
 /** The names of the stored documents. Rejects with `STORAGE_UNAVAILABLE` unless `storage` is an adapter. */
@@ -40,5 +42,5 @@ export const unsent = (options?: StorageOptions): Promise<string[]> => unsentAt(
 export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, options);
 
 /** Lists and syncs all documents whose names start with `prefix`; see the browser's entry. */
-export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> =>
+export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T> & SchemaOptions<S>): Promise<Workspace<S, T>> =>
   workspaceAt(locate, prefix, options, true);

@@ -1,5 +1,6 @@
 import { destroyAt, listAt, unsentAt, wipeAt } from "./device.js";
 import { openAt } from "./open.js";
+import type { SchemaOptions } from "./schema-types.js";
 import type { Doc, DocSnapshot, OpenOptions, StorageOptions } from "./types.js";
 import { foundByVite } from "./vite.js";
 import type { Workspace, WorkspaceOptions } from "./workspace/types.js";
@@ -29,7 +30,7 @@ const locate = () => foundByVite(new URL("./core.wasm", import.meta.url));
  * Rejects with `FORMAT_TOO_NEW` (a later version of this package stored it; nothing is changed), `LIMIT_NAME` (1 to
  * 256 bytes), `LOAD_FAILED` (the WebAssembly did not come), `INVALID_ARGUMENT`.
  */
-export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>>): Promise<Doc<S, P>> =>
+export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>> & SchemaOptions<S>): Promise<Doc<S, P>> =>
   openAt(locate, name, options) as Promise<Doc<any, any>>;
 
 /** The names of the documents stored on this device. Rejects with `STORAGE_UNAVAILABLE` without IndexedDB. */
@@ -70,5 +71,5 @@ export const wipe = (options?: StorageOptions): Promise<void> => wipeAt(locate, 
  *
  * Rejects for the same reasons as {@link open}.
  */
-export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T>): Promise<Workspace<S, T>> =>
+export const workspace = <S = DocSnapshot, T = never>(prefix: string, options?: WorkspaceOptions<S, T> & SchemaOptions<S>): Promise<Workspace<S, T>> =>
   workspaceAt(locate, prefix, options);

@@ -41,6 +41,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   /** There may be more than can be passed on one by one. */
   #insertAll(index: number, values: readonly Value[]): Write {
     const at = checkedCount(index, "an index");
+    this.session.guard?.checkSplice(this, at, 0, values);
     const patches = values.length === 0 ? [] : [{ at, deleted: 0, inserted: values.length }];
     return this.session.write(
       this,
@@ -50,6 +51,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   }
 
   delete(index: number, count = 1): Write {
+    this.session.guard?.checkSplice(this, checkedCount(index, "an index"), checkedCount(count, "a count"), []);
     return this.#remove(index, count, (raw, at, deleted) => raw.listDelete(this.handle, at, deleted));
   }
 

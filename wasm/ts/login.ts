@@ -1,5 +1,6 @@
 /** Reads a token's claims, to select the user's stored copies and connection. Only the relay verifies the token. */
 import { checkedText } from "./check.js";
+import { claimsOf } from "./claims.js";
 import type { Login, Setup } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import type { TokenProvider } from "./types.js";
@@ -42,17 +43,6 @@ function hash(text: string): string {
     second = Math.imul(second ^ (second >>> 15) ^ text.charCodeAt(index), 0x5bd1_e995);
   }
   return `${first},${second}`;
-}
-
-/** The claims of a JSON Web Token; none for any other string. */
-function claimsOf(token: string): Record<string, unknown> {
-  try {
-    const payload = atob((token.split(".")[1] ?? "").replaceAll("-", "+").replaceAll("_", "/"));
-    const bytes = Uint8Array.from(payload, (character) => character.charCodeAt(0));
-    return { ...(JSON.parse(new TextDecoder().decode(bytes)) as Record<string, unknown>) };
-  } catch {
-    return {};
-  }
 }
 
 /** The result of the `token` option when a document or a workspace opens. */

@@ -21,10 +21,12 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   }
 
   set(key: string, value: Value): Write {
+    this.session.guard?.checkSet(this, key, value);
     return this.#write(key, (raw) => setIn(raw, this.handle, checkedText(key, "a key"), value), true);
   }
 
   delete(key: string): Write {
+    this.session.guard?.checkDelete(this, key);
     return this.#write(key, (raw) => raw.mapDelete(this.handle, checkedText(key, "a key")));
   }
 

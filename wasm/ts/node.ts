@@ -41,6 +41,8 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
 
   abstract readonly kind: Kind;
   // A page has thousands of these, most without either.
+  /** The child nodes by key. Those with the first key are kept apart, because a map costs more than a node. */
+  #first: AnyNode[] | undefined;
   #inside: Map<string | undefined, AnyNode[]> | undefined;
   #subscribers: Listeners<[Snapshot, C]> | undefined;
   #snapshot: Snapshot | undefined;
@@ -56,8 +58,8 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
     isShown: boolean,
   ) {
     if (outer === undefined) return;
-    const inside = (outer.#inside ??= new Map());
-    if (!inside.get(key)?.push(this)) inside.set(key, [this]);
+    if (outer.#first === undefined) outer.#first = [this];
+    else if (!outer.#at(key)?.push(this)) (outer.#inside ??= new Map()).set(key, [this]);
     if (!isShown || outer.#snapshot === undefined) return;
     this.#snapshot = outer.part(outer.#snapshot, this) as Snapshot | undefined;
     this.#stale = this.#snapshot === undefined;
@@ -65,7 +67,11 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
 
   /** The nodes at a key, one of a kind, or those of a list, which have none; also of what was deleted, for it may come back. */
   protected inside(key?: string): readonly AnyNode[] {
-    return this.#inside?.get(key) ?? [];
+    return this.#at(key) ?? [];
+  }
+
+  #at(key: string | undefined): AnyNode[] | undefined {
+    return this.#first?.[0]?.key === key ? this.#first : this.#inside?.get(key);
   }
 
   /** The nodes right inside of what a change takes away. */

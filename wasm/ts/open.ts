@@ -1,10 +1,13 @@
 import { attachmentHooks } from "./attachment-hooks.js";
-import { checkedCharacters, checkedNamespace, checkedText, checkOptions } from "./check.js";
+import { checkedCharacters, checkedFunction, checkedNamespace, checkedText, checkOptions } from "./check.js";
 import { type Login, openWith, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { firstLogin, fixedLogin, parseToken } from "./login.js";
+import { socketUrl } from "./relay-url.js";
+import { prepareSchema } from "./schema-hooks.js";
+import type { SchemaOptions } from "./schema-types.js";
 import { storageSetup } from "./storage/setup.js";
 import { warmUpStorage } from "./storage/warm-up.js";
 import type { Doc, OpenOptions } from "./types.js";
@@ -32,8 +35,8 @@ interface Removal {
   readonly done: Promise<void>;
 }
 
-/** The keys of {@link OpenOptions}. */
-export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "wasm"];
+/** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
+export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion"];
 
 /** The open documents, by name. */
 const holdings = new Map<string, readonly Holding[]>();
@@ -53,15 +56,17 @@ const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([na
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
 /** Opens a document; see `open` in the package's entry. A workspace passes its own token function as `inherited`. */
-export async function openAt(locate: Locate, name: string, given?: OpenOptions, inherited?: object): Promise<Doc> {
+export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, inherited?: object): Promise<Doc> {
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
+  const schema = prepareSchema(options);
   const relays = relayAddresses(options.relay);
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
   warmUpStorage(storage);
-  const { token } = options;
+  const { token, view = false } = options;
+  if (typeof view !== "boolean") checkedFunction(view, "view, unless it is true or false,");
   const first = typeof token === "function" ? await firstLogin(token, namespace, load(locate, options.wasm)) : fixedLogin(token);
   let { login, provider = inherited, lateLogin } = first;
   if (login === undefined && provider !== inherited && unanswered.size >= UNANSWERED_MAX && !unanswered.has(provider!)) {
@@ -101,6 +106,8 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions, 
     else void lateLogin?.then(signIn).catch((error: unknown) => document.report(asDriftwoodError(error)));
     if (attachmentHooks.forDocument) await document.loadAttachments();
     if (options.journal === true) await document.keepJournal();
+    schema?.attach(document);
+    if (view && storage.adapter === undefined) document.keepView(() => (view === true ? document.toJSON() : view(document)));
     if (options.presence !== undefined) document.presence.set(options.presence);
     void first.failure?.then((error) => error && setTimeout(() => holding.ending ?? document.report(error)));
     return document;
@@ -202,15 +209,12 @@ export function relayAddresses(relay: OpenOptions["relay"]): string[] {
 function relayAddress(address: unknown): string {
   let url: URL;
   try {
-    url = new URL(checkedText(address, "relay"));
+    url = socketUrl(checkedText(address, "relay"));
   } catch (error) {
     throw new DriftwoodError("INVALID_ARGUMENT", `"${String(address)}" is not a valid relay URL`, { cause: error });
   }
-  url.protocol = url.protocol.replace("http", "ws");
   if (url.protocol !== "ws:" && url.protocol !== "wss:") {
     throw new DriftwoodError("INVALID_ARGUMENT", "the relay URL must begin with ws:// or wss://");
   }
-  if (url.pathname === "/") url.pathname = "/sync";
-  url.hash = "";
   return url.href;
 }

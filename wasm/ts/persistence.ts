@@ -1,6 +1,7 @@
 /** Whether the browser may evict this origin's storage. */
 
 let isPersisted = false;
+let isAsking = false;
 const watchers = new Set<() => void>();
 
 export function isEvictable(): boolean {
@@ -9,7 +10,11 @@ export function isEvictable(): boolean {
 
 /** Calls `watcher` when {@link isEvictable} changes. Returns a function that stops it. */
 export function watchPersistence(watcher: () => void): () => void {
-  if (watchers.size === 0) void ask("persisted");
+  // A loop that opens and closes documents would otherwise ask once for each.
+  if (watchers.size === 0 && !isAsking) {
+    isAsking = true;
+    void ask("persisted").finally(() => { isAsking = false; });
+  }
   watchers.add(watcher);
   return () => { watchers.delete(watcher); };
 }

@@ -2,6 +2,7 @@
 import { useCallback, useEffect, useState, useSyncExternalStore } from "react";
 
 import { onSaving, type SavingState } from "./badge.js";
+import type { Preview } from "./preview/types.js";
 import type { Doc, Status, Unsubscribe } from "./types.js";
 import type { Workspace, WorkspaceStatus } from "./workspace/types.js";
 
@@ -38,6 +39,45 @@ export function useDoc<D extends Pick<Doc, "close">>(open: () => Promise<D>, inp
   }, inputs);
   // That of other inputs is to be closed: whoever had it goes first, and writes nothing to it that was meant for the next.
   return opened?.inputs.every((input, i) => Object.is(input, inputs[i])) ? opened.doc : undefined;
+}
+
+/**
+ * Reads a preview, and returns it until `live` can take its place: once that is open and, for a preview from a relay, has loaded
+ * or cannot load because it was refused or closed. It returns `undefined` before the preview is read, if there is none, and as soon as one of `inputs` changes.
+ *
+ * ```jsx
+ * const doc = useDoc(() => open(name, { relay, view: true }), [name]);
+ * const early = usePreview(() => preview(name, { relay }), [name], doc);
+ * ```
+ */
+export function usePreview<P extends Pick<Preview, "source">>(
+  read: () => Promise<P | undefined>, inputs: readonly unknown[], live: Loading | undefined,
+): P | undefined {
+  const [found, setFound] = useState<{ preview: P | undefined; inputs: readonly unknown[] }>();
+  useEffect(() => {
+    let isWanted = true;
+    void read().then((preview) => isWanted && setFound({ preview, inputs }));
+    return () => {
+      isWanted = false;
+      setFound(undefined);
+    };
+  }, inputs);
+  const preview = found?.inputs.every((input, i) => Object.is(input, inputs[i])) ? found.preview : undefined;
+  const [settled, setSettled] = useState<Loading>();
+  const isFromRelay = preview?.source === "relay";
+  useEffect(() => {
+    let isWanted = true;
+    const settle = (): unknown => isWanted && setSettled(live);
+    if (isFromRelay) live?.synced().then(settle, settle);
+    return () => { isWanted = false; };
+  }, [live, isFromRelay]);
+  return live !== undefined && (!isFromRelay || live.status.loaded || settled === live) ? undefined : preview;
+}
+
+/** A document or a workspace. */
+interface Loading {
+  readonly status: Pick<Status, "loaded">;
+  synced(): Promise<void>;
 }
 
 /** What a document or a container holds now. Renders again when something in it changes. */

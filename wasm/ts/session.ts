@@ -10,6 +10,7 @@ import { checkSound, fromModule, guarded } from "./load.js";
 import { MapNode } from "./map.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
 import { Saving } from "./saving.js";
+import type { Guard } from "./schema/guard.js";
 import { SetNode } from "./set.js";
 import { StatusTracker } from "./status.js";
 import { replaceIn, TextNode } from "./text.js";
@@ -41,6 +42,8 @@ export class Session {
   recorders = 0;
   closed = false;
   attachments: DocumentAttachments | undefined;
+  /** Enforces the document's schema, if it has one. */
+  guard: Guard | undefined;
   #nodes = new Map<Handle, AnyNode>();
   #batches: Batch[] = [];
   #depth = 0;
@@ -51,7 +54,7 @@ export class Session {
   constructor(
     readonly raw: RawDocument,
     /** Told of every change, at once. */
-    private readonly touched: () => void,
+    private readonly touched: (origin: Origin) => void,
     /** What is to be called after the containers' own subscribers. */
     private readonly told: (batch: Batch) => (() => void)[],
     /** All who are told of changes: as long as there is none, nothing is remembered for them. */
@@ -139,6 +142,7 @@ export class Session {
    * elements of lists around may go too: those that were deleted before, and were there for what others wrote in them.
    */
   write(node: AnyNode, call: (raw: RawDocument) => Mark, detail: Detail, gone?: readonly AnyNode[]): Write {
+    this.guard?.checkWritable();
     const emptied = gone?.flatMap((child) => child.emptying());
     const first = detail.patches?.[0];
     let elements: [AnyNode, number][] | undefined;
@@ -186,11 +190,16 @@ export class Session {
   #wrote(mark: Mark, node: AnyNode, detail: Detail): boolean {
     if (!Number.isInteger(mark)) return false;
     this.record("local", node, detail);
+    if (this.guard !== undefined) this.guard.hasWritten = true;
     return true;
   }
 
   get inTransaction(): boolean {
     return this.#depth > 0;
+  }
+
+  get isSeeding(): boolean {
+    return this.#apart;
   }
 
   /** Runs `fn`; subscribers are told at the end of the outermost one. No undo takes back what is written unless `isUndone`. */
@@ -259,7 +268,7 @@ export class Session {
   /** Records changes as the module has them. */
   take(origin: Origin, [known, inside, paths]: Changes): void {
     // There may be changes that nobody has to be told of.
-    this.touched();
+    this.touched(origin);
     for (let i = 0; i + 1 < known.length; i += 2) {
       const node = this.node(known[i] as Handle);
       this.record(origin, node, node.detail(known[i + 1]));
@@ -273,7 +282,7 @@ export class Session {
   /** Marks what changed, and remembers to tell it. */
   record(origin: Origin, node: AnyNode, detail: Detail): void {
     node.invalidate(detail);
-    this.touched();
+    this.touched(origin);
     if (this.audience.size === 0) return;
     this.#batch(origin).changed.set(node, this.audience.came);
     this.#note(origin, node, detail);
@@ -306,6 +315,7 @@ export class Session {
 
   /** Tells everything there is to tell, unless a transaction is open. */
   settle(): void {
+    if (this.#depth === 0) this.guard?.recordVersion();
     // What subscribers change themselves is told by the loop that called them.
     if (this.#depth > 0 || this.#delivering || this.#batches.length === 0) return;
     this.#delivering = true;

@@ -10,10 +10,12 @@ export class SetNode extends ContainerNode<readonly Value[], Change> implements 
   }
 
   add(value: Value): Write {
+    this.session.guard?.checkMembership(this, value, true);
     return this.session.write(this, (raw) => raw.setAdd(this.handle, value), {});
   }
 
   delete(value: Value): Write {
+    this.session.guard?.checkMembership(this, value, false);
     return this.session.write(this, (raw) => raw.setDelete(this.handle, value), {}, []);
   }
 

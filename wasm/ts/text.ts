@@ -54,6 +54,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
     const offset = checkedCount(at, "an offset");
     const deleted = checkedCount(count, "a count");
     checkedText(text, "the text");
+    this.session.guard?.checkPatches(this, [{ at: offset, deleted, inserted: text }]);
     if (offset === 0 && text === "") return this.#deleteFirst(deleted);
     const detail = this.#isFollowed ? replaced(offset, deleted, text) : UNTOLD;
     return this.session.replace(this, offset, deleted, text, detail);
@@ -67,6 +68,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   update(text: string): Write {
     // Checked up front, so that an invalid string changes nothing.
     const hunks = diffText(this.toJSON(), checkedCharacters(text, "the text"));
+    this.session.guard?.checkPatches(this, [{ at: 0, deleted: Infinity, inserted: text }]);
     return this.session.transact(() => {
       const writes = hunks.map(({ fromA, toA, fromB, toB }) => this.replace(fromB, toA - fromA, text.slice(fromB, toB)));
       return writes.at(-1) ?? this.replace(this.length, 0, "");
@@ -110,6 +112,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   embed(at: number, value: { readonly [key: string]: Value }): Write {
     const offset = checkedCount(at, "an offset");
     if (!isEmbed(value)) throw new DriftwoodError("INVALID_ARGUMENT", "an embed must be an object");
+    this.session.guard?.checkPatches(this, [{ at: offset, deleted: 0, inserted: "\ufffc" }]);
     return this.session.write(
       this,
       (raw) => raw.textEmbed(this.handle, offset, value),
@@ -129,6 +132,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
 
   applyDelta(ops: readonly DeltaOp[]): Write {
     const flat = flatDelta(ops);
+    this.session.guard?.checkPatches(this, patchesOf(flat));
     return this.session.write(this, (raw) => raw.textApplyDelta(this.handle, flat), { patches: patchesOf(flat) });
   }
 

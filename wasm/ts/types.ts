@@ -448,6 +448,11 @@ export interface OpenOptions<P = unknown> {
   readonly storage?: "indexeddb" | "memory" | StorageAdapter;
   /** Keeps a {@link Journal}. */
   readonly journal?: boolean;
+  /**
+   * Stores a view of the document in IndexedDB, which `driftwood-sync/preview` reads on the next visit. `true` stores `toJSON()`.
+   * A function returns other plain data, or `undefined` for no view. It must be synchronous and must not write.
+   */
+  readonly view?: boolean | ((doc: Doc<any, any>) => unknown);
   /** Where the WebAssembly comes from, when not from beside this package: an address, bytes or a compiled module. */
   readonly wasm?: string | URL | BufferSource | WebAssembly.Module;
 }

@@ -69,6 +69,7 @@ export class UndoFace implements UndoManager {
   }
 
   #step(type: "undo" | "redo", call: (raw: RawDocument) => [string, Changes] | undefined): boolean {
+    this.session.guard?.checkWritable();
     const done = this.session.demand(call);
     if (done !== undefined) {
       const [data, changes] = done;

@@ -190,6 +190,17 @@ impl RawDocument {
     pub fn owner(&self) -> Option<String> {
         self.0.owner.borrow().as_deref().map(str::to_owned)
     }
+
+    /// The revision marker that this tab last read or wrote, unless the document is not stored.
+    pub fn revision(&self) -> Option<String> {
+        self.0.revision()
+    }
+
+    /// Replaces the stored view. `undefined` deletes it.
+    #[wasm_bindgen(js_name = storeView)]
+    pub fn store_view(&self, value: &JsValue) {
+        self.0.store_view(value);
+    }
 }
 
 #[wasm_bindgen]
@@ -197,6 +208,11 @@ impl RawWorkspace {
     /// The [`RawClient`] of this workspace.
     pub fn client(&self) -> JsValue {
         RawClient::of(&self.0.client)
+    }
+
+    /// The user whose stored copies this workspace lists.
+    pub fn owner(&self) -> Option<String> {
+        self.0.user.borrow().as_deref().map(str::to_owned)
     }
 }
 

@@ -5,7 +5,7 @@ use js_sys::Promise;
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::document::document_name;
-use crate::platform::convert::{deserialize, serialize};
+use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::{documents, eviction, lifetime};
@@ -39,7 +39,7 @@ pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Fa
 #[wasm_bindgen(js_name = listStored)]
 pub fn list_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let (database, user) = connect(&deserialize(setup)?).await?;
+        let (database, user) = connect(&Setup::read(&setup)?).await?;
         Ok(serialize(&layout::list(&database, user.as_deref()).await?))
     })
 }
@@ -48,7 +48,7 @@ pub fn list_stored(setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = destroyStored)]
 pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
     host::promise(async move {
-        let (name, setup): (_, Setup) = (document_name(&name)?, deserialize(setup)?);
+        let (name, setup) = (document_name(&name)?, Setup::read(&setup)?);
         // Closed documents that are kept in memory are dropped first, so that this works even if IndexedDB is unavailable.
         let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
         retained::remove(&setup.database(), &in_memory);
@@ -61,7 +61,7 @@ pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = wipeStored)]
 pub fn wipe_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let setup: Setup = deserialize(setup)?;
+        let setup = Setup::read(&setup)?;
         let name = setup.database();
         let removal = Removal::everything();
         if has_backend(&setup) {
@@ -76,7 +76,7 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = listUnsent)]
 pub fn list_unsent(setup: JsValue) -> Promise {
     host::promise(async move {
-        let setup: Setup = deserialize(setup)?;
+        let setup = Setup::read(&setup)?;
         let clients = || lifetime::clients_of(&setup.database());
         for client in clients() {
             documents::put_acks(&client.documents, &client.storage);

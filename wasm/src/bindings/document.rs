@@ -11,7 +11,7 @@ use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
-use crate::platform::{convert, host, memory, shared_buffer};
+use crate::platform::{convert, fields, host, memory, shared_buffer};
 use crate::runtime::client::{account, eviction, lifetime, links, opening};
 use crate::runtime::document::events::{KeystrokeChange, Sink};
 use crate::runtime::document::handles::{kind, number, Handle};
@@ -37,7 +37,7 @@ pub fn on_panic(report: Function) {
 /// Opens a document; see `ts/core.d.ts`. The promise rejects with `FORMAT_TOO_NEW`, `LIMIT_NAME` or `ACCOUNT_CHANGED`.
 #[wasm_bindgen(js_name = openWith)]
 pub fn open_with(name: String, setup: JsValue, sink: Sink) -> Promise {
-    host::promise(async move { open(&name, convert::deserialize(setup)?, sink).await })
+    host::promise(async move { open(&name, Setup::read(&setup)?, sink).await })
 }
 
 pub(crate) async fn open(name: &str, setup: Setup, sink: Sink) -> Result<JsValue, Failure> {
@@ -370,7 +370,7 @@ impl RawDocument {
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = setLogin)]
     pub fn set_login(&self, login: JsValue, if_newer: bool) -> Result<(), Failure> {
-        let login = convert::deserialize(login)?;
+        let login = fields::argument(login, "the login")?;
         if if_newer {
             account::offer_login(&self.0.client, login);
         } else {

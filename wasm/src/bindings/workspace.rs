@@ -4,16 +4,19 @@ use std::rc::Rc;
 
 use driftwood_client_core::{Action, Core, Outcome};
 use driftwood_crdt::VersionVector;
+use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, Keep};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
-use crate::platform::{convert, host};
+use crate::platform::{convert, fields, host};
 use crate::runtime::client::{account, background, lifetime, links, recovery};
 use crate::runtime::status::{self, State};
+use crate::runtime::workspace::actions::Task;
 use crate::runtime::workspace::{self, Workspace, WorkspaceSink};
+use crate::setup::Setup;
 
 #[derive(serde::Serialize)]
 struct Status {
@@ -21,7 +24,6 @@ struct Status {
     refusal: Option<Failure>,
     listed: bool,
     pending: u32,
-    storing: bool,
     persistent: bool,
 }
 
@@ -39,7 +41,7 @@ struct RawOutcome<'a> {
 #[wasm_bindgen(js_name = openWorkspace)]
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
-        let client = lifetime::find_or_start(convert::deserialize(setup)?).await?;
+        let client = lifetime::find_or_start(Setup::read(&setup)?).await?;
         Ok(RawWorkspace(Workspace::new(client, prefix, sink)).into())
     })
 }
@@ -87,6 +89,19 @@ impl RawWorkspace {
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
         document_name(name).is_ok_and(|name| self.0.client.documents.get(&name).is_some())
+    }
+
+    /// Whether an edit is on its way to storage. O(open documents).
+    #[wasm_bindgen(js_name = isStoring)]
+    pub fn is_storing(&self) -> bool {
+        self.0.is_storing()
+    }
+
+    /// See [`Core::is_read_only`].
+    #[wasm_bindgen(js_name = isReadOnly)]
+    pub fn is_read_only(&self, name: &str) -> bool {
+        let core = self.0.client.driver.core();
+        document_name(name).is_ok_and(|name| core.is_read_only(&self.0.prefix, &name))
     }
 
     /// Resolves to a description of a local copy, or to `undefined`.
@@ -178,21 +193,25 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Deletes, discards, restores or stores a document.
+    /// Deletes, discards, restores, recovers, downloads or stores a document. Resolves to whether that has changed it.
     pub fn run(&self, name: String, action: &str) -> Promise {
-        let discards = action == "discard";
-        let action = match action {
-            "delete" | "discard" => Some(Action::Delete),
-            "restore" => Some(Action::Restore),
-            _ => None,
+        let task = match action {
+            "delete" => Task::Mark(Action::Delete, Content::Kept),
+            "discard" => Task::Mark(Action::Delete, Content::Discarded),
+            "restore" => Task::Mark(Action::Restore, Content::Kept),
+            "download" => Task::Download,
+            "recover" => Task::Recover,
+            _ => Task::Store,
         };
         let workspace = self.0.clone();
-        host::promise(async move {
-            workspace
-                .run(&document_name(&name)?, action, discards)
-                .await?;
-            Ok(JsValue::UNDEFINED)
-        })
+        host::promise(async move { Ok(workspace.run(&document_name(&name)?, task).await?.into()) })
+    }
+
+    /// Resolves to the names of all documents that have a copy from before their expiry.
+    #[wasm_bindgen(js_name = expiredNames)]
+    pub fn expired_names(&self) -> Promise {
+        let workspace = self.0.clone();
+        host::promise(async move { Ok(workspace.expired_names().await?.into()) })
     }
 
     /// Subscribes to the relay's list of documents. Call it once, after calling [`Self::set_stored`] for each local copy.
@@ -234,7 +253,6 @@ impl RawWorkspace {
             refusal,
             listed: listing.listed,
             pending: listing.pending as u32,
-            storing: self.0.is_storing(),
             persistent: self.0.store().is_some(),
         })
     }
@@ -299,7 +317,7 @@ impl RawWorkspace {
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = setLogin)]
     pub fn set_login(&self, login: JsValue) -> Result<(), Failure> {
-        account::set_login(&self.0.client, convert::deserialize(login)?);
+        account::set_login(&self.0.client, fields::argument(login, "the login")?);
         Ok(())
     }
 

@@ -23,6 +23,7 @@ use wasm_bindgen::prelude::*;
 use web_sys::{BroadcastChannel, MessageEvent};
 
 use crate::platform::convert;
+use crate::platform::fields::{field, FromJs};
 use crate::platform::host::{self, Listener};
 use crate::storage::removal::Removal;
 use crate::util::sorted_map::SortedMap;
@@ -44,7 +45,7 @@ thread_local! {
 }
 
 /// A message to all tabs of a namespace.
-#[derive(serde::Serialize, serde::Deserialize)]
+#[derive(serde::Serialize)]
 pub(crate) enum Notice {
     /// Stored copies were removed.
     Removed(Removal),
@@ -54,6 +55,20 @@ pub(crate) enum Notice {
     AskOwner(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
+}
+
+/// Reads serde's form of an enum: an object whose only key names the variant.
+impl FromJs for Notice {
+    fn from_js(notice: &JsValue) -> Option<Self> {
+        let owner = host::member(notice, "Owner");
+        if owner.is_object() {
+            return Some(Self::Owner(field(&owner, "0")?, field(&owner, "1")?));
+        }
+        field(notice, "Removed")
+            .map(Self::Removed)
+            .or_else(|| field(notice, "AskOwner").map(Self::AskOwner))
+            .or_else(|| field(notice, "Written").map(Self::Written))
+    }
 }
 
 /// A change that a tab broadcasts before storing it, so that other tabs can show it sooner.
@@ -208,7 +223,7 @@ impl Tabs {
             return;
         };
         if message.get(0) == NOTICE && TAB.with(|tab| message.get(1) != *tab) {
-            if let Ok(notice) = convert::deserialize(message.get(2)) {
+            if let Some(notice) = Notice::from_js(&message.get(2)) {
                 (self.emit)(Event::Notice(notice));
             }
         }

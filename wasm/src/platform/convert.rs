@@ -276,12 +276,6 @@ pub(crate) fn serialize(value: &impl serde::Serialize) -> JsValue {
     serde_wasm_bindgen::to_value(value).expect("results hold no 64-bit integers and no maps")
 }
 
-/// Reads options or a message from JavaScript.
-pub(crate) fn deserialize<T: serde::de::DeserializeOwned>(value: JsValue) -> Result<T, Failure> {
-    serde_wasm_bindgen::from_value(value)
-        .map_err(|error| Failure::thrown("INVALID_ARGUMENT", &error.into()))
-}
-
 /// Formats a dot as the string `replica:seq`, which is the ID that JavaScript sees.
 pub(crate) fn format_dot(dot: Dot) -> String {
     format!("{}:{}", dot.replica, dot.seq)

@@ -1,7 +1,9 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
 use driftwood_client_core::MergeRefusal;
-use driftwood_crdt::{limits::Limit, DecodeError, DeltaError, EditError, ImportError, SeedError};
+use driftwood_crdt::{
+    limits::Limit, DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError,
+};
 use driftwood_sync::ProtocolError;
 use js_sys::{Error, Reflect};
 use wasm_bindgen::JsValue;
@@ -143,6 +145,12 @@ impl From<ImportError> for Failure {
             ImportError::Decode(error) => error.into(),
             _ => Self::new("BAD_BYTES", error.to_string()),
         }
+    }
+}
+
+impl From<MergeError> for Failure {
+    fn from(error: MergeError) -> Self {
+        ImportError::Merge(error).into()
     }
 }
 

@@ -12,12 +12,13 @@ thread_local! {
     static PAGES: Cell<usize> = const { Cell::new(0) };
 }
 
-/// If the memory has grown since the last call, grows it by another eighth.
+/// If the memory has grown since the last call, grows it again. A small memory doubles, and a large one grows by an eighth.
+/// Pages take no physical memory until they are written.
 pub(crate) fn grow_ahead() {
     const PAGE: usize = 64 << 10;
     let pages = memory_size::<0>();
     if PAGES.replace(pages) < pages {
-        reserve(pages / 8 * PAGE);
+        reserve(pages.min(MOST / PAGE).max(pages / 8) * PAGE);
         PAGES.set(memory_size::<0>());
     }
 }

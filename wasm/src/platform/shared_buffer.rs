@@ -107,18 +107,15 @@ pub(crate) fn write_result(put: impl FnOnce(&mut Vec<u8>)) -> usize {
     })
 }
 
-/// Iterates over `len` UTF-16 code units of the buffer, starting at code unit `start`.
-fn units(buffer: &SharedBuffer, start: usize, len: usize) -> impl Iterator<Item = u16> + '_ {
-    let pairs = buffer.0.chunks_exact(2).skip(start).take(len);
-    pairs.map(|pair| u16::from_le_bytes([pair[0], pair[1]]))
-}
-
 /// Decodes `len` UTF-16 code units of the buffer, starting at code unit `start`. Returns `None` for a lone surrogate.
 pub(crate) fn string(start: usize, len: usize) -> Option<String> {
     BUFFER.with_borrow(|buffer| {
-        char::decode_utf16(units(buffer, start, len))
-            .collect::<Result<_, _>>()
-            .ok()
+        let pairs = buffer.0.get(2 * start..2 * (start + len))?.chunks_exact(2);
+        let mut text = String::with_capacity(len);
+        for letter in char::decode_utf16(pairs.map(|pair| u16::from_le_bytes([pair[0], pair[1]]))) {
+            text.push(letter.ok()?);
+        }
+        Some(text)
     })
 }
 

@@ -26,7 +26,7 @@ use std::cell::RefCell;
 use std::rc::{Rc, Weak};
 
 use driftwood_client_core::Core;
-use driftwood_sync::Input;
+use driftwood_sync::{DocumentName, Input};
 
 use crate::platform::host::Timer;
 use crate::runtime::client::account::TokenProvider;
@@ -41,6 +41,7 @@ use crate::runtime::client::siblings::Siblings;
 use crate::runtime::client::storage::Storage;
 use crate::runtime::workspace::{self, Workspaces};
 use crate::setup::Setup;
+use crate::util::sorted_map::SortedMap;
 
 /// The sync state, storage and connections that all documents opened with the same options share.
 pub(crate) struct Client {
@@ -55,6 +56,8 @@ pub(crate) struct Client {
     token_provider: TokenProvider,
     pub(crate) activity: Activity,
     pub(crate) lifetime: Lifetime,
+    /// The documents that were closed without being stored. Their replica IDs go back to the relay when the client ends.
+    pub(crate) closed_in_memory: RefCell<SortedMap<DocumentName, ()>>,
 }
 
 impl Client {
@@ -84,6 +87,7 @@ impl Client {
                 token_provider: TokenProvider::default(),
                 activity: Activity::default(),
                 lifetime: Lifetime::new(me.clone()),
+                closed_in_memory: RefCell::default(),
                 setup: RefCell::new(setup),
             }
         })

@@ -9,6 +9,7 @@ pub(crate) mod merging;
 pub(crate) mod outbox;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
+mod view;
 
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::{Rc, Weak};
@@ -35,7 +36,7 @@ use crate::runtime::document::gc::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::status::Status;
 use crate::setup::Owner;
-use crate::storage::loading::Loaded;
+use crate::storage::loading::{Backups, Loaded};
 use crate::util::sorted_map::SortedMap;
 
 /// Each edit returns a *receipt*, a number with which JavaScript can ask whether the edit is saved. It holds the sequence number
@@ -58,7 +59,7 @@ thread_local! {
 }
 
 /// The state of a document's stored records.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
     pub(crate) records: SortedMap<Rc<str>, usize>,
@@ -90,6 +91,10 @@ pub(crate) struct Document {
     /// Whether the document is stored on this device, rather than only in memory.
     pub(crate) persistent: Cell<bool>,
     pub(crate) ids: RefCell<Identity>,
+    /// Whether the next open in this tab must learn which replica IDs were used. A background document rarely writes.
+    pub(crate) remembers_ids: Cell<bool>,
+    /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
+    pub(crate) can_borrow_id: Cell<bool>,
     pub(crate) owner: RefCell<Owner>,
     /// The keys of the stored outbox entries (markers of unsent changes) whose changes this document contains.
     pub(crate) outbox: RefCell<Vec<Rc<str>>>,
@@ -155,6 +160,8 @@ impl Document {
             name,
             client,
             ids: RefCell::new(ids),
+            remembers_ids: Cell::new(sink.is_some()),
+            can_borrow_id: Cell::new(false),
             doc: RefCell::new(doc),
             handles: RefCell::default(),
             stored: RefCell::new(stored),
@@ -187,6 +194,33 @@ impl Document {
             weak: weak.clone(),
             sink,
         })
+    }
+
+    /// Returns a background document that takes over this one's storage and sync state. This one must not be used for either again.
+    /// It keeps its own content, because the app can still read a closed document, which must not change.
+    pub(crate) fn split_off_background(&self) -> Rc<Self> {
+        self.compaction.cancel();
+        let progress = self.progress().clone();
+        self.last_progress.replace(Some(progress));
+        let loaded = Loaded {
+            doc: self.doc.borrow().clone(),
+            merged: SortedMap::new(),
+            damaged: Vec::new(),
+            has_erased: false,
+            backups: Backups {
+                keys: self.collector.backups.take(),
+                are_needed: false,
+            },
+        };
+        let (name, ids) = (self.name.clone(), self.ids.borrow().clone());
+        let next = Self::new(name, self.client.clone(), loaded, ids, true, None);
+        next.stored.replace(self.stored.borrow().clone());
+        next.owner.replace(self.owner.borrow().clone());
+        next.outbox.swap(&self.outbox);
+        next.remembers_ids.set(true);
+        let verified_ms = self.collector.verified_ms.get();
+        next.collector.verified_ms.set(verified_ms);
+        next
     }
 
     /// Registers the document with the client core. If it is registered already, reports a stored copy that was merged into it.

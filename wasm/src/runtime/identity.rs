@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use driftwood_client_core::identity::{salted, Identity, Opening, PreviousIds, Trust, Verdict};
-use driftwood_crdt::ReplicaId;
+use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_sync::DocumentName;
 
 use crate::platform::host;
@@ -37,6 +37,53 @@ pub(crate) fn take_previous(
     name: &DocumentName,
 ) -> Option<PreviousIds> {
     PREVIOUS_IDS.with_borrow_mut(|previous| previous.remove(&key(setup, owner, name)))
+}
+
+/// Offers a document the replica ID that a relay has lent, or else returns the ID.
+pub(crate) fn on_lent(client: &Client, name: &DocumentName, last: Dot) {
+    let document = client.documents.get(name).filter(|it| !it.persistent.get());
+    if !document.is_some_and(|it| it.ids.borrow_mut().borrow(last, it.doc.borrow().version())) {
+        client.driver.core_mut().return_replica_id(name, last);
+    }
+}
+
+/// Returns the replica IDs of a client without storage to its relay, because the process may be about to end.
+pub(crate) fn return_ids(client: &Client) {
+    if !client.driver.node().can_return_replica_ids() {
+        return;
+    }
+    let give = |name: &DocumentName, last: Option<Dot>| {
+        if let Some(last) = last {
+            client.update(|core| core.return_replica_id(name, last));
+        }
+    };
+    for document in client
+        .documents
+        .all()
+        .iter()
+        .filter(|it| !it.persistent.get())
+    {
+        let mut ids = document.ids.borrow_mut();
+        let (loan, own) = (
+            ids.take_loan(),
+            ids.surrender(document.doc.borrow().version(), &random_id),
+        );
+        drop(ids);
+        document.announce();
+        give(&document.name, loan);
+        give(&document.name, own);
+    }
+    let owner = client.setup.borrow().owner();
+    for (name, ()) in client.closed_in_memory.take() {
+        let key = key(&client.setup.borrow(), owner.as_deref(), &name);
+        let last = PREVIOUS_IDS.with_borrow_mut(|all| {
+            let mut previous = all.remove(&key)?;
+            let last = previous.surrender();
+            all.insert(key, previous);
+            last
+        });
+        give(&name, last);
+    }
 }
 
 /// The client's leased replica ID as it appears in a document with this salt, or a random ID if there is no lease.
@@ -126,6 +173,9 @@ impl Document {
 
     /// After a sync with a relay, returns to the leased ID, or retires it if it was used elsewhere.
     pub(crate) fn verify_leased_id(&self) {
+        if self.doc.borrow().version().get(self.replica()) == 0 {
+            self.can_borrow_id.set(true);
+        }
         let verdict = self
             .ids
             .borrow_mut()
@@ -169,5 +219,12 @@ impl Document {
             .close(self.doc.borrow().version(), !setup.relays.is_empty());
         let key = key(&setup, self.owner.borrow().as_deref(), &self.name);
         PREVIOUS_IDS.with_borrow_mut(|all| all.insert(key, previous));
+        let has_written = self.doc.borrow().version().get(self.replica()) > 0;
+        if !self.persistent.get() && self.can_borrow_id.get() && has_written {
+            self.client
+                .closed_in_memory
+                .borrow_mut()
+                .insert(self.name.clone(), ());
+        }
     }
 }

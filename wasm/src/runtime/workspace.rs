@@ -5,6 +5,7 @@
 
 pub(crate) mod actions;
 pub(crate) mod copies;
+mod expired;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -41,6 +42,12 @@ extern "C" {
     fn entry(this: &WorkspaceSink, name: &str, state: &str, change: Option<&str>);
     #[wasm_bindgen(method)]
     fn written(this: &WorkspaceSink, name: &str);
+    #[wasm_bindgen(method, js_name = needsCopy)]
+    fn needs_copy(this: &WorkspaceSink, name: &str) -> Option<bool>;
+    #[wasm_bindgen(method)]
+    fn closing(this: &WorkspaceSink, copy: js_sys::Array);
+    #[wasm_bindgen(method)]
+    fn expired(this: &WorkspaceSink, name: &str);
     #[wasm_bindgen(method)]
     fn content(this: &WorkspaceSink, len: usize) -> JsValue;
     #[wasm_bindgen(method)]
@@ -55,7 +62,7 @@ pub(crate) struct Workspace {
     pub(crate) prefix: String,
     sink: WorkspaceSink,
     /// The user whose stored copies the workspace lists, in addition to the guest copies.
-    user: RefCell<Owner>,
+    pub(crate) user: RefCell<Owner>,
     persistent: Cell<bool>,
     is_evicted: Cell<bool>,
     /// The list of documents while it is being read from storage. [`Self::start`] passes it to the protocol.
@@ -253,6 +260,8 @@ pub(crate) struct Workspaces {
     open: RefCell<Vec<Rc<Workspace>>>,
     /// The encoded content of closed documents, for workspaces that have no persistent storage.
     memory_copies: RefCell<SortedMap<DocumentName, Box<layout::StoredCopy>>>,
+    /// The snapshots of expired documents that are not stored, each as the only record of a copy.
+    expired: RefCell<SortedMap<DocumentName, Box<layout::StoredCopy>>>,
     /// The names for the next [`Notice::Written`].
     written: RefCell<SortedMap<DocumentName, ()>>,
     notice: Timer,
@@ -264,6 +273,7 @@ impl Workspaces {
         Self {
             open: RefCell::default(),
             memory_copies: RefCell::default(),
+            expired: RefCell::default(),
             written: RefCell::default(),
             notice,
         }
@@ -328,9 +338,11 @@ impl Workspaces {
 
     pub(crate) fn on_removal(&self, removal: &Removal, persistent: bool) {
         if !persistent {
-            self.memory_copies
-                .borrow_mut()
-                .retain(|name, copy| !removal.covers(name, copy.owner.as_deref()));
+            for copies in [&self.memory_copies, &self.expired] {
+                copies
+                    .borrow_mut()
+                    .retain(|name, copy| !removal.covers(name, copy.owner.as_deref()));
+            }
         }
         for workspace in self
             .all()
@@ -354,6 +366,7 @@ impl Workspaces {
             let previous = workspace.user.replace(owner.clone());
             if previous.is_some() && previous != *owner {
                 self.memory_copies.take();
+                self.expired.take();
                 workspace.evict(account_changed());
             }
         }

@@ -301,24 +301,41 @@ pub(crate) fn commit(transaction: &IdbTransaction) {
     let _ = commit.call0(transaction);
 }
 
+/// The keys of a range that is being read.
+#[derive(Clone)]
+enum Keys {
+    /// The range has only this key.
+    One(JsValue),
+    Requested(IdbRequest),
+}
+
+/// Requests the keys and the values of each range.
 fn request_rows(
     store: &IdbObjectStore,
     ranges: &[IdbKeyRange],
-) -> Result<Vec<(IdbRequest, IdbRequest)>, Failure> {
+) -> Result<Vec<(Keys, IdbRequest)>, Failure> {
+    let factory: IdbFactory = host::global("indexedDB").unchecked_into();
     let request = |range: &IdbKeyRange| {
-        Ok((
-            store.get_all_keys_with_key(range)?,
-            store.get_all_with_key(range)?,
-        ))
+        let first = range.lower()?;
+        if factory.cmp(&first, &range.upper()?)? == 0 {
+            return Ok((Keys::One(first), store.get(range)?));
+        }
+        let keys = Keys::Requested(store.get_all_keys_with_key(range)?);
+        Ok((keys, store.get_all_with_key(range)?))
     };
     let requests: Result<_, JsValue> = ranges.iter().map(request).collect();
     requests.map_err(|error| failure(&error))
 }
 
-fn rows(requests: &[(IdbRequest, IdbRequest)]) -> Result<Rows, Failure> {
+fn rows(requests: &[(Keys, IdbRequest)]) -> Result<Rows, Failure> {
     let mut rows = Vec::new();
     for (keys, values) in requests {
-        rows.extend(result(keys)?.iter().zip(result(values)?.iter()));
+        let values = result(values)?;
+        match keys {
+            Keys::One(_) if values.is_undefined() => {}
+            Keys::One(key) => rows.push((key.clone(), values.into())),
+            Keys::Requested(keys) => rows.extend(result(keys)?.iter().zip(values.iter())),
+        }
     }
     Ok(rows)
 }

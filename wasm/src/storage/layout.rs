@@ -14,13 +14,16 @@
 //! ["ws", prefix, relays]   a workspace's listing                                (layout 2)
 //! ["rel", name]            the relays that the copy was last synced with        (optional)
 //! ["cmp", user, relays]    the state of the comparison with these relays        (optional)
+//! ["exp", name]            a snapshot from before the document expired          (optional)
+//! ["view", name]           the revision marker and the stored view              (optional)
+//! ["hidden", prefix]       the indexed copies that a workspace does not list    (optional)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
 //!
 //! In layout 2 the first part of a document's keys names its owner, as in `"rec@ada"`. A guest's keys have no suffix, so
 //! layout 1 reads as guest data. The IndexedDB schema version stays 1, because an open tab could block an upgrade.
-//! Earlier releases neither read nor write the optional keys.
+//! Earlier releases neither read nor write the optional keys. `ts/preview.ts` reads some keys without this module.
 
 use std::rc::Rc;
 
@@ -33,7 +36,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::database::{between, prefix, Database, Operation, Rows};
+use crate::storage::database::{between, prefix, starting_with, Database, Operation, Rows};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry;
 
@@ -47,11 +50,15 @@ const OUTBOX: &str = "out";
 const TOMBSTONES: &str = "gc";
 pub(super) const ORIGINS: &str = "rel";
 pub(super) const COMPARISONS: &str = "cmp";
-const USERS: &str = "user";
+const EXPIRED: &str = "exp";
+const VIEWS: &str = "view";
+pub(super) const USERS: &str = "user";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
-const ALL_SECTIONS: [&str; 11] = [
+const ALL_SECTIONS: [&str; 13] = [
+    VIEWS,
+    EXPIRED,
     ORIGINS,
     TOMBSTONES,
     DOCUMENTS,
@@ -85,6 +92,10 @@ pub(crate) enum Key {
     Outbox(DocumentName, Rc<str>),
     /// The relays that the copy was last synced with. They are empty once a relay has purged the document.
     Origin(DocumentName),
+    /// The snapshot from which an expired document can be recovered.
+    Expired(DocumentName),
+    /// The stored view, for previews.
+    View(DocumentName),
     /// The state of a comparison. It belongs to no document, so a fingerprint of the user takes the place of the name.
     Comparison(DocumentName, Rc<str>),
 }
@@ -99,6 +110,8 @@ impl Key {
             Self::Journal(name) => (JOURNALS, name, None),
             Self::Outbox(name, key) => (OUTBOX, name, Some(key)),
             Self::Origin(name) => (ORIGINS, name, None),
+            Self::Expired(name) => (EXPIRED, name, None),
+            Self::View(name) => (VIEWS, name, None),
             Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
         }
     }
@@ -143,7 +156,14 @@ fn ranges(
     owner: Option<&str>,
     name: &DocumentName,
 ) -> Result<Vec<IdbKeyRange>, Failure> {
-    let range = |kind: &&str| prefix(&[&section(kind, owner), name.as_str()]);
+    let range = |kind: &&str| {
+        let key = Array::of2(&section(kind, owner).into(), &name.as_str().into());
+        // A range of one key takes half as many requests to read.
+        match *kind {
+            DOCUMENTS | REVISIONS | ORIGINS => between(&key, &key),
+            _ => starting_with(&key),
+        }
+    };
     kinds.iter().map(range).collect()
 }
 
@@ -178,6 +198,14 @@ impl StoredCopy {
             owner,
             name,
         )
+    }
+
+    /// The part of [`Self::ranges`] that has the metadata and the records.
+    pub(crate) fn content_ranges(
+        owner: Option<&str>,
+        name: &DocumentName,
+    ) -> Result<Vec<IdbKeyRange>, Failure> {
+        ranges(&[DOCUMENTS, RECORDS], owner, name)
     }
 
     /// Collects the rows that belong to `owner`.
@@ -336,12 +364,25 @@ pub(crate) fn last_user(rows: &[(JsValue, JsValue)], relays: &[String]) -> Owner
     of(&relays.join(" ")).or_else(|| of("")).map(Rc::from)
 }
 
-/// The operations that record `user` for [`last_user`].
-pub(crate) fn set_last_user(user: &str, relays: &[String]) -> [Operation; 2] {
-    [relays.join(" "), String::new()].map(|relays| {
+/// The operations that record `user` for [`last_user`], and delete the views of all other owners.
+pub(crate) fn set_last_user(user: &str, relays: &[String]) -> Result<[Operation; 4], Failure> {
+    let record = |relays: &str| {
         let key = Array::of2(&USERS.into(), &relays.into());
         (key.into(), Some(user.into()))
-    })
+    };
+    let own = section(VIEWS, Some(user)).into();
+    let before = between(&Array::of1(&VIEWS.into()), &Array::of1(&own))?;
+    // "A" is the character after "@".
+    let after = between(
+        &Array::of2(&own, &Array::new()),
+        &Array::of1(&"viewA".into()),
+    )?;
+    Ok([
+        record(&relays.join(" ")),
+        record(""),
+        (before.into(), None),
+        (after.into(), None),
+    ])
 }
 
 /// The names of the documents stored by `user` or by a guest.
@@ -355,6 +396,14 @@ pub(crate) async fn unsent_attachments(
     user: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
     names_in(ATTACHMENT_OUTBOX, database, user).await
+}
+
+/// As [`list`], for the documents that have a snapshot from before their expiry. Names may repeat.
+pub(crate) async fn expired(
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<String>, Failure> {
+    names_in(EXPIRED, database, user).await
 }
 
 async fn names_in(

@@ -6,12 +6,13 @@
 
 use driftwood_sync::DocumentName;
 use js_sys::Array;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use wasm_bindgen::JsValue;
 use web_sys::IdbKeyRange;
 
 use crate::platform::convert;
 use crate::platform::error::Failure;
+use crate::platform::fields::{field, FromJs};
 use crate::platform::host;
 use crate::storage::database::{between, Database, Operation};
 use crate::storage::layout;
@@ -19,7 +20,7 @@ use crate::storage::layout;
 const SECTION: &str = "removed";
 
 /// One entry of the removal log: the stored copies that were deleted together.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize)]
 pub(crate) struct Removal {
     /// Whether the whole namespace was wiped.
     all: bool,
@@ -27,6 +28,16 @@ pub(crate) struct Removal {
     copies: Vec<String>,
     /// Whether open copies restart from the relay's state instead of closing.
     pub(crate) is_discard: bool,
+}
+
+impl FromJs for Removal {
+    fn from_js(entry: &JsValue) -> Option<Self> {
+        Some(Self {
+            all: field(entry, "all")?,
+            copies: field(entry, "copies")?,
+            is_discard: field(entry, "is_discard")?,
+        })
+    }
 }
 
 impl Removal {
@@ -60,7 +71,7 @@ impl Removal {
     pub(crate) fn from_row((key, value): &(JsValue, JsValue)) -> Option<(usize, Self)> {
         let key = Array::from(key);
         let index = key.get(1).as_f64().filter(|_| key.get(0) == SECTION)?;
-        let removal = convert::deserialize(value.clone()).unwrap_or_default();
+        let removal = Self::from_js(value).unwrap_or_default();
         Some((index as usize, removal))
     }
 

@@ -16,6 +16,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::setup::Owner;
+use crate::storage::copy_reads::CopyReads;
 use crate::storage::database::{between, Database, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
@@ -130,6 +131,7 @@ pub(crate) struct Store {
     delay_ms: Cell<f64>,
     retry: Timer,
     emit: Box<dyn Fn(StoreEvent)>,
+    pub(super) copy_reads: CopyReads,
 }
 
 impl Store {
@@ -162,6 +164,7 @@ impl Store {
                     }
                 }),
                 emit: Box::new(emit),
+                copy_reads: CopyReads::default(),
             }
         })
     }
@@ -201,6 +204,13 @@ impl Store {
             .records
             .get(&(key, owner))
             .is_some_and(Option::is_some)
+    }
+
+    /// Whether the next transaction writes or deletes a record of this document.
+    pub(crate) fn has_queued(&self, name: &DocumentName) -> bool {
+        let next = self.next.borrow();
+        let mut records = next.records.iter();
+        records.any(|((key, _), _)| key.document() == name)
     }
 
     /// Selects whose copy of a document is read and written from now on.
@@ -299,6 +309,13 @@ impl Store {
     /// Starts a transaction at once, even if another is running.
     pub(crate) fn commit_now(self: &Rc<Self>) {
         self.start();
+    }
+
+    /// Starts the queued writes, because a read sees only the transactions that began before it.
+    pub(crate) fn commit_before_reading(self: &Rc<Self>) {
+        if self.failure().is_none() {
+            self.start();
+        }
     }
 
     /// Sets whether the page is closing. A closing page cannot wait for the check that no other tab has deleted a document. It

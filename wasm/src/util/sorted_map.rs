@@ -41,6 +41,10 @@ impl<K, V> SortedMap<K, V> {
 
 impl<K: Ord, V> SortedMap<K, V> {
     fn find(&self, key: &K) -> Result<usize, usize> {
+        // New keys, such as the IDs of list elements, tend to be the greatest.
+        if self.0.last().is_none_or(|(last, _)| last < key) {
+            return Err(self.0.len());
+        }
         self.0.binary_search_by(|(other, _)| other.cmp(key))
     }
 
@@ -60,6 +64,10 @@ impl<K: Ord, V> SortedMap<K, V> {
                 false
             }
             Err(place) => {
+                // Many maps never get a second entry.
+                if self.0.is_empty() {
+                    self.0.reserve_exact(1);
+                }
                 self.0.insert(place, (key, value));
                 true
             }

@@ -1,7 +1,7 @@
 /** Random edits with the commands and key bindings of Tiptap and BlockNote. Every word is unique, so that a test can trace it. */
 import type { PartialBlock } from "@blocknote/core";
 import { NodeSelection, TextSelection } from "prosemirror-state";
-import { CellSelection, cellAround } from "prosemirror-tables";
+import { CellSelection, cellAround, findTable, moveTableColumn, moveTableRow } from "prosemirror-tables";
 
 import { press, select, type BlockNoteUser, type TiptapUser, type User } from "./node.js";
 
@@ -66,6 +66,13 @@ const COMMON: Actions<User> = {
   Tab: key("Tab"),
   "Shift-Tab": key("Shift-Tab"),
   "Shift-Enter": key("Shift-Enter"),
+  "move a row or column"({ view }, { random }) {
+    const table = findTable(view.state.selection.$from)?.node;
+    if (!table) return;
+    const [move, count] = random(2) === 0 ? [moveTableRow, table.childCount] : [moveTableColumn, table.child(0).childCount];
+    const from = random(count);
+    move({ from, to: (from + 1 + random(Math.max(1, count - 1))) % count })(view.state, view.dispatch);
+  },
   "delete a selection"(user, source) {
     extend(user, source);
     press(user, "Backspace");

@@ -40,7 +40,8 @@ function stored({ text }: User): { copies: Map<string, { identity: string; block
   const result: ReturnType<typeof stored> = { copies: new Map(), slots: new Set() };
   let [line, start] = ["", 0];
   const endLine = (descriptor: Descriptor): void => {
-    const slots = descriptor?.more?.flatMap(({ slot = [] }) => slot) ?? [];
+    // A moved row or column is known by its first key, so that its move does not count as a deletion.
+    const slots = descriptor?.more?.flatMap(({ slot = [] }) => slot.map((key) => key.replace(/^.+?moved\d+x/, ""))) ?? [];
     for (const slot of slots) result.slots.add(slot);
     for (const { 0: word, index } of line.matchAll(WORD)) {
       // A cursor is a flag byte, eight bytes of replica ID, and the sequence number as a varint.
@@ -102,9 +103,17 @@ export class Ledger {
     return description;
   }
 
-  /** Records that two users have exchanged their changes. */
-  recordSync(a: User, b: User): void {
-    for (const { changes } of this.words.values()) for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
+  /** Lets two users exchange their changes. A word that its author's editor then carries into a moved block counts as moved. */
+  async recordSync(a: User, b: User, sync: () => Promise<void>): Promise<void> {
+    const old = new Map([a, b].map((user) => [user, stored(user).copies]));
+    await sync();
+    const now = stored(a).copies;
+    for (const [word, { author, changes }] of this.words) {
+      for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
+      const [own, known] = [old.get(author)?.get(word) ?? [], [...old.values()].flatMap((copies) => copies.get(word) ?? [])];
+      const isCarried = now.get(word)?.some(({ identity, block }) => own.some((copy) => copy.block === block) && !known.some((copy) => copy.identity === identity));
+      if (isCarried) changes.push({ kind: "move", knownTo: new Set([a, b]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(a)) });
+    }
   }
 
   /** The words that a page has too seldom or too often, each with the anomaly that explains it, if one does. */

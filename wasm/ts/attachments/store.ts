@@ -26,7 +26,7 @@ export type FileId = Pick<AttachmentRef, "sha256" | "size">;
 export interface StoredFile {
   readonly size: number;
   readonly received: number;
-  /** `"local"` awaits its upload, and `"relay"` its replication. `"settled"` is replicated, was downloaded, or was refused after its removal. */
+  /** `"local"` awaits its upload, and `"relay"` its replication. `"settled"` is replicated, was downloaded, or was given up after its removal. */
   readonly state: "partial" | "local" | "relay" | "settled";
   /** Whether a partial file has downloaded parts, which are unverified. */
   readonly hasDownloads?: boolean;
@@ -147,9 +147,10 @@ export class AttachmentStore {
     return exists;
   }
 
-  /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy. */
+  /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy, except removed ones. */
   enqueueAll(destination: Destination): Promise<void> {
     return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]): Row[] => {
+      if (file.reference === "removed") return [];
       if (isComplete(file)) return isUnsent(file) ? [] : this.#queued(sha256, file, destination);
       return file.wasWanted ? [[this.#key(FILES, sha256), { ...file, isWanted: true }], ...this.#entry(sha256, destination)] : [];
     }));
@@ -164,20 +165,24 @@ export class AttachmentStore {
     });
   }
 
-  /** Records that the document refers to none of its files. Returns whether one of them is unsent. */
+  /** Records that the document refers to none of its files, and cancels their uploads. Returns whether there was one. */
   async removeReferences(): Promise<boolean> {
     let files: [string, StoredFile][] = [];
     await this.table.update([this.#key(FILES)], (rows) => {
       files = [...filesIn(rows)];
-      return files.map(([sha256, file]) => [this.#key(FILES, sha256), { ...file, reference: "removed" } satisfies StoredFile]);
+      return files.flatMap(([sha256, file]): Row[] => [
+        [this.#key(FILES, sha256), { ...file, reference: "removed", isWanted: false, state: isComplete(file) ? "settled" : "partial" } satisfies StoredFile],
+        [this.#key(OUTBOX, sha256), undefined],
+      ]);
     });
     return files.some(([, file]) => isUnsent(file));
   }
 
-  /** Queues the file of a copied reference as wanted, unless the document has it. */
+  /** Queues the file of an added reference, which the relay may have freed. If the document lacks it, it is wanted. */
   want({ sha256, size }: FileId, destination: Destination): Promise<void> {
     return this.#update(sha256, (file) => {
-      if (isComplete(file) || this.isClosed()) return [];
+      if (this.isClosed()) return [];
+      if (isComplete(file)) return this.#queued(sha256, { ...file!, reference: "present" }, destination);
       const wanted: StoredFile = { size, received: 0, state: "partial", ...(file?.size === size && file), isWanted: true, reference: "present" };
       return [[this.#key(FILES, sha256), wanted], ...this.#entry(sha256, destination)];
     });

@@ -67,15 +67,17 @@ export class SaveTracker implements UploadObserver {
     if (!hasHashes && !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))) return;
     let added: [sha256: string, size: number][] = [];
     this.uploader.update((queue) => { added = queue.review(raw); });
-    const lacking = added.filter(([sha256]) => !isComplete(this.#files.get(sha256))).map(([sha256, size]) => ({ sha256, size }));
-    if (lacking.length === 0) return;
-    this.#carried += lacking.length;
+    const files = added.map(([sha256, size]) => ({ sha256, size }));
+    const due = files.filter(({ sha256 }) => this.#files.get(sha256)?.state !== "local");
+    const lacking = due.filter(({ sha256 }) => !isComplete(this.#files.get(sha256)));
+    if (due.length === 0) return;
+    this.#carried += due.length;
     this.#publish(this.#summary);
     void this.#write(async (destination) => {
-      for (const id of lacking) await this.store.want(id, destination);
-      await this.store.copyFromOthers(lacking);
+      for (const id of due) await this.store.want(id, destination);
+      if (lacking.length > 0) await this.store.copyFromOthers(lacking);
     }).then(() => {
-      this.#carried -= lacking.length;
+      this.#carried -= due.length;
       this.#publish(this.#summary);
     });
   }

@@ -320,11 +320,9 @@ export class Uploader {
       this.update((queue) => queue.progressed(upload, start));
       this.observers.get(store.document)?.progressed();
       const bytes = await store.read(sha256, start, end);
-      if (bytes.length !== end - start) {
-        const wasDiscarded = (await store.file(sha256))?.state !== "local";
-        if (wasDiscarded) return;
-        throw store.damaged(sha256);
-      }
+      const wasCancelled = (await store.file(sha256))?.state !== "local";
+      if (wasCancelled) return;
+      if (bytes.length !== end - start) throw store.damaged(sha256);
       status = await relay.send(id, start, bytes);
       if (!status.stored && !(status.offset > start)) throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");
     }

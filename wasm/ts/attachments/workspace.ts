@@ -5,7 +5,7 @@ import { guardedAsync } from "../load.js";
 import { Downloader, type Requester } from "./downloader.js";
 import { onAnyRelay, retryRule } from "./http.js";
 import { AttachmentStore } from "./store.js";
-import { ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
+import { destinationOf, ownerOfClient, type Uploader, uploaderOf, type WorkspaceObserver } from "./uploader.js";
 
 /** What attachments need from their workspace. */
 export interface WorkspaceHost {
@@ -44,13 +44,24 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     if (this.#uploader.client.info()?.relays.length) void this.#uploader.whileBusy(() => this.#uploader.readOutbox());
   }
 
-  /** Records that a discarded document refers to no file, which ends their refusals. A closed document cannot notice that itself. */
+  /** Records that a discarded document refers to no file, which cancels their uploads. A closed document cannot notice that itself. */
   discarded(document: string): Promise<void> {
     const { table, client } = this.#uploader;
     return this.#uploader.whileBusy(async () => {
       const owner = ownerOfClient(client.info());
       if (!(await new AttachmentStore(table, document, () => owner).removeReferences())) return;
       await this.#uploader.observers.get(document)?.refresh();
+      this.retry();
+    });
+  }
+
+  /** Offers the files of a recovered document to the relay again, because it has freed them. */
+  recovered(document: string): Promise<void> {
+    const { table, client } = this.#uploader;
+    return this.#uploader.whileBusy(async () => {
+      const info = client.info();
+      if (info === undefined) return;
+      await new AttachmentStore(table, document, () => ownerOfClient(info)).enqueueAll(destinationOf(info));
       this.retry();
     });
   }

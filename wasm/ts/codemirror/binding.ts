@@ -6,8 +6,8 @@
  * the same update; what others do arrives as one transaction that is marked, and so is never written back. It waits only
  * where it would change a line in which a character is being composed, or a word on a phone: that would be doubled.
  */
-import { Annotation, ChangeSet, Transaction } from "@codemirror/state";
-import type { Extension } from "@codemirror/state";
+import { Annotation, ChangeSet, MapMode, Transaction } from "@codemirror/state";
+import type { Extension, Text } from "@codemirror/state";
 import { ViewPlugin } from "@codemirror/view";
 import type { EditorView, ViewUpdate } from "@codemirror/view";
 
@@ -15,6 +15,7 @@ import { report } from "../editors/report.js";
 import { asDriftwoodError } from "../error.js";
 import { diffText } from "../text-diff.js";
 import type { Doc, DocText, TextChange, TextPatch } from "../types.js";
+import { takeEarlyEdits } from "./early-edits.js";
 import { keepInView } from "./in-view.js";
 import { lineEnds } from "./line-ends.js";
 
@@ -31,7 +32,7 @@ const bindings = new WeakMap<EditorView, Binding>();
  * back to the shared text by then.
  */
 export function binding(doc: Doc<any, any>, text: DocText, refused?: (error: unknown) => void): Extension {
-  return [lineEnds(), ViewPlugin.define((view) => new Binding(view, doc, text, refused))];
+  return [lineEnds, ViewPlugin.define((view) => new Binding(view, doc, text, refused))];
 }
 
 /** Whether an undo takes a transaction back, as `history` has it: neither what others wrote nor what extensions add by themselves. */
@@ -67,15 +68,32 @@ class Binding {
   ) {
     bindings.set(view, this);
     this.stop = text.subscribe((now, change) => this.receive(now, change));
+    const early = takeEarlyEdits(view.state);
+    if (early) {
+      this.takeOver(early.base, early.changes);
+      return;
+    }
     if (view.state.doc.toString() === text.toString()) return;
     // An edit made before the text is shown is mapped through the difference.
     this.waiting = this.difference();
     this.restoreSoon();
   }
 
+  /** Writes what the user has typed into a preview, and then shows what the shared text has beyond the preview. */
+  private takeOver(base: Text, typed: ChangeSet): void {
+    this.waiting = changesSince(base.toString(), this.text.toString(), typed);
+    if (!typed.empty) this.write(typed, this.view.state.doc, true);
+    // An editor cannot dispatch during its own update. Even an empty transaction is needed, to end a read-only preview.
+    queueMicrotask(() => {
+      if (!this.isOpen || !this.waiting) return;
+      if (this.isComposedIn(this.waiting)) this.wait(this.waiting);
+      else this.dispatch(this.waiting);
+    });
+  }
+
   update(update: ViewUpdate): void {
     for (const transaction of update.transactions) {
-      if (transaction.docChanged && !transaction.annotation(fromText)) this.write(transaction);
+      if (transaction.docChanged && !transaction.annotation(fromText)) this.write(transaction.changes, transaction.newDoc, isUndone(transaction));
     }
   }
 
@@ -85,11 +103,12 @@ class Binding {
     this.stop();
   }
 
-  private write(transaction: Transaction): void {
+  /** Writes an edit, after which the editor has the document `edited`. */
+  private write(edit: ChangeSet, edited: Text, undo: boolean): void {
     // It was meant for a text without what is not shown yet.
-    const changes = this.waiting ? transaction.changes.map(this.waiting, true) : transaction.changes;
-    this.waiting = this.waiting?.map(transaction.changes);
-    const newDoc = this.waiting?.apply(transaction.newDoc) ?? transaction.newDoc;
+    const changes = this.waiting ? edit.map(this.waiting, true) : edit;
+    this.waiting = this.waiting?.map(edit);
+    const newDoc = this.waiting?.apply(edited) ?? edited;
     [this.writing, this.isAhead] = [true, true];
     const write = (): void => {
       // In order, each at its place in the new document: everything before it has been written already.
@@ -101,7 +120,7 @@ class Binding {
       });
     };
     try {
-      this.doc.transact(write, { undo: isUndone(transaction) });
+      this.doc.transact(write, { undo });
     } catch (error) {
       this.restoreSoon();
       report(this.doc, asDriftwoodError(error), this.refused);
@@ -174,6 +193,22 @@ class Binding {
       }),
     );
   }
+}
+
+/**
+ * The changes from a preview to the shared text. A difference cannot tell which letters of a changed word a peer has retyped, so the
+ * letters that the user has deleted from that word count as new. Otherwise the deletion would leave a part of the peer's word.
+ */
+function changesSince(base: string, text: string, typed: ChangeSet): ChangeSet {
+  const isDeletedLetter = (at: number): boolean => /[\p{Lu}\p{Ll}\p{N}]/u.test(base.charAt(at)) && typed.mapPos(at, 1, MapMode.TrackAfter) === null;
+  const hunks = diffText(base, text);
+  const changes = hunks.map((hunk, index) => {
+    const [start, end] = [hunks[index - 1]?.toA ?? 0, hunks[index + 1]?.fromA ?? base.length];
+    for (; hunk.fromA > start && isDeletedLetter(hunk.fromA - 1); hunk.fromA--) hunk.fromB--;
+    for (; hunk.toA < end && isDeletedLetter(hunk.toA); hunk.toA++) hunk.toB++;
+    return { from: hunk.fromA, to: hunk.toA, insert: text.slice(hunk.fromB, hunk.toB) };
+  });
+  return ChangeSet.of(changes, base.length, "\n");
 }
 
 /**

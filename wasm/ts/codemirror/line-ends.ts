@@ -9,7 +9,10 @@ import type { ChangeSpec, Extension, Text } from "@codemirror/state";
 import { Decoration, EditorView, MatchDecorator, ViewPlugin } from "@codemirror/view";
 import type { DecorationSet, ViewUpdate } from "@codemirror/view";
 
-export function lineEnds(): Extension {
+/** One value, so that an editor which gets it from both the preview and the binding has it once. */
+export const lineEnds: Extension = createExtension();
+
+function createExtension(): Extension {
   const matcher = new MatchDecorator({ regexp: /\r$/g, decoration: Decoration.replace({}) });
   const hide = (view: EditorView) => ({
     hidden: matcher.createDeco(view),

@@ -22,7 +22,7 @@ import { followMoves } from "./follow-moves.js";
 import { Page } from "./page.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
-import { keepSurvivors } from "./survivors.js";
+import { keepSurvivors, traceLines } from "./survivors.js";
 import { renewRepeatedIds } from "./unique-ids.js";
 
 /** The local transactions that changed the document since the last view update. */
@@ -173,13 +173,12 @@ class Binding implements PluginView {
   }
 
   revert(revert: () => boolean): boolean {
-    const { lines } = this.current().blocks;
     this.isReverting = true;
     try {
       return this.doc.transact(() => {
-        const isDone = revert();
-        this.doc.transact(() => keepSurvivors(this.current(), lines), { undo: false });
-        return isDone;
+        const former = traceLines(this.current(), revert);
+        this.doc.transact(() => keepSurvivors(this.current(), former), { undo: false });
+        return former.isDone;
       });
     } finally {
       this.isReverting = false;
@@ -280,7 +279,7 @@ class Binding implements PluginView {
     const { leftBehind } = this.current();
     if (leftBehind && this.hasRemote && this.mayRepair) {
       page.leftBehind = undefined;
-      this.writing(() => this.doc.transact(() => followMoves(page, leftBehind.former, leftBehind.patches, this.doc.replica), { undo: false }));
+      this.writing(() => this.doc.transact(() => followMoves(page, leftBehind, this.doc.replica), { undo: false }));
     }
     const { state } = view;
     const transaction = showIn(state.tr, this.current().doc);

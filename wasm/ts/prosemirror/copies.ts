@@ -4,6 +4,7 @@
  * A move deletes a block's lines and writes them elsewhere under the same IDs, with a {@link Move} among their properties. Of the lines
  * that share an ID, the latest move is displayed. Another copy is hidden, except for the words that only it contains.
  */
+import type { Value } from "../types.js";
 import { addedRanges } from "./align.js";
 import { MOVE, moveOf } from "./format.js";
 import type { Move } from "./format.js";
@@ -35,7 +36,7 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   const clock = moveOfLeaf(loser)?.[0];
   const [isOlder, wasCopied] = [move?.[0] !== clock, move?.[2] === digest(text)];
   if (wasCopied && !isOlder) return { repeated: [...loser.segments], extra: [] };
-  let hunks = addedRanges(shown, text);
+  let hunks = addedTo(shown, text, moveOfLeaf(loser)?.[2]);
   const common = hunks.reduce((length, [from, to]) => length - (to - from), text.length);
   // A winner that lacks most of the text it copied may be what a concurrent edit has kept of an undone move. The older line is then the only copy.
   if (wasCopied && common * 2 >= text.length) return { repeated: [...loser.segments], extra: [] };
@@ -52,6 +53,28 @@ export function divideCopy(winner: Leaf, loser: Leaf, id: string): { repeated: S
   return { repeated, extra };
 }
 
+/** The search for the copied text is quadratic, so a longer block is only compared by words. */
+const SEARCHED_MAX = 1_000;
+
+/**
+ * The ranges of a losing copy's `text` that `shown` lacks. A comparison by words misses a word that the winner has extended. But the digest
+ * proves which text the loser's move `copied`, if the text has since grown at one end only. The winner may contain all of it.
+ */
+function addedTo(shown: string, text: string, copied: number | undefined): [from: number, to: number][] {
+  const ranges = addedRanges(shown, text);
+  if (copied === undefined || ranges.length === 0 || text.length > SEARCHED_MAX) return ranges;
+  for (let length = 1; length <= text.length; length += 1) {
+    for (const start of [0, text.length - length]) {
+      const end = start + length;
+      const at = digest(text.slice(start, end)) === copied ? shown.indexOf(text.slice(start, end)) : -1;
+      if (at < 0 || !ranges.some(([from, to]) => Math.max(from, start) < Math.min(to, end))) continue;
+      const later = addedRanges(shown.slice(at + length), text.slice(end)).map(([from, to]): [number, number] => [end + from, end + to]);
+      return [...addedRanges(shown.slice(0, at), text.slice(0, start)), ...later];
+    }
+  }
+  return ranges;
+}
+
 function slice(segments: readonly Segment[], from: number, to: number): Segment[] {
   let start = 0;
   return segments.flatMap((segment) => {
@@ -66,8 +89,12 @@ export function leftoverOf(loser: Leaf, extra: readonly Segment[], id: string): 
   const { descriptor } = loser;
   const token = moveOfLeaf(loser)?.[1];
   const ancestors = descriptor.path.slice(0, -1).filter(({ props }) => token === undefined || moveOf(props)?.[1] !== token);
+  // A table holds nothing but rows, and a row nothing but cells.
+  while (ancestors.length > 0 && slotOf(descriptor.path[descriptor.path.indexOf(ancestors.at(-1)!) + 1])) ancestors.pop();
   // The type of a cell's line may require a table around it.
   const hasLeftTable = descriptor.path.some(slotOf) && !ancestors.some(slotOf);
-  const props = hasLeftTable ? {} : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
+  const props: Record<string, Value> = hasLeftTable ? {} : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
+  // The winner has the block's `id` attribute. An editor would renew a repeated one, and so store the words before their author can carry them over.
+  if (typeof props["@id"] === "string") props["@id"] = id;
   return { ...loser, segments: extra, descriptor: { ...descriptor, path: [...ancestors, { id, props }] }, isLeftover: true };
 }

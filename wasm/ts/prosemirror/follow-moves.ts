@@ -1,18 +1,23 @@
 /**
- * Makes typing follow a block that someone else moved at the same time.
+ * Makes typing and changed properties follow a block that someone else moved at the same time.
  *
  * A move copies the block, so concurrent typing is left behind at the old place. The replica that typed it copies it into the moved
  * block. No other replica does, because two copies would both stay.
+ *
+ * A register's clock tells whether the mover had seen it. Nothing tells that of a deletion or an inline mark, so these do not follow:
+ * repeating a deletion could remove words that the mover has typed again.
  */
-import type { DocText, TextPatch } from "../types.js";
+import type { DocText, TextPatch, Value } from "../types.js";
 import { mapOffset } from "./align.js";
 import type { Block } from "./blocks.js";
 import { storedText } from "./copies.js";
 import { Edits } from "./edits.js";
-import { ROOT, START, VERBATIM, isStructural, moveOf } from "./format.js";
+import { ROOT, START, VERBATIM, isStructural, moveOf, parseRegisterName } from "./format.js";
+import type { Register } from "./format.js";
 import type { Extent } from "./leaves.js";
-import { lengthOf, startOf } from "./lines.js";
+import { lengthOf, newer, startOf } from "./lines.js";
 import type { Page } from "./page.js";
+import { isSame } from "./values.js";
 
 /** A block as it was before a change to the text. */
 export interface FormerBlock {
@@ -21,6 +26,20 @@ export interface FormerBlock {
   readonly text: string;
   /** The ranges of the text that held its characters. */
   readonly ranges: readonly (readonly [at: number, length: number])[];
+}
+
+/** A register that this replica wrote, and the token that its node had before a change to the text. */
+interface FormerRegister {
+  readonly name: string;
+  readonly register: Register;
+  readonly token: string | undefined;
+}
+
+/** The content that a move of blocks has replaced. */
+export interface LeftBehind {
+  readonly former: readonly FormerBlock[];
+  readonly registers: readonly FormerRegister[];
+  readonly patches: readonly TextPatch[];
 }
 
 /** Characters that are at offset `at` of the text, and were at `index` of their block. */
@@ -37,11 +56,36 @@ export function formerBlock(line: Block, extent: Extent): FormerBlock {
   return { id: line.id, token: tokenOf(line), text: storedText(extent), ranges: extent.segments.map((segment) => [startOf(segment), segment.length]) };
 }
 
-/** Moves what `replica` typed in the `former` blocks to where these are now. `patches` are the changes to the text since then. */
-export function followMoves(page: Page, former: readonly FormerBlock[], patches: readonly TextPatch[], replica: string): void {
+/** The page's own registers that are in effect, apart from those for a node's place, which a move decides. */
+export function formerRegisters({ ownRegisters, registers, byId }: Page): FormerRegister[] {
+  return [...ownRegisters].flatMap(([name, register]) => {
+    const [id, prop] = parseRegisterName(name)!;
+    const block = byId.get(id);
+    return block && prop !== "parent" && prop !== "slot" && isSame(registers.get(id)?.get(prop), register) ? { name, register, token: tokenOf(block) } : [];
+  });
+}
+
+/** Repeats a register on the lines of its node, if the node was moved without it and has no newer one. */
+function followRegister(page: Page, edits: Edits, { name, register, token }: FormerRegister): void {
+  const [id, prop] = parseRegisterName(name)!;
+  const block = page.byId.get(id);
+  if (!block || tokenOf(block) === token || !isSame(newer(page.registers.get(id)?.get(prop), register), register)) return;
+  const visit = ({ children, extent }: Block): void => {
+    children.forEach(visit);
+    if (!extent?.end || isSame(extent.end.terminator![name], register)) return;
+    const marks = { [name]: register as Value };
+    for (const segment of extent.segments) if (segment.length > 0) edits.mark(startOf(segment), segment.length, marks);
+    edits.mark(extent.end.at + extent.end.length - 1, 1, marks);
+  };
+  visit(block);
+}
+
+/** Moves what `replica` typed or set in the former blocks to where these are now. */
+export function followMoves(page: Page, { former, registers, patches }: LeftBehind, replica: string): void {
   const { text } = page;
   const leftovers = page.blocks.lines.filter(({ source }) => source?.leaf?.isLeftover);
   const edits = new Edits(page.schema, text);
+  for (const register of registers) followRegister(page, edits, register);
   const deletions: [Omit<Part, "index">, Block][] = [];
   for (const { id, token, text: old, ranges } of former) {
     const target = page.byId.get(id);

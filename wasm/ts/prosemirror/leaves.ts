@@ -15,7 +15,7 @@ import type { Deletion, Descriptor } from "./format.js";
 import { inContainerOf, withIds } from "./legacy.js";
 import { characterId, sliceSegment, startOf } from "./lines.js";
 import type { Segment, StoredLine } from "./lines.js";
-import { hasDeletedSlot, slotOf } from "./tables.js";
+import { firstKey, hasDeletedSlot, slotOf } from "./tables.js";
 
 /** Where a leaf block is stored. */
 export interface Extent {
@@ -50,7 +50,7 @@ export interface Leaves {
 
 export function resolveLeaves(schema: Schema, text: DocText, lines: readonly StoredLine[]): Leaves {
   const deleted = new Map<string, Deletion>();
-  for (const { deletions } of lines) for (const deletion of deletions) for (const id of deletion.ids) deleted.set(id, deletion);
+  for (const { deletions } of lines) for (const deletion of deletions) for (const id of deletion.ids) deleted.set(firstKey(id), deletion);
   const [leaves, hidden]: [Leaf[], Hidden[]] = [[], []];
   const losers = new Set<StoredLine | undefined>();
   const used = new Map<string, Leaf>();
@@ -95,10 +95,12 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
     if (cell && !own.path.some(({ id }) => id === cell.id) && (!first.joined || hasDeletedSlot(first.path, deleted))) return true;
     return (copied ??= copiedIds(lines)).has(idOf(own));
   };
-  /** Whether a segment of a displayed block has run into a line that is hidden with its row or column. */
-  const isInForeignCell = ({ id, line }: Segment): boolean => {
-    const home = id !== undefined && id !== ownId(line) && hasDeletedSlot(line.descriptor.path, deleted) && lastLineOf(id);
-    return home ? !hasDeletedSlot(home.descriptor.path, deleted) : false;
+  /** Whether a segment of another block has run into a line that is hidden with its row or column. A block whose creation was undone has no line. */
+  const isInForeignCell = (segment: Segment): boolean => {
+    const { id, line } = segment;
+    if (id === undefined || id === ownId(line) || !hasDeletedSlot(line.descriptor.path, deleted)) return false;
+    const home = lastLineOf(id);
+    return home ? !hasDeletedSlot(home.descriptor.path, deleted) : segment !== line.segments.at(-1);
   };
   /** The index of the next line that has a descriptor. */
   let described = 0;

@@ -4,12 +4,13 @@
  * A block's identity follows its first surviving character, and its terminator follows the last. Enter at either end of a block therefore
  * inserts a whole line and leaves the block untouched.
  */
-import type { Hunk } from "../text-diff.js";
 import { oldPosition } from "./align.js";
 import { endOffset, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { matchRuns, storedRuns } from "./runs.js";
 import type { Run, StoredRun } from "./runs.js";
+import { mergedCells } from "./table-merges.js";
+import type { Change } from "./table-moves.js";
 import { roleOf } from "./tables.js";
 
 export interface Matching {
@@ -19,14 +20,16 @@ export interface Matching {
   readonly terminators: Map<Block, Block>;
   /** For each new block that is a copy of a deleted one, that block. */
   readonly moved: Map<Block, Block>;
+  /** For each old cell that was merged with others, the new cell. */
+  merged: ReadonlyMap<Block, Block>;
   /** The content of the new and the old lines that changed. */
   readonly edited: Map<Block, Run[]>;
   readonly replaced: Map<Block, StoredRun[]>;
 }
 
 /** `discarded` lines are written anew instead of being kept. */
-export function match(before: Blocks, after: Blocks, hunks: readonly Hunk[], discarded: ReadonlySet<Block>): Matching {
-  const matching: Matching = { old: new Map([[after.root, before.root]]), terminators: new Map(), moved: new Map(), edited: new Map(), replaced: new Map() };
+export function match(before: Blocks, after: Blocks, hunks: readonly Change[], discarded: ReadonlySet<Block>): Matching {
+  const matching: Matching = { old: new Map([[after.root, before.root]]), terminators: new Map(), moved: new Map(), merged: new Map(), edited: new Map(), replaced: new Map() };
   const { old, terminators, edited, replaced } = matching;
   const lastToken = ({ pos, node }: Block): number => pos + node.nodeSize - 1;
   const byToken = new Map<number | undefined, Block>();
@@ -61,7 +64,8 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Hunk[], dis
     if (!first && !keep(line, opened(line))) keep(line, closed(line));
   }
   matchContainers(after, old, opened);
-  matchMoves(before, after, matching, new Set([...taken, ...sources.keys()].filter((line) => taken.has(line) || sources.get(line)!.length > 0)));
+  matching.merged = mergedCells(after, old);
+  matchMoves(before, after, hunks, matching, new Set([...taken, ...sources.keys()].filter((line) => taken.has(line) || sources.get(line)!.length > 0)));
   return matching;
 }
 
@@ -98,7 +102,7 @@ function releaseScattered(before: Blocks, edited: Matching["edited"]): void {
 }
 
 /** Pairs each wholly new block with an equal block that was wholly deleted. `keeping` are the lines, old and new, that share characters. */
-function matchMoves(before: Blocks, after: Blocks, { old, moved, replaced }: Matching, keeping: ReadonlySet<Block>): void {
+function matchMoves(before: Blocks, after: Blocks, hunks: readonly Change[], { old, moved, merged, replaced }: Matching, keeping: ReadonlySet<Block>): void {
   if ([...replaced.keys()].every((line) => keeping.has(line))) return;
   const busy = new Set<Block>();
   const occupy = (block: Block | undefined): void => {
@@ -106,7 +110,7 @@ function matchMoves(before: Blocks, after: Blocks, { old, moved, replaced }: Mat
   };
   for (const block of [...keeping, ...old.keys(), ...old.values()]) occupy(block);
   const keyOf = ({ node }: Block): string => `${node.type.name} ${node.nodeSize} ${node.textContent}`;
-  // A cell and its content move only with their row.
+  // A cell and its content move only with their row or column, or into a merged cell.
   const isInRow = ({ parent }: Block): boolean => parent !== undefined && (roleOf(parent.node.type) === "row" || isInRow(parent));
   const isCandidate = (block: Block): boolean => !busy.has(block) && !isInRow(block);
   const deleted = new Map<string, Block[]>();
@@ -117,9 +121,20 @@ function matchMoves(before: Blocks, after: Blocks, { old, moved, replaced }: Mat
     busy.add(block);
     block.children.forEach((child, i) => pair(child, other.children[i]!));
   };
+  // One empty paragraph is like any other.
+  const isEmpty = ({ node }: Block): boolean => node.inlineContent && node.childCount === 0;
+  for (const [cell, { children: copies }] of merged) {
+    for (const other of cell.children) {
+      const copy = other.source?.stored && !busy.has(other) && !isEmpty(other) && copies.find((block) => !busy.has(block) && block.node.eq(other.node));
+      if (copy) pair(copy, other);
+    }
+  }
+  const origins = new Map(hunks.flatMap(({ fromB, origin }) => (origin === undefined ? [] : [[fromB, origin] as const])));
+  const byPosition = new Map<number | undefined, Block>(origins.size > 0 ? before.all.map((block) => [block.pos, block]) : []);
   for (const block of after.all) {
-    // One empty paragraph is like any other.
-    if (!isCandidate(block) || (block.node.inlineContent && block.node.childCount === 0)) continue;
+    const origin = byPosition.get(origins.get(block.pos));
+    if (origin?.source?.stored) pair(block, origin);
+    if (!isCandidate(block) || isEmpty(block)) continue;
     const other = deleted.get(keyOf(block))?.find((one) => !busy.has(one) && one.node.eq(block.node));
     if (other) pair(block, other);
   }

@@ -6,9 +6,10 @@ import type { DeltaInsert, DocText, TextPatch } from "../types.js";
 import { bisect, endOffset, indexBlocks, isSimple } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { decodeBlock, fitInline } from "./codec.js";
-import { formerBlock, tokenOf } from "./follow-moves.js";
-import type { FormerBlock } from "./follow-moves.js";
+import { formerBlock, formerRegisters, tokenOf } from "./follow-moves.js";
+import type { FormerBlock, LeftBehind } from "./follow-moves.js";
 import { ROOT, moveOf, withPrefix } from "./format.js";
+import type { Register } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
 import type { Hidden } from "./leaves.js";
 import { joinPieces, parseLines, slicePieces, startOf } from "./lines.js";
@@ -38,8 +39,10 @@ export class Page {
   isTidy = true;
   /** Counts the refreshes that changed more than inline content. */
   revision = 0;
-  /** If the last refresh left text behind a moved or deleted block: the blocks that it replaced, and the changes that it read. */
-  leftBehind: { readonly former: readonly FormerBlock[]; readonly patches: readonly TextPatch[] } | undefined;
+  /** Set if the last refresh read a move that may have left edits behind. */
+  leftBehind: LeftBehind | undefined;
+  /** The registers that were written through this page, by name. */
+  readonly ownRegisters = new Map<string, Register>();
   /** The changes to the text since the last {@link refresh}, or `undefined` if they are unknown. */
   private pending: TextPatch[] | undefined;
   private lines: StoredLine[] = [];
@@ -108,8 +111,10 @@ export class Page {
     shift();
     this.lines = lines.slice(0, first).concat(fresh, lines.slice(next));
     if (splicer?.splice({ previous: lines[first - 1], old: lines.slice(first, next), fresh, next: lines[next] }, this.lines)) return;
+    const registers = former?.length ? formerRegisters(this) : [];
     this.rebuild();
-    if (pending && former?.length && this.blocks.lines.some(({ source }) => source?.leaf?.isLeftover)) this.leftBehind = { former, patches: pending };
+    if (!pending || !former?.length) return;
+    if (registers.length > 0 || this.blocks.lines.some(({ source }) => source?.leaf?.isLeftover)) this.leftBehind = { former, registers, patches: pending };
   }
 
   /** The delta of a long line in which only `start..end` has changed. */
@@ -232,7 +237,8 @@ function structureOf({ descriptor, segments, registers, deletions }: StoredLine)
   return [descriptor, registers, deletions, segments.map(({ id, descriptor: marker, length }) => [id, marker, length > 0])];
 }
 
-function positionIn({ node, pos }: Block, offset: number): number {
+/** The document position that is `offset` characters into a line. */
+export function positionIn({ node, pos }: Block, offset: number): number {
   let position = node.isLeaf ? pos : pos + 1;
   for (const child of node.children) {
     if (offset <= 0) break;

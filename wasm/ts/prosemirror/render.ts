@@ -12,6 +12,7 @@ import { decodeBlock, decodeInline, fitInline, isLine, plainType } from "./codec
 import type { Extent, Leaves } from "./leaves.js";
 import { layOut, roleOf, spanOf } from "./tables.js";
 import type { TreeNode } from "./tree.js";
+import { hasId } from "./unique-ids.js";
 
 export const inlineOf = (schema: Schema, { segments }: Pick<Extent, "segments">): Node[] =>
   segments.flatMap(({ pieces }) => pieces.map((piece) => decodeInline(schema, piece)));
@@ -137,7 +138,10 @@ export class Renderer {
   }
 
   private wrap(child: Node, match: ContentMatch): Node | undefined {
-    return match.findWrapping(child.type)?.reduceRight((inner, type) => type.create(null, this.fit(type, [inner])), child);
+    const source = this.origins.get(child)?.source;
+    // An editor would assign a missing ID, and so store leftover text as a block before its author can carry it over.
+    const attrsOf = (type: NodeType): Node["attrs"] | null => (source?.leaf?.isLeftover && hasId(type) ? { id: `${source.id}-${type.name}` } : null);
+    return match.findWrapping(child.type)?.reduceRight((inner, type) => type.create(attrsOf(type), this.fit(type, [inner])), child);
   }
 
   /** Displays two lines as one. The first terminator becomes a character of the text. */

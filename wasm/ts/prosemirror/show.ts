@@ -32,9 +32,9 @@ export function showIn<T extends Transform>(transaction: T, doc: Node): T {
 
 /**
  * Applies an edit of an outdated document to `doc`. It deletes no content that its author has not seen. `failed` is called for a step
- * that does not apply, and `outdated` for one that replaces text which has changed since.
+ * that does not apply.
  */
-export function rebase({ steps, docs, doc: result }: Transform, doc: Node, failed: () => void, outdated?: () => void): Transform {
+export function rebase({ steps, docs, doc: result }: Transform, doc: Node, failed: () => void): Transform {
   const rebased = new Transform(doc);
   if (result.eq(doc)) return rebased;
   steps.forEach((step, i) => {
@@ -48,7 +48,6 @@ export function rebase({ steps, docs, doc: result }: Transform, doc: Node, faile
     const from = Math.min(map.map(step.from, 1), to);
     const [seen, current] = [docs[i]!.textBetween(step.from, step.to, "", "\ufffc"), rebased.doc.textBetween(from, to, "", "\ufffc")];
     const isSeen = seen.includes(current);
-    if (seen !== current) outdated?.();
     const { length } = rebased.steps;
     rebased.replace(from, isSeen ? to : from, step.slice);
     if (rebased.steps.length === length && (step.slice.size > 0 || !isSeen)) failed();

@@ -16,7 +16,7 @@ import { newer } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import type { Page } from "./page.js";
 import { Renderer } from "./render.js";
-import { roleOf, slotOf } from "./tables.js";
+import { firstKey, roleOf, slotOf } from "./tables.js";
 import { buildTree, mergeRegisters } from "./tree.js";
 import type { Interruption, TreeNode } from "./tree.js";
 import { changedKeys, isSame } from "./values.js";
@@ -48,7 +48,7 @@ export class Splicer {
       end = Math.max(end, to! + 1);
     }
     for (const line of lines) {
-      for (const node of line.descriptor.path) for (const key of slotOf(node) ?? []) this.entangled.add(key);
+      for (const node of line.descriptor.path) for (const key of slotOf(node) ?? []) this.entangled.add(firstKey(key));
       if (!this.irregular.has(line) && isRegular(line, page.simple.get(line))) continue;
       this.irregular.add(line);
       const ids = [line.descriptor, ...line.segments.flatMap(({ descriptor }) => descriptor ?? [])].flatMap(({ path, after, joined }) => [...path.map(({ id }) => id), after, joined]);
@@ -137,7 +137,7 @@ export class Splicer {
     const idsOf = (lines: readonly StoredLine[]): Record<string, boolean> =>
       Object.fromEntries(lines.flatMap(({ deletions }) => deletions.flatMap(({ ids, isCarried }) => ids.map((id) => [id, Boolean(isCarried)]))));
     const [before, after] = [idsOf(old), idsOf(fresh)];
-    return changedKeys(before, after).every((id) => !this.entangled.has(id) && !before[id] && !after[id]);
+    return changedKeys(before, after).every((id) => !this.entangled.has(firstKey(id)) && !before[id] && !after[id]);
   }
 }
 

@@ -10,21 +10,28 @@ import type { StepMap } from "prosemirror-transform";
 import type { Hunk } from "../text-diff.js";
 import { narrow, spell } from "./align.js";
 import { bisect } from "./blocks.js";
+import { reorderings } from "./table-moves.js";
 import { roleOf } from "./tables.js";
 
 /** A longer gap between two changes is assumed to hold content. */
 const GAP_MAX = 256;
 const CONTENT = /[^\n\0]+/g;
 
-/** The ranges in which `after` has other characters or nodes than `before`. `maps` belong to the steps between the two. */
-export function changesOf(before: Node, after: Node, maps: readonly StepMap[]): Hunk[] {
-  const hunks = replacedBy(maps).flatMap((hunk) => (isLiteral(before, after, hunk) ? hunk : narrow(before, after, [hunk])));
+/** A range that steps replaced. If a single step did, `step` is its map. */
+type Replaced = Hunk & { readonly step?: StepMap | undefined };
+
+/** The ranges in which `after` has other characters or nodes than `before`. They lie within the `replaced` ones. */
+export function changesOf(before: Node, after: Node, replaced: readonly Replaced[]): Hunk[] {
+  const mayReorder = replaced.some(({ fromA, toA }) => fromA < toA) && replaced.some(({ fromB, toB }) => fromB < toB);
+  const reordered = mayReorder && reorderings(before, after, { ...replaced[0]!, toA: replaced.at(-1)!.toA, toB: replaced.at(-1)!.toB });
+  if (reordered) return reordered;
+  const hunks = replaced.flatMap((hunk) => (isLiteral(before, after, hunk) ? hunk : narrow(before, after, [hunk])));
   return hunks.length > 1 ? adjacentGroups(before, after, hunks).flatMap((group) => keepRelocated(before, after, group)) : hunks;
 }
 
 /** The ranges that a series of steps replaced. */
-function replacedBy(maps: readonly StepMap[]): Hunk[] {
-  const hunks: Hunk[] = [];
+export function replacedBy(maps: readonly StepMap[]): Replaced[] {
+  const hunks: Replaced[] = [];
   for (const map of maps) {
     map.forEach((oldFrom, oldTo, from, newTo) => {
       const to = from + oldTo - oldFrom;
@@ -33,7 +40,8 @@ function replacedBy(maps: readonly StepMap[]): Hunk[] {
       const [first, next] = [bisect(hunks, ({ toB }) => toB >= from), bisect(hunks, ({ fromB }) => fromB > to)];
       const shiftAfter = (index: number): number => (index < 0 ? 0 : hunks[index]!.toA - hunks[index]!.toB);
       const [fromB, toB] = first < next ? [Math.min(from, hunks[first]!.fromB), Math.max(to, hunks[next - 1]!.toB)] : [from, to];
-      hunks.splice(first, next - first, { fromA: fromB + shiftAfter(first - 1), toA: toB + shiftAfter(next - 1), fromB, toB: toB + growth });
+      const step = hunks.slice(first, next).every((hunk) => hunk.step === map) ? map : undefined;
+      hunks.splice(first, next - first, { fromA: fromB + shiftAfter(first - 1), toA: toB + shiftAfter(next - 1), fromB, toB: toB + growth, step });
       for (let i = first + 1; i < hunks.length && growth !== 0; i += 1) {
         hunks[i]!.fromB += growth;
         hunks[i]!.toB += growth;
@@ -44,15 +52,17 @@ function replacedBy(maps: readonly StepMap[]): Hunk[] {
 }
 
 /** Whether a range is inline content that was replaced by other inline content. Setting all the words of a block does not count. */
-function isLiteral(before: Node, after: Node, { fromA, toA, fromB, toB }: Hunk): boolean {
+function isLiteral(before: Node, after: Node, { fromA, toA, fromB, toB, step }: Replaced): boolean {
   if (fromA === toA || fromB === toB) return true;
   const [$old, $new] = [before.resolve(fromA), after.resolve(fromB)];
-  if (!$old.parent.isTextblock || !$new.parent.isTextblock || toB > $new.end()) return false;
+  if (!$old.parent.isTextblock || !$new.parent.isTextblock) return false;
   if (toA > $old.end()) {
-    // Text was typed or pasted over a selection across blocks. A step that reaches the end of the last block may only relocate its text.
+    // Text was typed or pasted over a selection across blocks. Several steps that reach the end of the last block may only relocate its text.
     const $end = before.resolve(toA);
-    return $end.parent.isTextblock && toA < $end.end() && textOf(before, fromA, toA) !== textOf(after, fromB, toB);
+    const isInline = step ? textOf(after, $new.end(), toB) === "" : toB <= $new.end() && $end.parent.isTextblock && toA < $end.end();
+    return isInline && !["", textOf(before, fromA, toA)].includes(textOf(after, fromB, toB));
   }
+  if (toB > $new.end()) return false;
   const old = contentOf($old.parent, $old.parentOffset, $old.parentOffset + toA - fromA);
   if (toA - fromA === $old.parent.content.size && /[\s\p{Lo}]/u.test(old)) return false;
   return old !== contentOf($new.parent, $new.parentOffset, $new.parentOffset + toB - fromB);

@@ -5,12 +5,18 @@ import type { StepMap } from "prosemirror-transform";
 import type { DriftwoodError } from "../error.js";
 import type { Page } from "./page.js";
 import { sanitize } from "./sanitize.js";
-import { changesOf } from "./steps.js";
+import { changesOf, replacedBy } from "./steps.js";
+import { reorderingStages } from "./table-stages.js";
 import { write } from "./write.js";
 
 /** Stores `doc`, which steps with the `maps` made from the page. `onLoss` is called, before anything is written, for each part that cannot be stored. */
 export function store(page: Page, doc: Node, maps: readonly StepMap[], onLoss: (error: DriftwoodError) => void): void {
-  const hunks = changesOf(page.doc, doc, maps);
+  const replaced = replacedBy(maps);
+  const hunks = changesOf(page.doc, doc, replaced);
   const fixes = sanitize(page.doc, doc, hunks, onLoss);
-  write(page, fixes.doc, fixes.docChanged ? changesOf(page.doc, fixes.doc, [...maps, ...fixes.mapping.maps]) : hunks);
+  const stages = reorderingStages(page.doc, doc, replaced);
+  if (stages.length === 0) return write(page, fixes.doc, fixes.docChanged ? changesOf(page.doc, fixes.doc, replacedBy([...maps, ...fixes.mapping.maps])) : hunks);
+  for (const stage of [...stages, fixes.doc]) {
+    if (!page.doc.eq(stage)) write(page, stage, changesOf(page.doc, stage, [{ fromA: 0, toA: page.doc.content.size, fromB: 0, toB: stage.content.size }]));
+  }
 }

@@ -1,4 +1,5 @@
-import type { Value } from "../types.js";
+import type { TextNode } from "../text.js";
+import type { TextPatch, Value } from "../types.js";
 import type { Block } from "./blocks.js";
 import { Edits } from "./edits.js";
 import { tokenOf } from "./follow-moves.js";
@@ -6,19 +7,43 @@ import { BLOCK, MOVE, decodeDescriptor, encodeDescriptor } from "./format.js";
 import { startOf } from "./lines.js";
 import type { Page } from "./page.js";
 
+/** The lines of a page before an undo. */
+export interface FormerLines {
+  readonly lines: readonly Block[];
+  /** The line that held the character which is now at an offset. */
+  readonly lineAt: (offset: number) => Block | undefined;
+}
+
+/** Runs an undo or a redo, and remembers the lines that the page had before it. */
+export function traceLines({ blocks: { lines }, text }: Page, revert: () => boolean): FormerLines & { isDone: boolean } {
+  const ranges = lines.flatMap((line) => line.extent?.segments.map((segment) => ({ line, at: startOf(segment), length: segment.length })) ?? []);
+  let patches: TextPatch[] | undefined = [];
+  const stop = (text as TextNode).observe((more) => void (patches = more && patches?.concat(more)));
+  const lineAt = (offset: number): Block | undefined => {
+    const old = patches?.reduceRight((index, { at, deleted, inserted }) => (index < at ? index : index < at + inserted.length ? -1 : index - inserted.length + deleted), offset) ?? -1;
+    return ranges.find(({ at, length }) => at <= old && old < at + length)?.line;
+  };
+  try {
+    return { lines, lineAt, isDone: revert() };
+  } finally {
+    stop();
+  }
+}
+
 /**
  * Undoing the creation of a block removes its terminator, but not the text that others, or the app, have put in it since. That text
- * would run into the next block, so it gets its terminator back. `before` are the lines of the page before the undo.
+ * would run into the next block, so it gets its terminator back.
  */
-export function keepSurvivors(page: Page, before: readonly Block[]): void {
+export function keepSurvivors(page: Page, { lines: before, lineAt }: FormerLines): void {
   const indices = new Map(before.map(({ id }, index) => [id, index]));
   const edits = new Edits(page.schema, page.text);
   for (const { extent } of page.blocks.lines) {
     extent?.segments.forEach((segment, i) => {
       const next = extent.segments[i + 1];
       if (next ? next.line !== segment.line : extent.end) return;
-      // Without a marker of its own, the text is from the block before the next one.
-      const old = before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
+      // Text that has no marker and cannot be traced is from the block before the next one.
+      const traced = segment.id === undefined && segment.length > 0 ? lineAt(startOf(segment)) : undefined;
+      const old = traced ?? before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
       const descriptor = old?.extent?.end?.terminator?.[BLOCK];
       if (!descriptor || (next && !indices.has(next.id!))) return;
       const [present, token] = [page.byId.get(old.id), tokenOf(old)];

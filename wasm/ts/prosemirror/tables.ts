@@ -3,10 +3,13 @@
  *
  * Every row and column has a unique key that also orders it (fractional indexing). The `slot` property of a row holds its key, and that of a
  * cell holds the keys of the columns that it spans. The layout follows from the keys, whatever the order of the cells in the text.
+ *
+ * A move gives a row or column a new key that ends in its first one. All keys with the same first key name the same row or column.
  */
 import type { NodeType } from "prosemirror-model";
 
 import type { Block } from "./blocks.js";
+import { moveOf } from "./format.js";
 import type { Extent, Leaf, Leaves } from "./leaves.js";
 import type { StoredNode, TreeNode } from "./tree.js";
 import { digest, isStrings } from "./values.js";
@@ -26,6 +29,13 @@ export function slotOf(node: Pick<TreeNode, "props"> | undefined): string[] | un
   return isStrings(slot) && slot.length > 0 && slot.every((key) => /^[0-9a-z]*[1-9a-z]$/.test(key)) ? slot : undefined;
 }
 
+/** The key of a moved row or column: its position, the number of its moves, and its first key. */
+const MOVED_KEY = /^.+?moved(\d+)x(.+)$/;
+
+/** The key that a row or column had before any move. */
+export const firstKey = (key: string): string => MOVED_KEY.exec(key)?.[2] ?? key;
+const moveCount = (key: string): number => Number(MOVED_KEY.exec(key)?.[1] ?? 0);
+
 export const spanOf = (span: unknown): number => (typeof span === "number" && span >= 1 && span <= SPAN_MAX ? Math.floor(span) : 1);
 
 /** Whether a leaf with this path was written concurrently with the deletion of its row or column. */
@@ -37,10 +47,10 @@ export function isDeletedCell(path: readonly StoredNode[], leaf: Leaf, deleted: 
 
 /** Whether a path leads through a deleted row or column. */
 export const hasDeletedSlot = (path: readonly Pick<TreeNode, "props">[], deleted: ReadonlyMap<string, unknown>): boolean =>
-  path.some((node) => slotOf(node)?.every((key) => deleted.has(key)));
+  path.some((node) => slotOf(node)?.every((key) => deleted.has(firstKey(key))));
 
 /** The columns of each cell when cells are placed in order, as in HTML. */
-function place<Cell>(rows: readonly { children: readonly Cell[] }[], span: (cell: Cell, name: string) => unknown): { columns: Map<Cell, [from: number, to: number]>; width: number } {
+export function place<Cell>(rows: readonly { children: readonly Cell[] }[], span: (cell: Cell, name: string) => unknown): { columns: Map<Cell, [from: number, to: number]>; width: number } {
   const columns = new Map<Cell, [number, number]>();
   const freeFrom: number[] = [];
   rows.forEach(({ children }, row) => {
@@ -81,8 +91,14 @@ function completeKeys(known: readonly (string | undefined)[], newId: () => strin
   return keys;
 }
 
-/** Computes the slots of an edited table's rows and cells. `oldSlot` gives a block's slot before the edit. */
-export function assignSlots(table: Block, oldSlot: (block: Block) => string[] | undefined, newId: () => string): Map<Block, string[]> {
+/** Like {@link completeKeys}, but gives each of the `moved` keys a successor at its new position. */
+function reorderKeys(known: readonly (string | undefined)[], moved: ReadonlySet<string | undefined>, newId: () => string): string[] {
+  const keys = completeKeys(known.map((key) => (moved.has(key) ? undefined : key)), newId);
+  return known.map((key, i) => (key !== undefined && moved.has(key) ? `${keys[i]}moved${moveCount(key) + 1}x${firstKey(key)}` : keys[i]!));
+}
+
+/** Computes the slots of an edited table's rows and cells. `oldSlot` gives a block's slot before the edit, and `isMoved` whether it left its place in its parent. */
+export function assignSlots(table: Block, oldSlot: (block: Block) => string[] | undefined, isMoved: (block: Block) => boolean, newId: () => string): Map<Block, string[]> {
   const rows = table.children.filter(({ node }) => roleOf(node.type) === "row");
   const { columns, width } = place<Block>(rows, ({ node }, name) => node.attrs[name]);
   const known = Array<string | undefined>(width).fill(undefined);
@@ -98,7 +114,9 @@ export function assignSlots(table: Block, oldSlot: (block: Block) => string[] | 
       slot.slice(0, to - from).forEach((key, i) => taken.has(key) || taken.add((known[from + i] ??= key)));
     }
   }
-  const [rowKeys, columnKeys] = [completeKeys(rows.map((row) => oldSlot(row)?.[0]), newId), completeKeys(known, newId)];
+  const movedKeys = (parts: readonly Block[]): Set<string> => new Set(parts.filter(isMoved).flatMap((part) => oldSlot(part) ?? []));
+  const rowKeys = reorderKeys(rows.map((row) => oldSlot(row)?.[0]), movedKeys(rows), newId);
+  const columnKeys = reorderKeys(known, movedKeys([...columns.keys()]), newId);
   const slots = new Map(rows.map((row, i) => [row, [rowKeys[i]!]]));
   for (const [cell, range] of columns) slots.set(cell, columnKeys.slice(...range));
   return slots;
@@ -118,6 +136,22 @@ function deriveSlots(rows: readonly TreeNode[], deleted: Leaves["deleted"]): voi
   }
 }
 
+/**
+ * Gives all cells of a column the same key. The latest move wins. A key that no moved cell has is from a move that was undone, or from
+ * before a move, so it counts only if there is no other.
+ */
+function unifyColumns(cells: readonly TreeNode[]): void {
+  if (!cells.some((cell) => slotOf(cell)!.some(moveCount))) return;
+  const winners = new Map<string, { key: string; rank: number }>();
+  for (const cell of cells) {
+    for (const key of slotOf(cell)!) {
+      const [best, rank] = [winners.get(firstKey(key)), moveOf(cell.props) ? moveCount(key) : -1 - moveCount(key)];
+      if (!best || rank > best.rank || (rank === best.rank && key < best.key)) winners.set(firstKey(key), { key, rank });
+    }
+  }
+  for (const cell of cells) cell.props = { ...cell.props, slot: slotOf(cell)!.map((key) => winners.get(firstKey(key))!.key).sort() };
+}
+
 /** Makes a table rectangular: sorts rows and cells, shortens overlapping spans and fills gaps with empty cells that are not stored. */
 export function layOut(table: TreeNode, { hidden, deleted }: Pick<Leaves, "hidden" | "deleted">): void {
   const has = (role: string) => ({ stored }: TreeNode): boolean => roleOf(stored?.type) === role;
@@ -129,7 +163,8 @@ export function layOut(table: TreeNode, { hidden, deleted }: Pick<Leaves, "hidde
     return;
   }
   deriveSlots(rows, deleted);
-  const keys = (node: TreeNode): string[] => (node.props["slot"] as string[]).filter((key) => !deleted.has(key));
+  unifyColumns(rows.flatMap(({ children }) => children));
+  const keys = (node: TreeNode): string[] => (node.props["slot"] as string[]).filter((key) => !deleted.has(firstKey(key)));
   rows.sort((a, b) => Number(keys(a)[0]! > keys(b)[0]!) - Number(keys(a)[0]! < keys(b)[0]!));
   let next = 0;
   table.children = table.children.map((child) => (has("row")(child) ? rows[next++]! : child));

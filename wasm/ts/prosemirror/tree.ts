@@ -150,7 +150,9 @@ class TreeBuilder {
 
   /** Keeps a container whole when concurrent lines interrupt it. Returns `false` if the interruption is deliberate. */
   private reopen(container: Branch, path: readonly StoredNode[], { after }: Descriptor): boolean {
-    const role = roleOf(container.stored.type);
+    // A block around a table stays whole like the table. Its cells are stored apart if it is moved while someone adds or moves a row or column.
+    const holdsTable = path.some(({ id, type }) => roleOf(type) === "table" && this.contains(container, id));
+    const role = roleOf(container.stored.type) ?? (holdsTable ? "table" : undefined);
     if (role && role !== "table") return true;
     if (!role && !this.contains(container, after)) return false;
     const siblings = container.parent!.children;

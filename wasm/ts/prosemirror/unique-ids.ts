@@ -2,7 +2,7 @@
 import type { NodeType } from "prosemirror-model";
 import type { EditorState, Transaction } from "prosemirror-state";
 
-const hasId = ({ isBlock, spec }: NodeType): boolean => isBlock && spec.attrs?.["id"]?.default === null;
+export const hasId = ({ isBlock, spec }: NodeType): boolean => isBlock && spec.attrs?.["id"]?.default === null;
 
 /**
  * Returns a transaction that gives a new ID to each block which repeats an earlier one's, as two concurrent splits of a block can cause.

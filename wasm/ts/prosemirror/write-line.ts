@@ -6,6 +6,7 @@ import type { Block } from "./blocks.js";
 import { encodeEmbed, encodeMarks, inlineChanges } from "./codec.js";
 import type { Edits } from "./edits.js";
 import { BLOCK, ROOT, START, VERBATIM, parseRegisterName } from "./format.js";
+import { startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
 import { storedLength } from "./runs.js";
 import type { Run } from "./runs.js";
@@ -42,6 +43,14 @@ function withFirstCharacterApart(runs: readonly Run[]): readonly Run[] {
   return [{ ...first, text: head }, { ...first, text: text.slice(head.length), kept: kept && { ...kept, at: kept.at + head.length } }, ...others];
 }
 
+/** The marker that a run needs because it resumes its block in another stored line than that of the `previous` kept run. */
+function resumingMarker({ source, at }: NonNullable<Run["kept"]>, previous: Run["kept"]): Value {
+  const { id, extent } = source.line;
+  if (previous?.source.line !== source.line || extent!.segments.length === 1) return null;
+  const [before, own] = [previous.at, at].map((offset) => extent!.segments.find((segment) => startOf(segment) <= offset && offset < startOf(segment) + segment.length));
+  return own?.id === id && own.line !== before?.line ? (source.attributes[START] ?? id) : null;
+}
+
 /** Returns the offset after the line. The caller deletes the characters that are not kept. */
 export function writeLine(edits: Edits, { node, runs, start, end, marker, structure, inherited }: LineContent): number {
   const isVerbatim = node.type.whitespace === "pre" || node.textContent.includes("\n");
@@ -54,6 +63,7 @@ export function writeLine(edits: Edits, { node, runs, start, end, marker, struct
   const fresh = (own: Attributes): Attributes => ({ ...inherited, ...structure?.registers, ...own });
 
   let at = start;
+  let previous: Run["kept"];
   withFirstCharacterApart(runs).forEach((run, i) => {
     const { node: inline, text, kept } = run;
     if (!kept) {
@@ -61,9 +71,10 @@ export function writeLine(edits: Edits, { node, runs, start, end, marker, struct
       return edits.insert(at, text || encodeEmbed(inline), fresh(own));
     }
     const { node: old, attributes } = kept.source;
-    const own = { [START]: i === 0 ? marker : null, ...(structure && { [VERBATIM]: isVerbatim || null }) };
+    const own = { [START]: i === 0 ? marker : resumingMarker(kept, previous), ...(structure && { [VERBATIM]: isVerbatim || null }) };
     edits.mark(kept.at, storedLength(run), { ...inlineChanges(old, inline, attributes), ...restructure(attributes, own) });
     at = kept.at + storedLength(run);
+    previous = kept;
   });
 
   const own = { [START]: runs.length === 0 ? marker : null, ...(structure && { [BLOCK]: structure.descriptor }) };

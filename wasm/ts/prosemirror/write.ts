@@ -11,7 +11,7 @@ import { encodeBlock } from "./codec.js";
 import { storedText } from "./copies.js";
 import { Edits } from "./edits.js";
 import { MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
-import type { Deletion, NodeRecord } from "./format.js";
+import type { Deletion, NodeRecord, Register } from "./format.js";
 import type { Extent } from "./leaves.js";
 import { startOf } from "./lines.js";
 import { match } from "./match.js";
@@ -21,7 +21,7 @@ import { droppedParts, matchRuns, storedRuns, unchangedRuns } from "./runs.js";
 import type { Run } from "./runs.js";
 import { scopeOf, wholePage } from "./scope.js";
 import type { Scope } from "./scope.js";
-import { assignSlots, roleOf, slotOf } from "./tables.js";
+import { assignSlots, firstKey, roleOf, slotOf } from "./tables.js";
 import { unknownContainers } from "./unknown-containers.js";
 import { asValue, changedKeys, checkSize, digest, isSame } from "./values.js";
 import { markerOf, writeLine } from "./write-line.js";
@@ -140,7 +140,9 @@ class Writer {
 
   /** Gives every block its ID and slot, and finds those whose properties or parent changed. */
   private identify(): void {
-    const { old, moved } = this.matching;
+    const { old, moved, merged } = this.matching;
+    const mergedKeys = new Map<Block, string[]>();
+    for (const [part, cell] of merged) mergedKeys.set(cell, [...new Set([...(mergedKeys.get(cell) ?? []), ...(slotOf(part.source) ?? [])])].sort());
     for (const block of this.blocks.all) {
       const [before, parent] = [old.get(block), block.parent!];
       block.id = this.origin(block)?.id ?? "";
@@ -153,12 +155,12 @@ class Writer {
       const isWholeTable = roleOf(block.node.type) === "table" && block.pos >= this.scope.from && block.pos + block.node.nodeSize <= this.scope.to;
       if (isWholeTable && (block.node !== before?.node || this.isNormalized(block) || this.changed.has(parent) || before.parent !== old.get(parent))) {
         const oldSlot = (part: Block): string[] | undefined => {
+          if (mergedKeys.has(part)) return mergedKeys.get(part);
           const origin = this.origin(part);
-          // A row that is moved within its table needs a new key.
-          if (!origin || (moved.has(part) && !moved.has(block) && part.parent === block)) return undefined;
-          return pathOf(origin).slice(-3).includes(this.origin(block)!) ? slotOf(origin.source) : undefined;
+          return origin && pathOf(origin).slice(-3).includes(this.origin(block)!) ? slotOf(origin.source) : undefined;
         };
-        for (const [part, slot] of assignSlots(block, oldSlot, this.newId)) this.slots.set(part, slot);
+        const isMoved = (part: Block): boolean => moved.has(part) && !moved.has(part.parent!);
+        for (const [part, slot] of assignSlots(block, oldSlot, isMoved, this.newId)) this.slots.set(part, slot);
       }
       const isKept = before && before.parent === old.get(parent) && before.node.sameMarkup(block.node) && !this.isNormalized(block) && !before.source?.leaf?.isLeftover;
       const keepsSlot = !this.slots.has(block) || isSame(this.slots.get(block), slotOf(before?.source?.stored ?? before?.source));
@@ -179,7 +181,9 @@ class Writer {
 
   private register(id: string, prop: string, value: Value | undefined): [name: string, register: Value] {
     const clock = (this.page.registers.get(id)?.get(prop)?.[0] ?? 0) + 1;
-    return [registerName(id, prop), value === undefined ? [clock] : [clock, value]];
+    const register: Register = value === undefined ? [clock] : [clock, value];
+    this.page.ownRegisters.set(registerName(id, prop), register);
+    return [registerName(id, prop), register as Value];
   }
 
   /** A block's properties and the registers to write for it. Stored properties that the schema does not know are kept. */
@@ -267,13 +271,27 @@ class Writer {
     return { descriptor, registers };
   }
 
+  /** For each old cell that was merged with others or replaced by a new one, the cell that now has its place. */
+  private heirs(): Map<Block, Block> {
+    const { old, moved, merged } = this.matching;
+    const heirs = new Map<Block, Block>();
+    for (const [cell, [key]] of this.slots) {
+      if (old.has(cell) || moved.has(cell) || roleOf(cell.node.type) !== "cell") continue;
+      const replaced = old.get(cell.parent!)?.children.find(({ source }) => slotOf(source)?.[0] === key);
+      if (replaced) heirs.set(replaced, cell);
+    }
+    for (const [part, cell] of merged) heirs.set(part, cell);
+    return heirs;
+  }
+
   /** Deletes the characters and terminators that are not kept, and hidden content. */
   private deleteRest(): void {
     const { old, terminators, moved, edited, replaced } = this.matching;
     const runs = [...edited.values()].flat();
     const [dropped, keeping] = [droppedParts(runs), new Set(runs.map(({ kept }) => kept?.source.line))];
     const [survivors, terminated, copied] = [new Set(old.values()), new Set(terminators.values()), new Set(moved.values())];
-    const keys = new Set([...this.slots.values()].flat());
+    const keys = new Set([...this.slots.values()].flat().map(firstKey));
+    const heirs = this.heirs();
     let run: { end: number; deletion: Deletion & { ids: string[] } } | undefined;
     const { lines } = this.scope.before;
     for (const [i, line] of lines.entries()) {
@@ -285,16 +303,21 @@ class Writer {
         continue;
       }
       const path = pathOf(line);
-      const parent = path.filter((block) => survivors.has(block)).at(-1)?.id ?? ROOT;
       const [after, isMove] = [lines[i - 1]?.id, copied.has(line)];
+      const gone = path.filter((block) => !survivors.has(block));
+      const heir = gone.flatMap((block) => heirs.get(block) ?? []).at(-1);
+      const slots = heir ? [] : gone.flatMap((block) => slotOf(block.source) ?? []).filter((key) => !keys.has(firstKey(key)));
+      const around = heir ? pathOf(heir).filter(({ children }) => children.length > 0) : path.filter((block) => survivors.has(block));
+      // Readers hide text that is left directly in a table or row. It must stay visible unless its row or column is deleted.
+      while ((isMove || slots.length === 0) && ["table", "row"].includes(roleOf(around.at(-1)?.node.type)!)) around.pop();
+      const parent = around.at(-1)?.id ?? ROOT;
       if (run?.end !== startOffset(extent) || run.deletion.parent !== parent || !run.deletion.isMove === isMove) {
         run = { end: 0, deletion: { ids: [], parent, ...(after && { after }), ...(isMove && { isMove }) } };
         this.markGapBeforeTable(line, lines[i - 1], survivors);
       }
       run.end = endOffset(extent);
       const { ids } = run.deletion;
-      const slots = path.flatMap((block) => (survivors.has(block) ? [] : (slotOf(block.source) ?? [])));
-      for (const id of [...slots, line.id]) if (id && !keys.has(id) && ids.length < DELETED_IDS_MAX && !ids.includes(id)) ids.push(id);
+      for (const id of [...slots, line.id]) if (id && ids.length < DELETED_IDS_MAX && !ids.includes(id)) ids.push(id);
       this.deleteExtent(extent, run.deletion);
     }
     for (const hidden of this.page.hidden) this.deleteExtent(hidden, hidden.deletion);

@@ -5,6 +5,7 @@
  * over that socket. A change of leader ends every session like a lost connection, so the protocol recovers whatever was in
  * flight, and two leaders are harmless.
  */
+import { Batcher } from "./batches.js";
 import { type FollowerMessage, type GroupMessage, type LeaderMessage, PREFIX, uniqueName } from "./messages.js";
 import { Multiplexer } from "./multiplexer.js";
 
@@ -48,6 +49,7 @@ class SharedSocket extends EventTarget {
   #wasOpen = false;
   /** Set in a leader, and in a tab that cannot follow. */
   #socket: WebSocket | undefined;
+  #batcher: Batcher | undefined;
   #multiplexer: Multiplexer | undefined;
   /** Set in a follower: its channel to the leader. */
   #leader: BroadcastChannel | undefined;
@@ -63,16 +65,17 @@ class SharedSocket extends EventTarget {
   }
 
   get bufferedAmount(): number {
-    return this.#socket?.bufferedAmount ?? this.#leaderBufferedAmount;
+    return (this.#socket?.bufferedAmount ?? this.#leaderBufferedAmount) + (this.#batcher?.queuedBytes ?? 0);
   }
 
   send(frame: Uint8Array<ArrayBuffer>): void {
-    this.#socket?.send(frame);
+    this.#batcher?.send(frame);
     // The frame is a view of the WebAssembly memory, all of which `postMessage` would copy.
     if (this.#leader) this.#post(frame.slice());
   }
 
   close(code?: number, reason?: string): void {
+    this.#batcher?.flush();
     // This throws for a code that scripts may not send, and the caller then tries without one.
     this.#socket?.close(code, reason);
     this.#release("handover");
@@ -155,12 +158,15 @@ class SharedSocket extends EventTarget {
       this.#end({ thrown });
       return undefined;
     }
+    const batcher = (this.#batcher = new Batcher(socket));
     socket.binaryType = "arraybuffer";
     socket.addEventListener("open", () => this.#opened());
     socket.addEventListener("close", () => this.#end({}));
     socket.addEventListener("message", ({ data }: MessageEvent<unknown>) => {
-      if (this.#closing.signal.aborted || (data instanceof ArrayBuffer && this.#multiplexer?.route(data))) return;
-      this.dispatchEvent(new MessageEvent("message", { data }));
+      for (const message of data instanceof ArrayBuffer ? batcher.unpack(data) : [data]) {
+        if (this.#closing.signal.aborted || (message instanceof ArrayBuffer && this.#multiplexer?.route(message))) return;
+        this.dispatchEvent(new MessageEvent("message", { data: message }));
+      }
     });
     return socket;
   }

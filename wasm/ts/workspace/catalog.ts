@@ -19,6 +19,10 @@ export class Catalog {
   onCopy: ((name: string) => void) | undefined;
   /** For each name that changed, the set that held it at the last event. */
   readonly #previous = new Map<string, Set<string> | undefined>();
+  /** The names that an edit does not list, because they are purged or the user has lost access. */
+  readonly #blocked = new Set<string>();
+  /** The names that are shown before the listing has them, each with its state in the listing. */
+  readonly #early = new Map<string, string>();
   #names: readonly string[] | undefined;
   #summaries: ReadonlyMap<string, unknown> | undefined;
 
@@ -38,6 +42,9 @@ export class Catalog {
 
   /** Applies an entry of the listing. */
   setEntry(name: string, state: string, change: string | undefined): void {
+    this.#early.delete(name);
+    if (state === "forbidden" || state === "purged") this.#blocked.add(name);
+    else this.#blocked.delete(name);
     const from = this.#setOf(name);
     const to = state === "live" ? this.live : state === "deleted" ? this.deleted : undefined;
     const hasCopy = this.copies.has(name);
@@ -47,6 +54,19 @@ export class Catalog {
     to?.add(name);
     if (hasCopy) this.stored += Number(to === this.live) - Number(from === this.live);
     this.#names = this.#summaries = undefined;
+  }
+
+  /** Shows the name of an edited document. The listing follows only when the edit is stored. */
+  listEarly(name: string): void {
+    if (this.live.has(name) || this.#blocked.has(name)) return;
+    const state = this.deleted.has(name) ? "deleted" : "absent";
+    this.setEntry(name, "live", undefined);
+    this.#early.set(name, state);
+  }
+
+  /** Removes the early names that the listing has not confirmed. Call it when no edit is on its way to storage. */
+  dropEarlyNames(): void {
+    for (const [name, state] of this.#early) this.setEntry(name, state, undefined);
   }
 
   setCopy(name: string, copy: LocalCopy | undefined): void {
@@ -59,6 +79,10 @@ export class Catalog {
     if (this.live.has(name)) this.stored += Number(copy !== undefined) - Number(old !== undefined);
     if (copy === undefined) this.copies.delete(name);
     else this.copies.set(name, hasSameSummary ? { ...copy, summary: old?.summary } : copy);
+  }
+
+  get hasChange(): boolean {
+    return this.#previous.size > 0;
   }
 
   takeChange(): WorkspaceChange | undefined {

@@ -6,25 +6,37 @@
  */
 import { boundedJson } from "../check.js";
 import type { CopyInfo, RawWorkspace, StorageWrite, WorkspaceSink } from "../core.js";
+import type { EditedDocument } from "../edit-watchers.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
+import type { SchemaSupport } from "../schema/install.js";
 import type { Catalog } from "./catalog.js";
-import { batches, nextTask, SLICE_MS } from "./scheduling.js";
+import { batches, forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
 import type { WorkspaceOptions } from "./types.js";
 
 const ROW_FORMAT = 1;
 const ROWS_PER_SCAN = 256;
 const DOCUMENTS_PER_TRANSACTION = 48;
 const PARALLEL_TRANSACTIONS = 8;
+/** An open document of up to this size is summarized faster than a task is scheduled. */
+const SMALL_BYTES = 4_096;
+/** How many outdated summaries are recomputed before the others are shown. */
+const SAMPLES = 8;
 
-type Row = [format: number, marker: string, version: number[], bytes: number, summarizer: number, summary?: unknown];
+export type Row = [format: number, marker: string, version: number[], bytes: number, summarizer: number, summary?: unknown];
 
-export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion">;
+export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion"> & { readonly schema: SchemaSupport | undefined };
 
 export class LocalIndex {
   /** The documents whose copy may differ from the catalog. */
   readonly dirty = new Set<string>();
+  /** The documents that this tab has edited since their last update. Their stored rows are outdated, and not worth reading. */
+  readonly #edited = new Set<string>();
+  /** The rows of dirty documents that were built as the documents closed. They save reading the documents again. */
+  readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[] }>();
   /** Identifies the function that made a summary. */
-  readonly #summarizer: number;
+  readonly summarizer: number;
+  /** For each other function that made stored summaries, whether they have the same shape as this function's. */
+  readonly #compatible = new Map<number, boolean>();
 
   constructor(
     private readonly raw: RawWorkspace,
@@ -32,9 +44,9 @@ export class LocalIndex {
     private readonly options: IndexOptions,
     private readonly catalog: Catalog,
     private readonly signal: AbortSignal,
-    private readonly sink: Pick<WorkspaceSink, "error">,
+    private readonly sink: Pick<WorkspaceSink, "error" | "wake">,
   ) {
-    this.#summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
+    this.summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
   }
 
   /** Compares the whole catalog with storage. Outdated summaries are left to {@link update}. */
@@ -47,9 +59,10 @@ export class LocalIndex {
     await nextTask();
     for (const batch of batches([...names].sort(), ROWS_PER_SCAN)) {
       const rows = await this.#readRows([batch[0] as string, batch.at(-1) as string]);
+      await this.#sample(rows);
       const missing: string[] = [];
       for (const name of batch) {
-        const row = repeated.has(name) ? undefined : rows.get(name);
+        const row = repeated.has(name) || this.raw.isOpen(name) ? undefined : rows.get(name);
         if (row === undefined) missing.push(name);
         else this.#accept(name, row);
         if (row !== undefined && this.#lacksSummary(row)) this.dirty.add(name);
@@ -58,19 +71,74 @@ export class LocalIndex {
     }
   }
 
+  /**
+   * Finds out whether outdated summaries may be shown until they are recomputed. A minifier changes a function's source text but
+   * not its results. Summaries of another shape, however, could crash the code that renders them.
+   */
+  async #sample(rows: Map<string, Row>): Promise<void> {
+    const unknown = [...rows].filter(([, row]) => this.#lacksSummary(row) && row[5] !== undefined && !this.#compatible.has(row[4]));
+    const samples = unknown.filter((_, index) => index % Math.ceil(unknown.length / SAMPLES) === 0);
+    const rebuilt = await this.#rebuild(samples.map(([name]) => name));
+    for (const [name, [, , , , summarizer, summary]] of samples) {
+      const row = rebuilt.get(name);
+      if (row === undefined) continue;
+      rows.set(name, row);
+      this.#compatible.set(summarizer, this.#compatible.get(summarizer) !== false && haveSameShape(summary, row[5]));
+    }
+  }
+
+  /** Shows the summary of an edited document. Its row and its revision follow with {@link update}. */
+  preview(document: EditedDocument): void {
+    const { name } = document;
+    this.#edited.add(name);
+    this.#prepared.delete(name);
+    let copy = this.catalog.copies.get(name) ?? { revision: hash(document.version()), bytes: 0, summary: undefined };
+    try {
+      if (this.options.summarize !== undefined) copy = { ...copy, summary: this.#summarize(document.toJSON(), name) };
+    } catch {
+      // The update reports the failure.
+    }
+    this.catalog.setCopy(name, copy);
+  }
+
+  /** Records that a local copy has changed. */
+  written(name: string): void {
+    this.dirty.add(name);
+    this.#prepared.delete(name);
+  }
+
+  /** Builds the row of a dirty document that is closing, for the next {@link update}. */
+  prepare(copy: CopyInfo): void {
+    const prepared: { row?: Row; writes: StorageWrite[] } = { writes: [] };
+    this.#prepared.set(copy[0], prepared);
+    // The app's functions must not run inside a call from the module.
+    queueMicrotask(() => { prepared.row = this.#makeRow(copy, prepared.writes); });
+  }
+
+  /** Call it when stored copies may have been removed. */
+  dropPrepared(): void {
+    this.#prepared.clear();
+  }
+
   /** Updates the catalog for the dirty documents, reusing the rows that another tab has written. */
   async update(): Promise<void> {
     for (const batch of batches([...this.dirty], DOCUMENTS_PER_TRANSACTION)) {
       for (const name of batch) this.dirty.delete(name);
-      const closed = batch.filter((name) => !this.raw.isOpen(name));
+      const closed = batch.filter((name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name));
       const rows = await this.#readRows(closed.flatMap((name) => [name, name]));
-      const missing: string[] = [];
+      const [missing, writes] = [[] as string[], [] as StorageWrite[]];
       for (const name of batch) {
-        const row = rows.get(name);
-        if (row === undefined || this.#lacksSummary(row)) missing.push(name);
+        const [row, prepared] = [rows.get(name), this.#prepared.get(name)];
+        this.#prepared.delete(name);
+        if (prepared?.row !== undefined) {
+          this.#accept(name, prepared.row);
+          writes.push(...prepared.writes);
+        } else if (row === undefined || this.#lacksSummary(row) || this.raw.isOpen(name)) missing.push(name);
         else this.#accept(name, row);
       }
-      await this.#rebuild(missing);
+      await this.#rebuild(missing, writes);
+      // A long update publishes its results as it goes.
+      if (this.dirty.size > 0) this.sink.wake();
     }
   }
 
@@ -81,7 +149,7 @@ export class LocalIndex {
       const [writes, rows] = [[] as StorageWrite[], new Map<string, Row>()];
       const deadline = performance.now() + SLICE_MS;
       do {
-        const copy = this.raw.takeFetched(this.options.summarize !== undefined, writes);
+        const copy = this.raw.takeFetched(this.needsContent, writes);
         if (copy === undefined) break;
         rows.set(copy[0], this.#makeRow(copy, writes));
       } while (rows.size < DOCUMENTS_PER_TRANSACTION && performance.now() < deadline);
@@ -126,32 +194,35 @@ export class LocalIndex {
     return rows;
   }
 
-  /** Decodes documents one at a time and writes their rows. */
-  async #rebuild(names: string[]): Promise<void> {
-    const [writes, fence] = [[] as StorageWrite[], this.raw.fence()];
-    for (const name of names) {
-      await nextTask();
+  /** Decodes documents without blocking the page, and returns their rows. It stores the rows together with `writes`. */
+  async #rebuild(names: string[], writes: StorageWrite[] = []): Promise<Map<string, Row | undefined>> {
+    const fence = this.raw.fence();
+    const rows = new Map<string, Row | undefined>();
+    await forEachLimited(names, PARALLEL_TRANSACTIONS, async (name) => {
+      if (!this.raw.isOpen(name) || (this.catalog.copies.get(name)?.bytes ?? 0) > SMALL_BYTES) await nextTask();
       this.signal.throwIfAborted();
       try {
-        const copy = await this.raw.inspect(name, this.options.summarize !== undefined);
-        this.#accept(name, copy && this.#makeRow(copy, writes));
+        const copy = await this.raw.inspect(name, this.needsContent);
+        rows.set(name, copy && this.#makeRow(copy, writes));
+        this.#accept(name, rows.get(name));
       } catch (cause) {
         const { code, message } = asDriftwoodError(cause);
         if (code !== "FORMAT_TOO_NEW") throw cause;
         this.sink.error(new DriftwoodError(code, `"${name}": ${message}`));
       }
-    }
+    });
     // A row that cannot be stored is rebuilt on the next visit.
     if (writes.length > 0) await this.raw.write(writes, fence).catch(() => undefined);
+    return rows;
   }
 
   #makeRow([name, key, marker, version, bytes, content]: CopyInfo, writes: StorageWrite[]): Row {
-    const row: Row = [ROW_FORMAT, marker, [...version], bytes, this.#summarizer];
+    const row: Row = [ROW_FORMAT, marker, [...version], bytes, this.summarizer];
+    const violation = this.options.schema?.review(name, content);
+    if (violation !== undefined) this.sink.error(violation);
     try {
-      const summary = this.options.summarize?.(content as object, name);
-      if (summary instanceof Promise) throw new TypeError("it must be synchronous");
-      // The copy is the same as after a reload, and does not keep the text alive that a title was sliced from.
-      if (summary !== undefined) row.push(JSON.parse(boundedJson(summary)));
+      const summary = this.#summarize(content, name);
+      if (summary !== undefined) row.push(summary);
     } catch (cause) {
       row[4] = 0;
       this.sink.error(new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }));
@@ -160,16 +231,31 @@ export class LocalIndex {
     return row;
   }
 
+  get needsContent(): boolean {
+    return this.options.summarize !== undefined || this.options.schema !== undefined;
+  }
+
+  #summarize(content: unknown, name: string): unknown {
+    const summary = this.options.summarize?.(content as object, name);
+    if (summary instanceof Promise) throw new TypeError("it must be synchronous");
+    // The copy is the same as after a reload, and does not keep the text alive that a title was sliced from.
+    return summary === undefined ? undefined : JSON.parse(boundedJson(summary));
+  }
+
   #lacksSummary(row: Row): boolean {
-    return this.options.summarize !== undefined && row[4] !== this.#summarizer;
+    return this.options.summarize !== undefined && row[4] !== this.summarizer;
   }
 
   #accept(name: string, row: Row | undefined, isNew = false): void {
     if (this.signal.aborted) return;
     // One zero byte encodes the empty version.
-    const [, , version = [0], bytes = 0, summarizer, summary] = row ?? [];
+    const [, , version = [0], bytes = 0, summarizer = 0, stored] = row ?? [];
+    let summary = stored;
+    if (summarizer !== this.summarizer) {
+      summary = summarizer === 0 ? undefined : (this.catalog.copies.get(name)?.summary ?? (this.#compatible.get(summarizer) ? stored : undefined));
+    }
     this.raw.setStored(name, new Uint8Array(version), isNew);
-    this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary: summarizer === this.#summarizer ? summary : undefined });
+    this.catalog.setCopy(name, row && { revision: hash(version), bytes, summary });
   }
 }
 
@@ -180,6 +266,14 @@ function parseRow(text: string): Row | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Whether two JSON values have the same types and keys. Arrays may differ in length. */
+function haveSameShape(a: unknown, b: unknown): boolean {
+  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return a === b || (typeof a === typeof b && typeof a !== "object");
+  if (Array.isArray(a) !== Array.isArray(b)) return false;
+  const keys = Object.keys({ ...a, ...b }).filter((key) => !Array.isArray(a) || (key in a && key in b));
+  return keys.every((key) => haveSameShape(a[key as keyof object], b[key as keyof object]));
 }
 
 /** A polynomial hash of 44 bits, the most for which every intermediate result is exact. */

@@ -19,6 +19,15 @@ export function* batches<T>(items: readonly T[], size: number): Generator<T[]> {
   for (let start = 0; start < items.length; start += size) yield items.slice(start, start + size);
 }
 
+/** Runs `job` for each item, `limit` at a time. It rejects with the first error, but only after every job has ended. */
+export async function forEachLimited<T>(items: readonly T[], limit: number, job: (item: T) => Promise<void>): Promise<void> {
+  const [queue, errors] = [items.values(), [] as unknown[]];
+  await Promise.all(items.slice(0, limit).map(async () => {
+    for (const item of queue) await job(item).catch((error: unknown) => errors.push(error));
+  }));
+  if (errors.length > 0) throw errors[0];
+}
+
 /** A timer that keeps the earliest deadline that it was given. */
 export class Alarm {
   #timer: ReturnType<typeof setTimeout> | undefined;

@@ -1,19 +1,26 @@
 /** Runs a workspace's background work, and publishes its changes and status. */
 import { attachmentHooks } from "../attachment-hooks.js";
 import type { WorkspaceAttachments } from "../attachments/workspace.js";
-import { openWorkspace, type RawOutcome, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
+import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
+import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import { fromModule, onPoison } from "../load.js";
 import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
 import { Catalog } from "./catalog.js";
+import { HiddenNames } from "./hidden-names.js";
 import { Leadership } from "./leadership.js";
 import { type IndexOptions, LocalIndex } from "./local-index.js";
+import { Previews } from "./previews.js";
 import { Alarm, nextTask } from "./scheduling.js";
 import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
 
 const EVENT_DELAY_MS = 50;
+/** The status costs O(unsent documents). With more than a few, each computation is followed by a pause that is a multiple of its duration. */
+const FEW_DOCUMENTS = 8;
+const STATUS_PAUSE_FACTOR = 30;
+const STATUS_PAUSE_MAX_MS = 300;
 /** The least time between two index updates while a user types, and the polling interval for work in other tabs. */
 const UPDATE_INTERVAL_MS = 200;
 /** The delay before the listing is stored, and before failed work is repeated. */
@@ -29,13 +36,15 @@ interface Waiter {
 export class Synchronizer implements WorkspaceSink {
   readonly catalog = new Catalog();
   readonly events: { [E in keyof WorkspaceEvents]: Listeners<[WorkspaceEvents[E]]> } = {
-    change: new Listeners(), status: new Listeners(), error: new Listeners(),
+    change: new Listeners(), status: new Listeners(), expired: new Listeners(), error: new Listeners(),
   };
   raw!: RawWorkspace;
   status!: WorkspaceStatus;
   /** Whether the host has no storage by default, which is then not reported. */
   expectsMemory = false;
   #index: LocalIndex | undefined;
+  #previews: Previews | undefined;
+  #hidden: HiddenNames | undefined;
   #attachments: WorkspaceAttachments | undefined;
   readonly #lifetime = new AbortController();
   readonly #leadership = new Leadership(() => {
@@ -43,7 +52,7 @@ export class Synchronizer implements WorkspaceSink {
     this.wake();
   });
   readonly #workAlarm = new Alarm(() => this.wake());
-  readonly #publishAlarm = new Alarm(() => this.publish());
+  readonly #publishAlarm = new Alarm(() => this.#publishPaced());
   readonly #takeoverAlarm = new Alarm(() => this.#leadership.takeOver());
   readonly #unwatchPanic = onPoison((error) => this.error(error, true));
   readonly #waiters = new Set<Waiter>();
@@ -62,11 +71,12 @@ export class Synchronizer implements WorkspaceSink {
   #needsScan = false;
   #isLoaded = false;
   #updateDueMs = 0;
+  #statusDueMs = 0;
   #retryDueMs = 0;
   #listingDueMs = Infinity;
   #closing: Promise<void> | undefined;
 
-  constructor(private readonly prefix: string, private readonly setup: Setup, private readonly keepsAll: boolean) {}
+  constructor(private readonly prefix: string, private readonly setup: Setup, readonly keepsAll: boolean) {}
 
   /** Reads the local state and subscribes to the relay. If storage fails, the workspace starts without it. */
   async start(options: IndexOptions, keepsAttachments: boolean): Promise<void> {
@@ -77,6 +87,7 @@ export class Synchronizer implements WorkspaceSink {
     this.#attachments = attachmentHooks.forWorkspace?.(this.raw, this.prefix, keepsAttachments, this);
     this.catalog.onCopy = (name) => this.#attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
+    if (this.setup.adapter === undefined) this.#hidden = new HiddenNames(this.raw, this.prefix, [options.summaryVersion, this.#index.summarizer]);
     await this.#scan(this.#index).catch((error: unknown) => this.#retryLater(error));
     await nextTask();
     this.checkOpen();
@@ -86,6 +97,11 @@ export class Synchronizer implements WorkspaceSink {
     this.raw.emitEntries(true);
     this.#listingDueMs = this.#isLoaded ? Infinity : 0;
     this.#isRunning = true;
+    this.#previews = new Previews(this.raw, this.prefix, this.#index, {
+      committed: (name) => this.catalog.listEarly(name),
+      beforeFrame: () => { if (this.currentCatalog.hasChange) this.#publishPaced(); },
+    });
+    editWatchers.add(this.#previews);
     if (this.#unsent > 0) this.raw.upload();
     this.publish();
     this.wake();
@@ -100,12 +116,18 @@ export class Synchronizer implements WorkspaceSink {
     this.#lifetime.signal.throwIfAborted();
   }
 
+  /** The catalog, including this tab's latest edits. */
+  get currentCatalog(): Catalog {
+    this.#previews?.flush();
+    return this.catalog;
+  }
+
   /** Events are delayed, but a status that is read must already cover this tab's latest edit and attachment. */
   get currentStatus(): WorkspaceStatus {
     if (!this.#isRunning) return this.status;
     const count = this.#attachments?.unsent.length ? this.#outcome().unsent.length : this.raw.unsentCount();
     const unsent = Math.max(this.status.unsent, count);
-    if (unsent > this.status.unsent || (this.status.synced && this.raw.status().storing)) {
+    if (unsent > this.status.unsent || (this.status.synced && this.raw.isStoring())) {
       this.status = Object.freeze({ ...this.status, unsent, synced: false });
       this.#isStatusUnannounced = true;
       this.wake();
@@ -116,6 +138,18 @@ export class Synchronizer implements WorkspaceSink {
   /** Call it when a document's content has been discarded. */
   async discarded(name: string): Promise<void> {
     await this.#attachments?.discarded(name);
+  }
+
+  /** Call it when an expired document has been recovered. */
+  async recovered(name: string): Promise<void> {
+    await this.#attachments?.recovered(name);
+  }
+
+  expired(name: string): void {
+    // The module is in the middle of a merge.
+    setTimeout(() => {
+      if (this.#isRunning) this.events.expired.call(name);
+    });
   }
 
   wake(): void {
@@ -138,8 +172,16 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   written(name: string): void {
-    this.#index?.dirty.add(name);
+    this.#index?.written(name);
     this.wake();
+  }
+
+  needsCopy(name: string): boolean | undefined {
+    return this.#isRunning && this.#index?.dirty.has(name) ? this.#index.needsContent : undefined;
+  }
+
+  closing(copy: CopyInfo): void {
+    this.#index?.prepare(copy);
   }
 
   content(length: number): unknown {
@@ -147,6 +189,7 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   rescan(): void {
+    this.#index?.dropPrepared();
     this.#needsScan = true;
     this.#retryDueMs = 0;
     this.wake();
@@ -192,7 +235,7 @@ export class Synchronizer implements WorkspaceSink {
       this.#retryLater(error);
     }
     this.#isWorking = false;
-    if (this.#waiters.size > 0) this.publish();
+    if (this.#waiters.size > 0) this.#publishPaced();
     else if (this.#isRunning) this.#publishAlarm.within(EVENT_DELAY_MS);
   }
 
@@ -252,15 +295,30 @@ export class Synchronizer implements WorkspaceSink {
     this.#isStoringListing = false;
   }
 
+  /** As {@link publish}, but during the pause after a costly status it emits only the change. */
+  #publishPaced(): void {
+    const remainingMs = this.#statusDueMs - performance.now();
+    if (remainingMs <= 0 || !this.#isRunning) return this.publish();
+    this.#publishAlarm.within(remainingMs);
+    const change = this.currentCatalog.takeChange();
+    if (change !== undefined) this.events.change.call(change);
+  }
+
   /** Emits the pending change and status, and settles `synced()` if no work remains. */
   publish(): void {
     if (!this.#isRunning) return;
+    this.#previews?.flush();
     this.raw.emitEntries(false);
-    const [raw, outcome] = [this.raw.status(), this.#outcome()];
+    const startMs = performance.now();
+    const [raw, outcome, isStoring] = [this.raw.status(), this.#outcome(), this.raw.isStoring()];
+    const endMs = performance.now();
+    this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
+    if (!isStoring) this.catalog.dropEarlyNames();
+    if (raw.persistent) this.#hidden?.update(this.catalog);
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
-    const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || raw.storing || this.#index?.dirty.size !== 0;
+    const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || isStoring || this.#index?.dirty.size !== 0;
     const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0));
     const failure = this.#failure(raw, outcome, isIdle) ?? (isIdle ? this.#attachments?.error : undefined);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
@@ -323,6 +381,7 @@ export class Synchronizer implements WorkspaceSink {
   #stop(reason: DriftwoodError): void {
     this.#isRunning = false;
     this.#lifetime.abort(reason);
+    editWatchers.delete(this.#previews as Previews);
     this.#unwatchPanic();
     this.#leadership.resign();
     this.#attachments?.close();

@@ -52,8 +52,25 @@ export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "per
 export interface WorkspaceEvents {
   change: WorkspaceChange;
   status: WorkspaceStatus;
+  /** The name of a document that was listed again by an edit, after the relay had removed its content. See {@link Workspace.recover}. */
+  expired: string;
   /** A connection, storage or summary error. After `DESTROYED` or `ACCOUNT_CHANGED` the workspace is closed. */
   error: DriftwoodError;
+}
+
+/** The options of {@link Workspace.update}. */
+export interface UpdateOptions {
+  /** Called each time a document is stored or has failed. */
+  readonly onProgress?: (progress: { readonly done: number; readonly total: number }) => void;
+  /** Stops the update. The documents that were not edited yet fail with `ABORTED`. */
+  readonly signal?: AbortSignal;
+}
+
+/** The result of {@link Workspace.update}. Each name is in one of the two arrays, in the order in which it was passed. */
+export interface UpdateResult {
+  readonly updated: string[];
+  /** Each `error` is a {@link DriftwoodError}, or the error that the callback threw. */
+  readonly failed: { readonly name: string; readonly error: Error }[];
 }
 
 /** All documents whose names start with a prefix. Every name in this interface includes the prefix. */
@@ -66,9 +83,9 @@ export interface Workspace<S = DocSnapshot, T = never> {
   /** The sorted names of the deleted documents, which {@link restore} can bring back. */
   deletedNames(): readonly string[];
   has(name: string): boolean;
-  /** The summaries of the listed documents that are on this device. Returns the same map until one changes. */
+  /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** The content of the local copy, even of a deleted document, without opening it. `undefined` if there is no copy. */
+  /** The content of the local copy, without opening it. A deleted document is downloaded first. `undefined` if there is no copy. */
   read(name: string): Promise<Partial<S> | undefined>;
   /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
   revision(name: string): string | undefined;
@@ -76,7 +93,14 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Opens a document, which the caller must close. A new document is listed after its first edit.
    * A deleted document opens with its content, and an edit restores it.
    */
-  open<D = S, P = unknown>(name: string, options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal">): Promise<Doc<D, P>>;
+  open<D = S, P = unknown>(name: string, options?: Pick<OpenOptions<NoInfer<P>>, "presence" | "journal" | "view">): Promise<Doc<D, P>>;
+  /**
+   * Calls `edit` once for each document, and resolves when the edits are stored locally. `synced()` waits for their upload.
+   * Only a few documents are in memory at a time, and the callback must not close them or keep them.
+   *
+   * The update is not atomic. A failure affects only its own document, which keeps the writes that preceded the failure.
+   */
+  update<D = S>(names: Iterable<string>, edit: (doc: Doc<D>, name: string) => unknown, options?: UpdateOptions): Promise<UpdateResult>;
   /**
    * Deletes a document on all devices, and resolves when the deletion is stored locally. Any edit that this device has not
    * seen restores the document. The content is kept for that purpose, unless `discard` is set.
@@ -86,6 +110,13 @@ export interface Workspace<S = DocSnapshot, T = never> {
   delete(name: string, options?: { readonly discard?: boolean }): Promise<void>;
   /** Reverses {@link delete}, and rejects for the same reasons. */
   restore(name: string): Promise<void>;
+  /** The sorted names of the documents for which this device has a copy that {@link recover} can use. */
+  expiredNames(): Promise<string[]>;
+  /**
+   * Brings back the content that the relay removed when it expired a document, and keeps later edits. Resolves to false if this
+   * device has no copy from before the expiry, or if the document was recovered or discarded since.
+   */
+  recover(name: string): Promise<boolean>;
   on<E extends keyof WorkspaceEvents>(event: E, listener: (event: WorkspaceEvents[E]) => void): Unsubscribe;
   /** Waits for `status.synced`. Stays pending while offline. Rejects if the relay refuses, or if a document cannot be synced. */
   synced(): Promise<void>;

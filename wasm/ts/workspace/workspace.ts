@@ -2,25 +2,32 @@
 import { attachmentHooks } from "../attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
 import type { WorkspaceAction } from "../core.js";
+import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
 import { afterRemovals, openAt, relayAddresses } from "../open.js";
+import { prepareSchema } from "../schema-hooks.js";
+import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
 import type { Doc, OpenOptions } from "../types.js";
 import type { IndexOptions } from "./local-index.js";
+import { summarizers } from "./summarizers.js";
 import { Synchronizer } from "./synchronizer.js";
 import type { Workspace, WorkspaceOptions } from "./types.js";
+import { update, type UpdateHost } from "./update.js";
 
 const PREFIX_BYTES_MAX = 256;
+/** How long `read` and `open` wait for the download of a deleted document. */
+const DOWNLOAD_WAIT_MS = 5_000;
 
 /** `isNode` says that a host without IndexedDB is normal, so that keeping the documents in memory is no error. */
-export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T>, isNode = false): Promise<Workspace<S, T>> {
+export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?: WorkspaceOptions<S, T> & SchemaOptions, isNode = false): Promise<Workspace<S, T>> {
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
   }
-  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion"]);
+  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion", "schema", "schemaVersion"]);
   const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
   if (typeof keepAttachments !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
@@ -28,6 +35,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use keepAttachments, add: import "driftwood-sync/attachments"');
   }
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
+  const schema = prepareSchema(connection);
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
   warmUpStorage(storage);
@@ -43,13 +51,15 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) synchronizer.error(error);
   void failure?.then((error) => error && synchronizer.error(error));
-  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion } as IndexOptions, keepAttachments));
+  await guardedAsync(() => synchronizer.start({ summarize, summaryVersion, schema } as IndexOptions, keepAttachments));
   if (typeof token === "function") synchronizer.raw.setTokenProvider(requestLogin.bind(undefined, token));
-  return facade(prefix, synchronizer, (name, extra) => {
+  const workspace = facade<S, T>(prefix, synchronizer, (name, extra) => {
     // The current token, or else the token function, selects the workspace's own connection.
     const current = synchronizer.raw.token();
     return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider);
   });
+  summarizers.set(workspace, summarize);
+  return workspace;
 }
 
 function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: string, options?: OpenOptions) => Promise<Doc>): Workspace<S, T> {
@@ -60,11 +70,44 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
       throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside this workspace; pass the full name, which starts with "${prefix}"`);
     }
   };
-  const run = async (name: string, action: WorkspaceAction): Promise<void> => {
+  const run = async (name: string, action: WorkspaceAction): Promise<boolean> => {
     check(name);
-    await guardedAsync(() => raw.run(name, action));
+    const hasChanged = await guardedAsync(() => raw.run(name, action));
     if (action === "discard") await synchronizer.discarded(name);
+    if (action === "recover" && hasChanged) await synchronizer.recovered(name);
     synchronizer.publish();
+    return hasChanged;
+  };
+  /** A deleted document is downloaded only when the app asks for its content. If that fails or is slow, the local state is used. */
+  const fetchIfDeleted = async (name: string): Promise<void> => {
+    if (!synchronizer.keepsAll || !catalog.deleted.has(name) || catalog.copies.has(name)) return;
+    let timer: ReturnType<typeof setTimeout> | undefined;
+    await Promise.race([run(name, "download").catch(() => false), new Promise((resolve) => { timer = setTimeout(resolve, DOWNLOAD_WAIT_MS); })]);
+    clearTimeout(timer);
+    synchronizer.checkOpen();
+  };
+  const updateHost: UpdateHost = {
+    async open(name) {
+      check(name);
+      await fetchIfDeleted(name);
+      const document = await open(name);
+      // The callback must not mistake a document that is not downloaded yet for an empty one. One byte encodes the empty version.
+      const isMissing = (): boolean => document.version().length === 1 && catalog.live.has(name) && document.status.state !== "local";
+      try {
+        // The relay can grant more on an open document than its listing shows.
+        if (isMissing() || raw.isReadOnly(name)) await guardedAsync(() => raw.run(name, "download"));
+        if (raw.isReadOnly(name)) throw new DriftwoodError("FORBIDDEN", `this user has no write access to "${name}"`);
+        if (isMissing() && !document.status.synced) throw new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and no relay is connected`);
+        return document;
+      } catch (error) {
+        await document.close();
+        throw error;
+      }
+    },
+    async close(document) {
+      await document.close();
+      if (!DocumentFace.sessionOf(document as DocumentFace).closed) await guardedAsync(() => raw.run(document.name, "store"));
+    },
   };
   return {
     prefix,
@@ -72,22 +115,37 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     names: () => catalog.names(),
     deletedNames: () => [...catalog.deleted].sort(),
     has: (name) => catalog.live.has(name),
-    summaries: () => catalog.summaries() as ReadonlyMap<string, T>,
+    summaries: () => synchronizer.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
     async read(name) {
       check(name);
+      await fetchIfDeleted(name);
       return (await guardedAsync(() => raw.inspect(name, true)))?.[5] as Partial<S> | undefined;
     },
     async open<D, P>(name: string, options?: OpenOptions<P>) {
       check(name);
-      checkOptions("workspace.open", options, ["presence", "journal"]);
+      checkOptions("workspace.open", options, ["presence", "journal", "view"]);
+      await fetchIfDeleted(name);
       return (await open(name, options)) as unknown as Doc<D, P>;
+    },
+    async update(names, edit, options) {
+      synchronizer.checkOpen();
+      const result = await update(updateHost, names, edit as (document: unknown, name: string) => void, options);
+      synchronizer.publish();
+      return result;
     },
     async delete(name, options) {
       checkOptions("workspace.delete", options, ["discard"]);
       await run(name, options?.discard === true ? "discard" : "delete");
     },
-    restore: (name) => run(name, "restore"),
+    async restore(name) {
+      await run(name, "restore");
+    },
+    async expiredNames() {
+      synchronizer.checkOpen();
+      return [...new Set(await guardedAsync(() => raw.expiredNames()))].filter((name) => name.startsWith(prefix)).sort();
+    },
+    recover: (name) => run(name, "recover"),
     on(event, listener) {
       checkedName(event, Object.keys(events), "the event");
       return events[event].add(listener);

@@ -21,12 +21,13 @@ use crate::net::socket::Socket;
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
 use crate::platform::host::Timer;
-use crate::platform::{convert, host};
+use crate::platform::{fields, host};
 use crate::runtime::client::{documents, durability, eviction, links, recovery, siblings, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::retained;
 use crate::setup::{Login, Owner, Setup};
+use crate::storage::copy_reads;
 use crate::storage::layout::{self, StoredCopy};
 use crate::storage::store::Store;
 
@@ -234,7 +235,7 @@ async fn receive_login(client: &Client, promise: &JsValue) {
         return;
     }
     let login = login.map_err(|error| Failure::from_js(&error));
-    let login = login.and_then(convert::deserialize);
+    let login = login.and_then(|login| fields::argument(login, "the login"));
     match login.and_then(|login| check_same_account(&client.setup, login)) {
         Ok(login) => set_login(client, login),
         Err(failure) => documents::emit_all(&client.documents, &client.workspaces, &|| {
@@ -263,7 +264,8 @@ pub(crate) fn remember_user(client: &Client) {
     let (Some(user), Some(database)) = (setup.owner(), database) else {
         return;
     };
-    let queued = database.write(&layout::set_last_user(&user, &setup.relays), &[]);
+    let queued =
+        layout::set_last_user(&user, &setup.relays).and_then(|it| database.write(&it, &[]));
     let client = client.lifetime.shared();
     host::spawn(async move {
         let is_stored = match queued {
@@ -286,12 +288,11 @@ pub(crate) async fn read_copy(
 ) -> Result<(StoredCopy, Option<Failure>), Failure> {
     let setup = setup.borrow().clone();
     let signed_in = setup.owner();
-    let mut ranges = StoredCopy::ranges(None, name)?;
-    match &signed_in {
-        Some(user) => ranges.extend(StoredCopy::ranges(Some(user), name)?),
-        None => ranges.push(layout::users_range()?),
+    let mut ranges = StoredCopy::ranges(signed_in.as_deref(), name)?;
+    if signed_in.is_some() {
+        ranges.extend(StoredCopy::content_ranges(None, name)?);
     }
-    let rows = store.read_rows(ranges).await?;
+    let rows = copy_reads::read(store, name, ranges).await?;
     let guest = StoredCopy::from_rows(None, &rows);
     let (user, mut copy) = match (signed_in, layout::last_user(&rows, &setup.relays)) {
         (Some(user), _) => (user.clone(), StoredCopy::from_rows(Some(user), &rows)),

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use driftwood_client_core::{Goal, OutboxEntry};
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::{DocumentName, Input, Level};
 
 use crate::platform::error::Failure;
 use crate::platform::host;
@@ -13,6 +13,9 @@ use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::{retained, workspace};
 use crate::storage::layout;
+
+/// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
+const CONTINUED_UPLOAD_BYTES_MAX: usize = 32 << 10;
 
 /// The second argument is whether the relay has lost data.
 type UploadListener = Box<dyn Fn(&Client, bool)>;
@@ -134,6 +137,27 @@ pub(crate) async fn finish_storing(document: &Rc<Document>) -> Result<(), Failur
     Ok(())
 }
 
+/// Continues the upload of a stored document that the app is closing, if the core agrees. Returns whether it does.
+pub(super) fn take_over(document: &Document) -> bool {
+    let (client, name) = (&document.client, &document.name);
+    let bytes: usize = document.stored.borrow().records.values().sum();
+    if bytes > CONTINUED_UPLOAD_BYTES_MAX
+        || document.compacting.get()
+        || !client.driver.core_mut().continue_upload(name)
+    {
+        return false;
+    }
+    client.documents.insert(&document.split_off_background());
+    client.update(|core| {
+        core.handle(Input::Presence {
+            document: name.clone(),
+            state: None,
+        });
+        core.release(name);
+    });
+    true
+}
+
 /// Closes a background document at once. Any changes that are not stored yet are kept in memory.
 pub(crate) fn close(document: &Document) {
     let client = &document.client;
@@ -143,7 +167,10 @@ pub(crate) fn close(document: &Document) {
     if document.unsaved(Level::Local) > 0 {
         retained::keep(document);
     }
-    client.workspaces.keep_in_memory(document);
+    if document.remembers_ids.get() && client.documents.contains(document) {
+        document.remember_ids();
+    }
+    client.workspaces.on_closing(document);
     opening::detach(document);
     client.workspaces.wake();
 }

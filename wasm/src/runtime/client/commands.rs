@@ -10,7 +10,7 @@ use crate::platform::host;
 use crate::runtime::client::comparison::{self, Request};
 use crate::runtime::client::{account, background, durability, links, Client};
 use crate::runtime::document::events::Event;
-use crate::runtime::{status, workspace};
+use crate::runtime::{identity, status, workspace};
 use crate::storage::record::Kind;
 
 /// Completes a command, or starts a task for it.
@@ -159,6 +159,9 @@ fn notify(client: &Client, notice: Notice) {
         Notice::Workspace => client.workspaces.wake(),
         Notice::RelayLostData => background::upload_attachments(client, true),
         Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
+        Notice::Event(driftwood_sync::Event::Lent { document, last }) => {
+            identity::on_lent(client, &document, last);
+        }
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }
 }

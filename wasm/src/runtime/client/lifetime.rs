@@ -3,6 +3,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::{Rc, Weak};
 
+use driftwood_client_core::Core;
 use js_sys::Promise;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
@@ -10,7 +11,7 @@ use wasm_bindgen_futures::JsFuture;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
 use crate::runtime::client::{account, links, page_lifecycle, siblings, storage, Client};
-use crate::runtime::retained;
+use crate::runtime::{identity, retained};
 use crate::setup::Setup;
 use crate::storage::replica_pool::{self, Lease};
 
@@ -143,9 +144,11 @@ async fn start(client: &Client) -> Result<(), Failure> {
             Err(failure) => client.storage.set_open_failure(failure),
         }
     }
-    let lease = match client.storage.database() {
-        Some(database) => replica_pool::lease(&database, None).await,
-        None => Lease::for_session(),
+    let lease = if let Some(database) = client.storage.database() {
+        replica_pool::lease(&database, None).await
+    } else {
+        client.update(Core::borrow_replica_ids);
+        Lease::for_session()
     };
     client.storage.set_lease(Some(lease));
     client
@@ -188,6 +191,7 @@ fn end(client: &Client) {
     });
     client.lifetime.ended.set(true);
     client.lifetime.listeners.borrow_mut().clear();
+    identity::return_ids(client);
     links::disconnect_relays(client);
     siblings::leave(client);
     client.driver.cancel_timer();

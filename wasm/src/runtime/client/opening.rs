@@ -10,7 +10,7 @@ use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::account::{self, account_changed};
 use crate::runtime::client::activity::Activity;
-use crate::runtime::client::{background, documents, driver, durability, recovery, Client};
+use crate::runtime::client::{background, driver, durability, recovery, Client};
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::Document;
 use crate::runtime::{identity, retained};
@@ -37,7 +37,6 @@ pub(crate) async fn load_document(
     name: DocumentName,
     sink: Option<Sink>,
 ) -> Result<Rc<Document>, Failure> {
-    client.storage.commit_before_reading();
     let (copy, last_failure) = find_copy(client, &name).await?;
     match client.documents.get(&name) {
         Some(open) if open.is_background() && sink.is_some() => background::close(&open),
@@ -52,9 +51,8 @@ pub(crate) async fn load_document(
         &copy.records,
     )?;
     let (damaged, has_erased) = (loaded.damaged.len(), loaded.has_erased);
-    let previous = sink.as_ref().and_then(|_| {
-        identity::take_previous(&client.setup.borrow(), copy.owner.as_deref(), &name)
-    });
+    let previous = identity::take_previous(&client.setup.borrow(), copy.owner.as_deref(), &name);
+    let remembers_ids = sink.is_some() || previous.is_some();
     let ids = identity::open(
         client,
         &mut loaded,
@@ -75,6 +73,7 @@ pub(crate) async fn load_document(
         persistent,
         sink,
     );
+    document.remembers_ids.set(remembers_ids);
     document.stored.borrow_mut().listed = metadata.acks.is_some();
     document.owner.replace(copy.owner.clone());
     attach(&document, &local);
@@ -186,16 +185,24 @@ pub(crate) async fn close(document: &Rc<Document>) -> Result<(), Failure> {
     if is_unstored {
         wait_for_upload(document).await;
     }
-    documents::put_acks(&client.documents, &client.storage);
-    // Start writing the remote changes that arrived meanwhile, so that a client which opens the document next can read them.
-    client.storage.commit_before_reading();
+    if client.documents.contains(document) {
+        document.put_acks();
+        document.clear_sent();
+    }
+    // Start writing the remote changes and acknowledgements that arrived meanwhile, so that a client which opens the document next
+    // can read them.
+    if let Some(store) = store.filter(|it| it.has_queued(&document.name)) {
+        store.commit_before_reading();
+    }
     if client.documents.contains(document) {
         document.remember_ids();
-        client.workspaces.keep_in_memory(document);
+        client.workspaces.on_closing(document);
         if is_unstored {
             retained::keep(document);
         }
-        detach(document);
+        if is_unstored || !background::take_over(document) {
+            detach(document);
+        }
     }
     client.lifetime.release();
     result
@@ -233,6 +240,9 @@ pub(crate) fn detach(document: &Document) {
     }
     client.documents.remove(&document.name);
     client.update(|core| {
+        if let Some(last) = document.ids.borrow_mut().take_loan() {
+            core.return_replica_id(&document.name, last);
+        }
         document.last_progress.replace(core.close(&document.name));
         if !document.is_background() {
             core.release(&document.name);

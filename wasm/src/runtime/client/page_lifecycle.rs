@@ -18,6 +18,7 @@ use crate::runtime::client::lifetime::Lifetime;
 use crate::runtime::client::links::{self, Endpoint};
 use crate::runtime::client::storage::Storage;
 use crate::runtime::client::{durability, siblings, Client};
+use crate::runtime::identity;
 use crate::setup::Setup;
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool;
@@ -69,6 +70,7 @@ pub(crate) fn suspend(client: &Client) {
         store.commit_now();
     }
     client.lifetime.set_suspended(true);
+    identity::return_ids(client);
     links::disconnect_relays(client);
     for document in client.documents.all() {
         hand_over_to_tabs(&client.setup, &client.documents, &document.name);

@@ -46,10 +46,10 @@ impl Storage {
         self.store.take();
     }
 
-    /// Starts the queued writes, because a read sees only the transactions that began before it.
-    pub(super) fn commit_before_reading(&self) {
-        if let Some(store) = self.store().filter(|store| store.failure().is_none()) {
-            store.commit_now();
+    /// See [`Store::commit_before_reading`].
+    pub(crate) fn commit_before_reading(&self) {
+        if let Some(store) = self.store() {
+            store.commit_before_reading();
         }
     }
 

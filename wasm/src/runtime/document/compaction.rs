@@ -8,6 +8,7 @@
 use std::rc::Rc;
 
 use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::deletion;
 
 use crate::platform::host;
 use crate::platform::locks::{try_lock, LockResult};
@@ -46,8 +47,13 @@ impl Document {
         self.put_initial_progress(&store);
         store.queue_version(&self.name, to);
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
-        if may_erase && Delta::is_erasing(payload) {
+        let is_erasing = may_erase && Delta::is_erasing(payload);
+        if is_erasing {
             self.note_erasure();
+        }
+        // Every record invalidates the view. These may also remove content that must not stay on the disk.
+        if is_erasing || kind == Kind::Snapshot || deletion::may_change_state(to) {
+            store.delete(Key::View(self.name.clone()));
         }
         // A document's first record is written together with its metadata, which adds it to the list of stored documents.
         if !self.stored.borrow().listed {

@@ -120,6 +120,7 @@ impl Document {
     }
 
     fn apply(&self, delta: &Delta) -> Result<(), MergeError> {
+        self.prepare_for_expiry(delta.to());
         let changes = self.doc.borrow_mut().merge(delta)?;
         self.emit_changes(&changes);
         self.record_in_journal(delta);

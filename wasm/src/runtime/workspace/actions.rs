@@ -1,10 +1,11 @@
-//! Deletes, restores or stores a workspace's document, which is opened in the background if necessary.
+//! Deletes, restores, recovers or stores a workspace's document, which is opened in the background if necessary.
 
 use std::rc::Rc;
 
 use driftwood_client_core::{Action, Deletion, Goal, Readiness};
-use driftwood_crdt::{Delta, Doc, ImportError};
-use driftwood_sync::{deletion, DocumentName};
+use driftwood_crdt::Doc;
+use driftwood_sync::deletion::Content;
+use driftwood_sync::{expiry, DocumentName};
 
 use super::Workspace;
 use crate::platform::error::Failure;
@@ -12,22 +13,25 @@ use crate::platform::host;
 use crate::runtime::client::{background, opening};
 use crate::runtime::document::Document;
 use crate::runtime::workspace;
-use crate::storage::replica_pool::random_id;
+
+/// A task of [`Workspace::run`].
+#[derive(Clone, Copy)]
+pub(crate) enum Task {
+    Store,
+    /// Stores the relay's copy, if a relay is reachable.
+    Download,
+    Mark(Action, Content),
+    Recover,
+}
 
 impl Workspace {
-    /// Applies an action, if there is one, and waits until the document is stored. `discards` first clears the content.
-    pub(crate) async fn run(
-        &self,
-        name: &DocumentName,
-        action: Option<Action>,
-        discards: bool,
-    ) -> Result<(), Failure> {
+    /// Runs a task, and waits until the document is stored. Returns whether the task has changed it.
+    pub(crate) async fn run(&self, name: &DocumentName, task: Task) -> Result<bool, Failure> {
         let client = self.client.lifetime.retain();
         client.driver.core_mut().acquire(name, Goal::Upload);
         let result = loop {
-            match self.attempt(name, action, discards).await {
-                Ok(false) => {}
-                result => break result.map(drop),
+            if let Some(result) = self.attempt(name, task).await.transpose() {
+                break result;
             }
         };
         workspace::note_written(&client.workspaces, &client.siblings, &client.storage, name);
@@ -36,24 +40,18 @@ impl Workspace {
         result
     }
 
-    /// Tries to apply the action once. Returns `false` if other code opened or closed the document meanwhile, so that the caller
-    /// retries.
-    async fn attempt(
-        &self,
-        name: &DocumentName,
-        action: Option<Action>,
-        discards: bool,
-    ) -> Result<bool, Failure> {
+    /// Tries the task once. Returns `None` if other code opened or closed the document meanwhile, so that the caller retries.
+    async fn attempt(&self, name: &DocumentName, task: Task) -> Result<Option<bool>, Failure> {
         self.check_open()?;
         let client = &self.client;
         let (document, is_ours) = match client.documents.get(name) {
             Some(document) => (document, false),
             None => match opening::load_document(client, name.clone(), None).await {
-                Err(_) if client.documents.get(name).is_some() => return Ok(false),
+                Err(_) if client.documents.get(name).is_some() => return Ok(None),
                 loaded => (loaded?, true),
             },
         };
-        let result = self.apply(&document, action, discards).await;
+        let result = self.apply(&document, task).await;
         if is_ours && client.documents.contains(&document) {
             background::close(&document);
         }
@@ -67,28 +65,45 @@ impl Workspace {
         Ok(())
     }
 
-    async fn apply(
-        &self,
-        document: &Rc<Document>,
-        action: Option<Action>,
-        discards: bool,
-    ) -> Result<bool, Failure> {
-        if let Some(action) = action {
-            if !self.wait_until_ready(document, action).await? {
-                return Ok(false);
+    async fn apply(&self, document: &Rc<Document>, task: Task) -> Result<Option<bool>, Failure> {
+        let name = document.name.clone();
+        let deletion = match task {
+            Task::Store => None,
+            Task::Mark(action, _) => {
+                Some(Deletion::new(name, action, document.doc.borrow().version()))
             }
-            edit(document, action, discards)?;
+            Task::Download | Task::Recover => Some(Deletion::after_sync(name)),
+        };
+        let mut has_changed = false;
+        if let Some(deletion) = deletion {
+            let mut copy = None;
+            if self.wait_until_ready(document, &deletion).await? && matches!(task, Task::Recover) {
+                copy = self.read_expired(document).await?;
+            }
+            if !self.client.documents.contains(document) {
+                return Ok(None);
+            }
+            let (core, name) = (self.client.driver.core(), &document.name);
+            if core.is_read_only(&self.prefix, name) && !matches!(task, Task::Download) {
+                let message = format!("this user has no write access to \"{name}\"");
+                return Err(Failure::new("FORBIDDEN", message));
+            }
+            drop(core);
+            has_changed = edit(document, task, copy)?;
         }
         if self.store().is_some() {
             background::finish_storing(document).await?;
         }
-        Ok(true)
+        Ok(Some(has_changed))
     }
 
     /// Waits until the action can be applied to the document. Returns `false` if the document was closed meanwhile.
-    async fn wait_until_ready(&self, document: &Document, action: Action) -> Result<bool, Failure> {
+    async fn wait_until_ready(
+        &self,
+        document: &Document,
+        deletion: &Deletion,
+    ) -> Result<bool, Failure> {
         let (client, name) = (&self.client, &document.name);
-        let deletion = Deletion::new(name.clone(), action, document.doc.borrow().version());
         loop {
             self.check_open()?;
             if !client.documents.contains(document) {
@@ -97,7 +112,7 @@ impl Workspace {
             let readiness = client
                 .driver
                 .core()
-                .readiness(&deletion, client.links.may_reach_relay());
+                .readiness(deletion, client.links.may_reach_relay());
             match readiness {
                 Readiness::Ready => break,
                 Readiness::Waiting => client.activity.next().await,
@@ -109,36 +124,34 @@ impl Workspace {
                 }
             }
         }
-        if client.driver.core().is_read_only(&self.prefix, name) {
-            return Err(Failure::new(
-                "FORBIDDEN",
-                format!("this user has no write access to \"{name}\""),
-            ));
-        }
         Ok(true)
     }
 }
 
-fn edit(document: &Document, action: Action, discards: bool) -> Result<(), Failure> {
+/// Returns whether there was anything to do. `copy` is the state to recover from.
+fn edit(document: &Document, task: Task, copy: Option<Doc>) -> Result<bool, Failure> {
     document.commit();
-    if discards {
-        // Clearing a copy and merging the result yields the change events.
-        let mut copy = Doc::new(random_id());
-        copy.merge_without_events(&document.doc.borrow().encode_whole())?;
-        deletion::clear(&mut copy, host::now_ms())?;
-        submit(document, &copy.edit(0).commit())?;
+    if copy.is_some() || matches!(task, Task::Mark(_, Content::Discarded)) {
+        document.remembers_ids.set(true);
+        document.before_edit();
     }
-    let marker = action.marker(document.doc.borrow().version());
-    marker.map_or(Ok(()), |marker| submit(document, &marker))
-}
-
-fn submit(document: &Document, delta: &Delta) -> Result<(), Failure> {
-    let changes = document
-        .doc
-        .borrow_mut()
-        .merge(delta)
-        .map_err(ImportError::Merge)?;
+    let (doc, now_ms) = (document.doc.borrow(), host::now_ms());
+    let may_count = document.client.driver.node().may_count_deletions();
+    let delta = match (task, copy) {
+        (Task::Mark(action, content), _) => {
+            action.delta::<Failure>(&doc, content, may_count, now_ms)?
+        }
+        (_, Some(copy)) => expiry::recover::<Failure>(&doc, copy)?,
+        _ => None,
+    };
+    drop(doc);
+    let Some(delta) = delta else {
+        return Ok(false);
+    };
+    // Merging the delta yields the change events.
+    document.prepare_for_expiry(delta.to());
+    let changes = document.doc.borrow_mut().merge(&delta)?;
     document.emit_changes(&changes);
-    document.submit(delta);
-    Ok(())
+    document.submit(&delta);
+    Ok(true)
 }

@@ -80,24 +80,7 @@ impl Workspace {
     ) -> Result<Option<Array>, Failure> {
         if let Some(document) = self.client.documents.get(name) {
             document.commit();
-            let stored = document.stored.borrow();
-            let copy = StoredCopy {
-                owner: document.owner.borrow().clone(),
-                revision: stored.revision.clone(),
-                ..StoredCopy::default()
-            };
-            let info = self.describe(
-                name,
-                &copy,
-                stored.records.values().sum(),
-                &document.doc.borrow(),
-                with_content,
-            );
-            // The workspace index describes only stored copies, so a document that exists only in memory gets no revision.
-            if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
-                info.set(1, JsValue::UNDEFINED);
-            }
-            return Ok(info);
+            return Ok(self.describe_open(&document, with_content));
         }
         let copy = self.read_copy(name).await?;
         let loaded = loading::load(READER, &copy.records)?;
@@ -113,6 +96,27 @@ impl Workspace {
             &loaded.doc,
             with_content,
         ))
+    }
+
+    fn describe_open(&self, document: &Document, with_content: bool) -> Option<Array> {
+        let stored = document.stored.borrow();
+        let copy = StoredCopy {
+            owner: document.owner.borrow().clone(),
+            revision: stored.revision.clone(),
+            ..StoredCopy::default()
+        };
+        let info = self.describe(
+            &document.name,
+            &copy,
+            stored.records.values().sum(),
+            &document.doc.borrow(),
+            with_content,
+        );
+        // The workspace index describes only stored copies, so a document that exists only in memory gets no revision.
+        if let Some(info) = info.as_ref().filter(|_| !document.persistent.get()) {
+            info.set(1, JsValue::UNDEFINED);
+        }
+        info
     }
 
     fn describe(
@@ -209,8 +213,22 @@ impl Workspaces {
         }
     }
 
+    /// Gives the workspaces what they need of a document before it leaves memory, so that they do not have to read it again.
+    pub(crate) fn on_closing(&self, document: &Document) {
+        self.keep_in_memory(document);
+        if !document.persistent.get() || document.unsaved(Level::Local) > 0 {
+            return;
+        }
+        for workspace in self.all() {
+            let needs = workspace.sink.needs_copy(document.name.as_str());
+            if let Some(copy) = needs.and_then(|it| workspace.describe_open(document, it)) {
+                workspace.sink.closing(copy);
+            }
+        }
+    }
+
     /// Keeps a closing document in memory if it belongs to a workspace and is not stored.
-    pub(crate) fn keep_in_memory(&self, document: &Document) {
+    fn keep_in_memory(&self, document: &Document) {
         let doc = document.doc.borrow();
         if !document.persistent.get()
             && !doc.version().is_empty()

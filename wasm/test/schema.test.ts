@@ -1,0 +1,235 @@
+import { fileURLToPath } from "node:url";
+import { build } from "rolldown";
+import * as v from "valibot";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { z } from "zod";
+
+import { open, workspace } from "driftwood-sync";
+import { schemaStatus } from "driftwood-sync/schema";
+
+const zodTodo = z.object({ title: z.string().min(1), done: z.boolean() });
+const valibotTodo = v.object({ title: v.pipe(v.string(), v.minLength(1)), done: v.boolean() });
+const validators = {
+  Zod: z.strictObject({
+    todos: z.record(z.string(), zodTodo),
+    queue: z.array(zodTodo).max(2),
+    body: z.string().max(5),
+    labels: z.array(z.enum(["bug", "idea"])),
+    stock: z.number().min(0),
+    outline: z.array(z.object({ children: z.array(z.object({ data: zodTodo.partial() })) })),
+  }),
+  Valibot: v.strictObject({
+    todos: v.record(v.string(), valibotTodo),
+    queue: v.pipe(v.array(valibotTodo), v.maxLength(2)),
+    body: v.pipe(v.string(), v.maxLength(5)),
+    labels: v.array(v.picklist(["bug", "idea"])),
+    stock: v.pipe(v.number(), v.minValue(0)),
+    outline: v.array(v.object({ children: v.array(v.object({ data: v.partial(valibotTodo) })) })),
+  }),
+};
+
+let devices = 0;
+
+/** Opens a document that shares nothing with any other, and collects its errors. */
+async function device(options) {
+  const doc = await open("doc", { namespace: `device ${devices++}`, storage: "memory", ...options });
+  onTestFinished(() => doc.close());
+  const errors = [];
+  doc.on("error", (error) => errors.push(error));
+  return Object.assign(doc, { errors, codes: () => errors.map(({ code }) => code) });
+}
+
+function sync(...docs) {
+  const exports = docs.map((doc) => doc.export());
+  for (const doc of docs) for (const bytes of exports) doc.import(bytes);
+}
+
+/** Waits for the events that are already scheduled. */
+const events = () => new Promise((resolve) => { setTimeout(resolve); });
+
+function expectRefusal(doc, code, edit) {
+  const before = doc.export();
+  expect(edit, String(edit)).toThrow(expect.objectContaining({ code }));
+  expect(doc.export()).toEqual(before);
+}
+
+function addTodo(doc, id) {
+  doc.map("todos").map(id).set("title", "Milk");
+  doc.map("todos").map(id).set("done", false);
+}
+
+describe.each(Object.entries(validators))("with %s", (_name, schema) => {
+  test("an invalid write to any container is refused and changes nothing", async () => {
+    const doc = await device({ schema });
+    addTodo(doc, "a");
+    doc.list("queue").push({ title: "Tea", done: true });
+    const element = doc.list("queue").insertMap(1);
+    element.set("title", "Jam");
+    element.set("done", true);
+    doc.text("body").insert(0, "Hello");
+    doc.set("labels").add("bug");
+    doc.counter("stock").add(1);
+    const node = doc.tree("outline").data(doc.tree("outline").create(doc.tree("outline").create()));
+    node.set("done", true);
+    for (const edit of [
+      () => doc.map("todos").map("a").set("done", "yes"),
+      () => doc.map("todos").map("a").delete("title"),
+      () => doc.map("todos").set("b", { title: "Incomplete" }),
+      () => doc.map("unknown").set("a", 1),
+      () => doc.list("queue").push({ title: "Third", done: true }),
+      () => element.set("title", ""),
+      () => doc.text("body").insert(5, "!"),
+      () => doc.text("body").update("Hello, world"),
+      () => doc.text("body").applyDelta([{ insert: "!" }]),
+      () => doc.text("body").embed(0, { image: "a.png" }),
+      () => doc.set("labels").add("other"),
+      () => doc.counter("stock").add(-2),
+      () => node.set("done", 1),
+      () => doc.transact(() => element.set("done", 1)),
+    ]) expectRefusal(doc, "INVALID_EDIT", edit);
+    expect(() => element.set("done", 1)).toThrow(expect.objectContaining({
+      message: expect.stringContaining("queue.1.done"), cause: [{ path: ["queue", 1, "done"], message: expect.any(String) }],
+    }));
+    doc.text("body").update("World");
+    await events();
+    expect(doc.errors).toEqual([]);
+  });
+
+  test("an invalid merge is kept and reported once, and can be repaired step by step", async () => {
+    const [ann, ben] = [await device({ schema }), await device({ schema })];
+    addTodo(ann, "a");
+    sync(ann, ben);
+    ann.map("todos").delete("a");
+    ben.map("todos").map("a").set("done", true);
+    for (const doc of [ann, ben]) doc.text("body").insert(0, "four");
+    sync(ann, ben);
+    await events();
+    expect(ann.toJSON()).toEqual({ todos: { a: { done: true } }, body: "fourfour" });
+    expect(ann.errors[0].cause.map(({ path }) => path)).toEqual([["todos", "a", "title"], ["body"]]);
+
+    addTodo(ann, "b");
+    ann.text("body").delete(0, 1);
+    expectRefusal(ann, "INVALID_EDIT", () => ann.map("todos").map("a").set("title", ""));
+    await events();
+    ann.text("body").delete(0, 3);
+    ann.map("todos").map("a").set("title", "Milk");
+    await events();
+    expect([ann.codes(), schemaStatus(ann)]).toEqual([["INVALID_CONTENT"], { issues: [], outdated: false }]);
+  });
+
+  test("an invalid element does not block edits that shift it", async () => {
+    const [doc, unchecked] = [await device({ schema }), await device()];
+    unchecked.list("queue").push({ title: 1 });
+    sync(doc, unchecked);
+    doc.list("queue").insert(0, { title: "Tea", done: true });
+    doc.list("queue").delete(0);
+    expect(doc.list("queue").toJSON()).toEqual([{ title: 1 }]);
+  });
+});
+
+test("a transaction may pass through invalid states, and an invalid result is reported", async () => {
+  const doc = await device({ schema: z.object({ trip: z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to) }) });
+  const trip = doc.map("trip");
+  trip.set("from", 1);
+  trip.set("to", 2);
+  expectRefusal(doc, "INVALID_EDIT", () => trip.set("from", 5));
+  doc.transact(() => [trip.set("from", 5), trip.set("to", 6)]);
+  await events();
+  expect(doc.codes()).toEqual([]);
+  doc.transact(() => trip.set("from", 9));
+  await events();
+  expect(doc.codes()).toEqual(["INVALID_CONTENT"]);
+});
+
+test("a higher version makes older clients read-only, and their unsent edits still merge", async () => {
+  const [old, next] = [await device({ schema: validators.Zod }), await device({ schema: validators.Zod, schemaVersion: 1 })];
+  const undo = old.undoManager();
+  expect(next.toJSON()).toEqual({});
+  old.text("body").insert(0, "old");
+  addTodo(next, "a");
+  sync(old, next);
+  await events();
+  expect([old.codes(), schemaStatus(old).outdated, next.codes(), next.toJSON().body]).toEqual([["SCHEMA_TOO_NEW"], true, [], "old"]);
+  for (const edit of [
+    () => old.text("body").insert(1, "!"), () => old.map("todos").erase("a"), () => old.tree("outline").create(), () => undo.undo(),
+  ]) expectRefusal(old, "SCHEMA_TOO_NEW", edit);
+});
+
+test("the version travels in the first edit's delta, and undo does not remove it", async () => {
+  const [old, next] = [await device({ schemaVersion: 1 }), await device({ schemaVersion: 2 })];
+  const [undo, deltas] = [next.undoManager(), []];
+  next.on("delta", (delta) => deltas.push(delta));
+  next.transact(() => next.text("body").insert(0, "new"));
+  old.import(deltas[0]);
+  undo.undo();
+  expect([schemaStatus(old).outdated, next.toJSON(), undo.canUndo]).toEqual([true, { "driftwood:schema": [2] }, false]);
+});
+
+test("reverting to a state from before an upgrade keeps the version", async () => {
+  const [old, next] = [await device({ schemaVersion: 1 }), await device({ schemaVersion: 2, journal: true })];
+  old.text("body").insert(0, "old");
+  sync(old, next);
+  next.journal.name("before");
+  next.text("body").update("new");
+  sync(old, next);
+  next.revert("before");
+  sync(old, next);
+  expect([old.toJSON(), schemaStatus(old).outdated]).toEqual([{ "driftwood:schema": [1, 2], body: "old" }, true]);
+});
+
+test("a rename by upgrading on read loses nothing when two devices and an old client work offline", async () => {
+  const upgrade = ({ name, title, ...others }) => ({ ...others, title: title ?? name });
+  const schema = z.object({ todos: z.record(z.string(), z.object({ name: z.string(), title: z.string(), done: z.boolean() }).partial()) });
+  const docs = [await device({ schemaVersion: 1 }), await device({ schema, schemaVersion: 2 }), await device({ schema, schemaVersion: 2 })];
+  const [old, ann, ben] = docs;
+  for (const id of ["a", "b", "c"]) old.map("todos").map(id).set("name", id);
+  sync(...docs);
+  ann.map("todos").map("a").set("title", "by Ann");
+  ben.map("todos").map("a").set("done", true);
+  old.map("todos").map("b").set("name", "by the old client");
+  sync(...docs);
+  for (const doc of [ann, ben]) {
+    expect(Object.values(doc.toJSON().todos).map(upgrade)).toEqual([{ title: "by Ann", done: true }, { title: "by the old client" }, { title: "c" }]);
+  }
+});
+
+test("a workspace checks the documents that it opens, and reports those that others made invalid or newer", async () => {
+  const all = await workspace("", { storage: "memory", schema: validators.Zod });
+  onTestFinished(() => all.close());
+  const errors = [];
+  all.on("error", (error) => errors.push(error));
+  const doc = await all.open("checked");
+  expectRefusal(doc, "INVALID_EDIT", () => doc.set("labels").add("other"));
+  await doc.close();
+  for (const [name, options] of [["invalid"], ["invalid"], ["newer", { schemaVersion: 1 }]]) {
+    const other = await open(name, { storage: "memory", ...options });
+    other.text("body").insert(0, "Too long");
+    await other.close();
+    await all.synced();
+  }
+  await events();
+  expect(errors).toMatchObject([
+    { code: "INVALID_CONTENT", message: expect.stringContaining('"invalid"') }, { code: "SCHEMA_TOO_NEW", message: expect.stringContaining('"newer"') },
+  ]);
+  expect(await all.read("invalid")).toEqual({ body: "Too longToo long" });
+});
+
+test("invalid schema options name their cause", async () => {
+  for (const schema of [{}, null]) await expect(open("a", { schema })).rejects.toThrow("Standard Schema");
+  await expect(workspace("", { schemaVersion: 1.5 })).rejects.toThrow("schemaVersion must be");
+  const doc = await device({ schema: v.objectAsync({}) });
+  expect(() => doc.counter("a").add()).toThrow("synchronously");
+});
+
+test("a browser bundle has the schema code only if it imports it", async () => {
+  const dist = (file) => JSON.stringify(fileURLToPath(new URL(`../dist/${file}`, import.meta.url)));
+  const bundle = async (code) => {
+    const plugin = { name: "app", resolveId: (id) => (id === "app" ? id : null), load: (id) => (id === "app" ? code : null) };
+    return (await build({ input: "app", plugins: [plugin], write: false })).output[0].code;
+  };
+  const app = `export * from ${dist("index.js")};`;
+  expect(await bundle(app)).not.toContain("INVALID_EDIT");
+  const withSchemas = await bundle(`import ${dist("schema.js")}; ${app}`);
+  expect(withSchemas).toContain("INVALID_EDIT");
+  expect(withSchemas).not.toContain("HASH_MISMATCH");
+});

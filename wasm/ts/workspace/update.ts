@@ -1,0 +1,66 @@
+/** `workspace.update()`: edits many documents, of which only a few are in memory at a time. */
+import { checkedFunction, checkOptions } from "../check.js";
+import { DocumentFace } from "../document.js";
+import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
+import type { Doc } from "../types.js";
+import { forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
+import type { UpdateOptions, UpdateResult } from "./types.js";
+
+/** The most documents that one call has open. They share their storage transactions and messages. */
+const OPEN_DOCUMENTS_MAX = 64;
+
+/** What an update needs from its workspace. */
+export interface UpdateHost {
+  /** Opens a document with its content, or rejects if it cannot be edited. */
+  open(name: string): Promise<Doc>;
+  /** Closes a document, and waits until it is stored even if the app still has it open. */
+  close(document: Doc): Promise<void>;
+}
+
+export async function update(host: UpdateHost, names: Iterable<string>, edit: (document: Doc, name: string) => unknown, options?: UpdateOptions): Promise<UpdateResult> {
+  if (typeof names !== "object" || typeof names?.[Symbol.iterator] !== "function") {
+    throw new DriftwoodError("INVALID_ARGUMENT", "workspace.update takes an array or another iterable of document names");
+  }
+  checkedFunction(edit, "the edit callback");
+  checkOptions("workspace.update", options, ["onProgress", "signal"]);
+  const { onProgress, signal } = options ?? {};
+  if (onProgress !== undefined) checkedFunction(onProgress, "onProgress");
+
+  const [all, errors] = [[...new Set(names)], new Map<string, Error>()];
+  let [done, busyMs] = [0, 0];
+  let pause: Promise<void> | undefined;
+  const checkSignal = (): void => {
+    if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
+  };
+  const updateOne = async (name: string): Promise<void> => {
+    checkSignal();
+    const document = await host.open(name);
+    try {
+      // Many documents open in the same task, so slow callbacks would add up to one long task.
+      while (busyMs > SLICE_MS) await (pause ??= nextTask().then(() => { [busyMs, pause] = [0, undefined]; }));
+      checkSignal();
+      const startMs = performance.now();
+      // Inside a transaction, a schema only reports some of the writes that it otherwise refuses.
+      const hasSchema = DocumentFace.sessionOf(document as DocumentFace).guard?.hasSchema;
+      const result = hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
+      busyMs += performance.now() - startMs;
+      await result;
+    } finally {
+      await host.close(document);
+    }
+  };
+  await forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
+    await updateOne(name).catch((error: unknown) => errors.set(name, error instanceof Error ? error : asDriftwoodError(error)));
+    if (signal?.aborted && errors.has(name)) return;
+    done += 1;
+    try {
+      onProgress?.({ done, total: all.length });
+    } catch (error) {
+      reportUncaught(error);
+    }
+  });
+  return {
+    updated: all.filter((name) => !errors.has(name)),
+    failed: all.filter((name) => errors.has(name)).map((name) => ({ name, error: errors.get(name) as Error })),
+  };
+}
