@@ -6,8 +6,9 @@ import { VIEWPORTS, visitEveryView } from "./support/views";
 /** The default run checks each theme and each width once. */
 const VARIANTS = ([["light", "wide"], ["dark", "narrow"], ["light", "narrow"], ["dark", "wide"]] as const).slice(0, FULL_SCALE ? 4 : 2);
 
-test("every view passes axe and fits the window", async ({ openNotes, relay }) => {
+test("every view passes axe and fits the window", async ({ openNotes, startRelay }) => {
   test.slow();
+  const relay = await startRelay({ args: ["--history", "*"] });
   const [laptop, phone] = [await openNotes({ relay, as: { reducedMotion: "reduce" } }), await openNotes({ relay })];
   const { page } = laptop;
   await visitEveryView(laptop, phone, async (view) => {

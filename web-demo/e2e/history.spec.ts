@@ -33,7 +33,7 @@ test("a user who was offline or elsewhere sees who changed what", async ({ openN
   await expect(laptop.link("Plan")).not.toContainText("Changed");
 });
 
-test("versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({ openNotes, relay, context }) => {
+test("without history on the relay, the journal's versions survive a second tab and a reload, and an offline restore keeps concurrent edits", async ({ openNotes, relay, context }) => {
   const [one, two] = [await openNotes({ relay, context }), await openNotes({ relay })];
   await one.newNote("Essay");
   await one.type("good");

@@ -16,8 +16,9 @@ const PUBLISHED = {
 // Hinting distorts letter spacing on Linux.
 test.use({ launchOptions: { ...launchOptions, args: [...(launchOptions.args ?? []), "--font-render-hinting=none", "--disable-lcd-text"] } });
 
-test("every view", async ({ openNotes, relay }, info) => {
+test("every view", async ({ openNotes, startRelay }, info) => {
   test.slow();
+  const relay = await startRelay({ args: ["--history", "*"] });
   const [laptop, phone] = [await openNotes({ relay, as: { reducedMotion: "reduce" } }), await openNotes({ relay })];
   const { page } = laptop;
   await visitEveryView(laptop, phone, async (view) => {

@@ -1,4 +1,5 @@
 import { useCallback, useEffect, useMemo, useRef, useState } from "react";
+import type { ReactNode } from "react";
 import { flushSync } from "react-dom";
 import { useOthers } from "driftwood-sync/react";
 import { Icon } from "./components/icon";
@@ -8,7 +9,7 @@ import { Overview } from "./components/overview";
 import { People } from "./components/people";
 import { ShortcutsDialog } from "./components/shortcuts-dialog";
 import { Sidebar } from "./components/sidebar";
-import { StatusBar } from "./components/status-bar";
+import { OpeningStatus, StatusBar } from "./components/status-bar";
 import { Troubles } from "./components/troubles";
 import { UndoToast } from "./components/undo-toast";
 import { Welcome } from "./components/welcome";
@@ -21,17 +22,31 @@ import { notebookPresence, visitorsOf } from "./presence";
 import { hashOf, notebookTitle, noteInHash } from "./settings";
 import type { Settings } from "./settings";
 
+/** The state of the page while the notebook opens. */
+export interface Startup {
+  /** The previewed list of notes. */
+  readonly notes: readonly NoteSummary[];
+  readonly opening: Promise<Notebook>;
+  /** Says why the notebook has not opened, if an attempt has failed. */
+  readonly trouble: ReactNode;
+}
+
+const ignore = (): (() => void) => () => undefined;
+const NOBODY_PRESENT = { on: ignore, presence: { self: undefined, others: new Map<string, unknown>(), set: ignore } };
+
 interface Props {
-  notebook: Notebook;
+  /** Null while the page shows previews. Only the text of a Markdown note can be edited then. */
+  notebook: Notebook | null;
+  startup: Startup;
   identity: IdentityStore;
   settings: Settings;
 }
 
 /** The whole page: the list on one side, the open note on the other, and how things stand above. */
-export function App({ notebook, identity, settings }: Props) {
-  const notes = useStore({ get: notebook.notes, subscribe: notebook.subscribe });
+export function App({ notebook, startup, identity, settings }: Props) {
+  const notes = useStore(notebook ? { get: notebook.notes, subscribe: notebook.subscribe } : { get: () => startup.notes, subscribe: ignore });
   const self = useStore(identity);
-  const visitors = visitorsOf(useOthers(notebook.doc));
+  const visitors = visitorsOf(useOthers(notebook?.doc ?? NOBODY_PRESENT));
   const open = useNoteInHash();
   const [fresh, setFresh] = useState<string | null>(null);
   // Opened again it is a note like any other.
@@ -42,22 +57,24 @@ export function App({ notebook, identity, settings }: Props) {
   const search = useRef<HTMLInputElement>(null);
   const pane = useRef<HTMLElement>(null);
 
-  useEffect(() => notebook.doc.presence.set(notebookPresence(self, open)), [notebook, self, open]);
+  useEffect(() => notebook?.doc.presence.set(notebookPresence(self, open)), [notebook, self, open]);
   useFocusAcrossPanes(open, pane);
 
   const titleOf = (id: string): string => notes.find((note) => note.id === id)?.title || "Untitled";
   const create = (kind: NoteKind): void => {
+    if (notebook === null) return;
     const id = notebook.create(kind);
     location.hash = hashOf(id);
     // At once: the next key is for the new note's title.
     flushSync(() => setFresh(id));
   };
   const showExample = (): void => {
-    createExample(notebook).then((id) => (location.hash = hashOf(id)), notebook.status.showError);
+    if (notebook !== null) createExample(notebook).then((id) => (location.hash = hashOf(id)), notebook.status.showError);
   };
   // The same for as long as the notebook is: the lines of a long list are drawn anew only where something changed.
   const remove = useCallback(
     (note: NoteSummary): void => {
+      if (notebook === null) return;
       notebook.remove(note.id);
       setRemoved(note);
       if (note.id === noteInHash(location.hash)) location.hash = hashOf(null);
@@ -87,7 +104,7 @@ export function App({ notebook, identity, settings }: Props) {
 
   const listed = useMemo(() => new Set(notes.map(({ id }) => id)), [notes]);
   return (
-    <div className="app" data-pane={open !== null ? "note" : notes.length > 0 ? "list" : "empty"}>
+    <div className="app" aria-busy={notebook === null} data-pane={open !== null ? "note" : notes.length > 0 ? "list" : "empty"}>
       <Sidebar
         title={notebookTitle(settings)}
         notebook={notebook}
@@ -102,7 +119,7 @@ export function App({ notebook, identity, settings }: Props) {
         onRemove={remove}
         onShortcuts={() => setShortcuts(true)}
       />
-      <StatusBar notebook={notebook} shared={settings.relays.length > 0} />
+      {notebook ? <StatusBar notebook={notebook} shared={settings.relays.length > 0} /> : <OpeningStatus />}
       <header className="people-bar">
         <a className="button bare back" href={hashOf(null)}>
           <Icon name="back" />
@@ -111,11 +128,14 @@ export function App({ notebook, identity, settings }: Props) {
         <People visitors={visitors} self={self} note={open} titleOf={titleOf} />
       </header>
       <main className="note-pane" ref={pane} tabIndex={-1}>
-        <Troubles notebook={notebook} />
+        {notebook ? <Troubles notebook={notebook} /> : startup.trouble}
         {open !== null ? (
           <NotePane
             key={open}
             notebook={notebook}
+            opening={startup.opening}
+            settings={settings}
+            notes={notes}
             id={open}
             listed={listed.has(open)}
             fresh={fresh === open}
@@ -129,13 +149,13 @@ export function App({ notebook, identity, settings }: Props) {
           <Welcome shared={settings.relays.length > 0} onNew={() => create("note")} onExample={showExample} />
         )}
       </main>
-      {inspecting && open !== null && listed.has(open) && <InspectorPanel notebook={notebook} id={open} onClose={() => setInspecting(false)} />}
+      {notebook && inspecting && open !== null && listed.has(open) && <InspectorPanel notebook={notebook} id={open} onClose={() => setInspecting(false)} />}
       {removed && (
         <UndoToast
           key={removed.id}
           title={removed.title || "Untitled"}
           onUndo={() => {
-            notebook.putBack(removed.id);
+            notebook?.putBack(removed.id);
             flushSync(() => setRemoved(null));
             // The button had the focus, and is gone.
             if (!focusInList(removed.id)) pane.current?.focus();

@@ -4,7 +4,7 @@ import type { Doc } from "driftwood-sync";
 import { pictureSource, seedPage } from "driftwood-sync/prosemirror";
 import { addCard, columnsOf } from "./board/board";
 import coastUrl from "./coast.svg";
-import { saveVersion } from "./history/versions";
+import { saveVersion } from "./history/journal";
 import { addTodo } from "./note";
 import type { Notebook } from "./notebook";
 import { schema } from "./rich-text/schema";

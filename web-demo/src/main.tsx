@@ -1,12 +1,16 @@
 import { StrictMode } from "react";
+import type { ReactNode } from "react";
 import { createRoot } from "react-dom/client";
 import "driftwood-sync/attachments";
 import { App } from "./app";
+import { TroubleBanner } from "./components/trouble-banner";
+import { previewNotes } from "./early";
 import { IdentityStore, localStorageOrNull } from "./identity";
-import { resumeLastNote } from "./last-note";
+import { goToLastNote, resumeLastNote } from "./last-note";
 import { Notebook } from "./notebook";
+import type { NoteSummary } from "./notebook";
 import { keepPage } from "./page-cache";
-import { readSettings } from "./settings";
+import { noteInHash, readSettings } from "./settings";
 import { openingTrouble } from "./words";
 import "./styles/base.css";
 import "./styles/layout.css";
@@ -22,22 +26,34 @@ const root = createRoot(document.getElementById("root")!);
 const settings = readSettings(location.search);
 const identity = new IdentityStore(localStorageOrNull());
 
-const opening = Notebook.open(settings, identity);
-opening.then(
-  (notebook) => {
-    resumeLastNote(notebook);
-    root.render(
-      <StrictMode>
-        <App notebook={notebook} identity={identity} settings={settings} />
-      </StrictMode>,
-    );
-  },
-  (error: unknown) => {
-    const { title, advice } = openingTrouble(error);
+/** The previewed list of notes, once the page shows it. */
+let earlyNotes: readonly NoteSummary[] | undefined;
+let hasAnswered = false;
+
+function showApp(notebook: Notebook | null, trouble?: ReactNode): void {
+  root.render(
+    <StrictMode>
+      <App notebook={notebook} startup={{ notes: earlyNotes ?? [], opening, trouble }} identity={identity} settings={settings} />
+    </StrictMode>,
+  );
+}
+
+/** Resolves when the user asks for another attempt. A reload would lose what was typed into the preview. */
+function showFailure(error: unknown): Promise<void> {
+  const trouble = openingTrouble(error);
+  return new Promise((retry) => {
+    if (earlyNotes !== undefined) {
+      const tryAgain = (): void => {
+        showApp(null);
+        retry();
+      };
+      showApp(null, <TroubleBanner trouble={trouble}><button type="button" className="button" onClick={tryAgain}>Try again</button></TroubleBanner>);
+      return;
+    }
     root.render(
       <main className="message" role="alert">
-        <h1>{title}</h1>
-        <p>{advice}</p>
+        <h1>{trouble.title}</h1>
+        <p>{trouble.advice}</p>
         <div className="actions">
           <button type="button" className="button primary" onClick={() => location.reload()}>
             Reload
@@ -45,11 +61,33 @@ opening.then(
         </div>
       </main>,
     );
-  },
-);
+  });
+}
+
+function openNotebook(): Promise<Notebook> {
+  const attempt = Notebook.open(settings, identity).finally(() => { hasAnswered = true; });
+  return attempt.catch((error: unknown) => showFailure(error).then(openNotebook));
+}
+
+const opening = openNotebook();
+
+void previewNotes(settings).then((notes) => {
+  if (hasAnswered || !notes?.length) return;
+  earlyNotes = notes;
+  goToLastNote(settings.notebook, (id) => notes.some((note) => note.id === id));
+  showApp(null);
+});
+
+void opening.then(async (notebook) => {
+  resumeLastNote(notebook);
+  // The list and a previewed note become live together. The note's pane reports a failure.
+  const id = noteInHash(location.hash);
+  if (earlyNotes !== undefined && id !== null && notebook.has(id)) await notebook.note(id).catch(() => undefined);
+  showApp(notebook);
+});
 
 // Fields write what was typed when they are left: a page that goes leaves the last one, too.
 addEventListener("beforeunload", () => (document.activeElement as HTMLElement | null)?.blur());
 
 // Not before everything is loaded that the page needs to open, the engine included.
-if (import.meta.env.PROD) opening.then(keepPage, () => {});
+if (import.meta.env.PROD) void opening.then(keepPage);

@@ -7,16 +7,20 @@
 import { open, persist, unsent, workspace } from "driftwood-sync";
 import type { Doc, DocSnapshot, Value, Workspace } from "driftwood-sync";
 import { addDefaultColumns } from "./board/board";
-import { PREVIEW_VERSION, asFields, asString, previewOf } from "./content";
+import { PREVIEW_VERSION, previewOf } from "./content";
 import type { NoteKind, Preview } from "./content";
+import { viewOf } from "./early";
 import { signChanges } from "./history/authors";
 import { ReadMarks } from "./history/read-marks";
-import { recordVersions } from "./history/versions";
+import { recordVersions } from "./history/journal";
 import { IdentityStore, sessionStorageOrNull } from "./identity";
 import { begin } from "./note";
+import { GENERATED_ID, summaryOf } from "./note-summary";
+import type { NoteSummary } from "./note-summary";
 import { OpenNotes } from "./open-notes";
 import { PageStatusStore } from "./page-status";
 import { SearchIndex } from "./search";
+import { connectionOptions, login, rememberToken } from "./settings";
 import type { Settings } from "./settings";
 import { Store } from "./store";
 import { PageTree } from "./tree/page-tree";
@@ -24,19 +28,10 @@ import type { TreeRow } from "./tree/page-tree";
 import { Typed } from "./typed";
 import type { Words } from "./typed";
 
-export interface NoteSummary extends TreeRow, Omit<Preview, "fingerprint"> {
-  /** False while the note's content is still downloading. */
-  readonly read: boolean;
-  /** Whether the note has changed since this browser last showed it. */
-  readonly changed: boolean;
-}
+export type { NoteSummary };
 
-/** Keys in the tab's session storage. */
-const TOKEN = "driftwood-token";
+/** A key in the tab's session storage. */
 const OFFLINE = "driftwood-offline";
-/** The names that `create` generates. */
-const GENERATED_ID = /^(note|page|board)-[0-9a-f]{16}$/;
-const EMPTY_PREVIEW = previewOf({});
 
 export class Notebook {
   readonly tree: PageTree;
@@ -55,8 +50,8 @@ export class Notebook {
   readonly subscribe = this.#notes.subscribe;
 
   static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null)): Promise<Notebook> {
-    const options = settings.relays.length > 0 ? { relay: settings.relays, ...login() } : {};
-    const doc = await open(settings.notebook, options);
+    const options = connectionOptions(settings);
+    const doc = await open(settings.notebook, { ...options, view: true });
     // The workspace shares this connection, so cut it before the workspace can send anything.
     if (isSwitchedOff()) doc.offline(true);
     const status = new PageStatusStore();
@@ -76,7 +71,7 @@ export class Notebook {
     this.tree = new PageTree(doc);
     this.search = new SearchIndex(workspace);
     this.#documents = new OpenNotes(
-      (id) => workspace.open(id, { journal: true }),
+      (id) => workspace.open(id, { journal: true, view: viewOf }),
       (note) => {
         const stops = [status.watch(note), signChanges(note, identity.get), recordVersions(note)];
         return () => stops.forEach((stop) => stop());
@@ -106,7 +101,7 @@ export class Notebook {
   /** Logs in for the lifetime of this tab. */
   setToken(token: string): void {
     this.status.dismissError();
-    sessionStorageOrNull()?.setItem(TOKEN, token);
+    rememberToken(token);
     this.workspace.setToken(token);
   }
 
@@ -185,34 +180,16 @@ export class Notebook {
     const before = this.notes();
     const byId = new Map(before.map((note) => [note.id, note]));
     const notes = this.#rows.map((row) => {
-      const [old, next] = [byId.get(row.id), this.#summaryOf(row)];
+      const old = byId.get(row.id);
+      const next = summaryOf(row, this.doc.toJSON(), this.workspace.summaries().get(row.id), this.readMarks, !this.workspace.has(row.id));
       return old && JSON.stringify(old) === JSON.stringify(next) ? old : next;
     });
     const isSame = notes.length === before.length && notes.every((note, index) => note === before[index]);
     this.#notes.set(isSame ? before : notes);
-  }
-
-  #summaryOf(row: TreeRow): NoteSummary {
-    const stored = this.workspace.summaries().get(row.id);
-    const { fingerprint, ...preview } = stored ?? EMPTY_PREVIEW;
-    const fileName = asString(asFields(this.doc.toJSON()["names"])[row.id]) || (GENERATED_ID.test(row.id) ? "" : row.id);
-    const mark = stored && this.readMarks.get(row.id);
-    return {
-      ...row,
-      ...preview,
-      title: preview.title || fileName,
-      read: stored !== undefined || !this.workspace.has(row.id),
-      changed: mark ? mark.fingerprint !== fingerprint : false,
-    };
   }
 }
 
 /** Whether the user chose to work offline in this tab. */
 export function isSwitchedOff(): boolean {
   return sessionStorageOrNull()?.getItem(OFFLINE) === "true";
-}
-
-function login(): { token?: string } {
-  const token = sessionStorageOrNull()?.getItem(TOKEN);
-  return token ? { token } : {};
 }

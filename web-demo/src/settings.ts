@@ -1,4 +1,5 @@
-/** What the address of the page says: the notebook, the relays, and the note that is open. */
+/** The settings in the URL of the page: the notebook, the relays, and the note that is open. The tab's token is kept here too. */
+import { sessionStorageOrNull } from "./identity";
 
 export interface Settings {
   /** The document with the list of notes. */
@@ -7,6 +8,8 @@ export interface Settings {
   readonly relays: readonly string[];
 }
 
+/** A key in the tab's session storage. */
+const TOKEN = "driftwood-token";
 const DEFAULT_NOTEBOOK = "notebook";
 const DEFAULT_RELAY = "ws://localhost:4455/sync";
 
@@ -16,6 +19,20 @@ export function readSettings(search: string): Settings {
   const given = query.getAll("relay").filter((relay) => relay !== "");
   const relays = given.length === 0 ? [DEFAULT_RELAY] : given.filter((relay) => relay !== "none");
   return { notebook: query.get("notebook") || DEFAULT_NOTEBOOK, relays };
+}
+
+/** The options with which documents are opened and previewed. */
+export function connectionOptions({ relays }: Settings): { relay?: readonly string[]; token?: string } {
+  return relays.length > 0 ? { relay: relays, ...login() } : {};
+}
+
+export function login(): { token?: string } {
+  const token = sessionStorageOrNull()?.getItem(TOKEN);
+  return token ? { token } : {};
+}
+
+export function rememberToken(token: string): void {
+  sessionStorageOrNull()?.setItem(TOKEN, token);
 }
 
 /** What to call the notebook on the page. */

@@ -48,7 +48,7 @@ export function openingTrouble(error: unknown): Trouble {
     case "LOAD_FAILED":
       return {
         title: "The sync engine did not start",
-        advice: "It needs WebAssembly. Check that no extension or policy blocks it, then reload.",
+        advice: "It needs WebAssembly. Check that no extension or policy blocks it, then try again.",
       };
     default:
       return {

@@ -37,6 +37,8 @@ test("without a namespace each user has a copy, and no token means the last user
 
 test("a guest's open and closed documents go to the user who signs in, and to no later user", async ({ tab, team }) => {
   await tab.edit("earlier", team.second, "another user was here");
+  // Until its upload has ended, that user's client is signed in, and would take the guest's closed document.
+  await tab.reload();
   await tab.edit("closed", team.guest, "closed draft");
   await tab.open("draft", team.guest);
   await tab.write("open draft");

@@ -46,17 +46,24 @@ class Profile {
 
 const sorted = (text = ""): string => text.split("").sort().join("");
 
-/** Postpones the pings and the end of the deferral, which a busy machine could otherwise reach. */
-function postponeTimeouts(): void {
-  const [timeout, interval] = [window.setTimeout, window.setInterval];
-  window.setTimeout = (run, ms, ...args) => timeout(run, ms >= 1_000 ? ms * 1_000 : ms, ...args);
+/** Postpones the pings, so that a busy leader keeps the socket. */
+function postponePings(): void {
+  const interval = window.setInterval;
   window.setInterval = (run, ms, ...args) => interval(run, ms * 1_000, ...args);
+}
+
+/** A tab uploads a sibling's change after a second without the relay's echo. With stopped clocks, a busy machine never reaches that. */
+function stopClocks(): void {
+  const [monotonic, wall] = [performance.now(), Date.now()];
+  performance.now = () => monotonic;
+  Date.now = () => wall;
 }
 
 test("ten tabs use one socket, and do not upload each other's keystrokes", async ({ newTab, relay }) => {
   const keystrokes = FULL_SCALE ? 50 : 10;
   const profile = new Profile(newTab);
-  for (let count = 0; count < 10; count++) await profile.open({ relay: relay.url }, postponeTimeouts);
+  for (let count = 0; count < 10; count++) await profile.open({ relay: relay.url }, postponePings);
+  for (const tab of profile.tabs) await tab.run(stopClocks);
   const typist = profile.tabs[9];
   for (let count = 0; count < keystrokes; count++) await typist.write("x", "relay");
   // A tab's own edit ends the deferral of the changes before it, so no upload is still to come afterwards.

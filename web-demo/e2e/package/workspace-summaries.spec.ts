@@ -73,3 +73,19 @@ test("a summary follows the edit of a tab that ended before it announced the wri
   await expect.poll(() => onRelay(relay, "notes/a")).toBe("Trip!");
   await expectTitles(tab, { "notes/a": "Trip!" });
 });
+
+test("each local edit is announced with its summary before the next frame", async ({ tab }) => {
+  await openWorkspace(tab);
+  const shown = await tab.run(async () => {
+    const [note, frames] = [await ws.open("notes/a"), []];
+    let title;
+    ws.on("change", () => { title = ws.summaries().get("notes/a"); });
+    for (const letter of "abc") {
+      note.text("body").insert(note.text("body").length, letter);
+      await new Promise(requestAnimationFrame);
+      frames.push(title);
+    }
+    return frames;
+  });
+  expect(shown).toEqual(["a", "ab", "abc"]);
+});

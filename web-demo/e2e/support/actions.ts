@@ -27,6 +27,7 @@ export async function saveVersion({ page }: NotesPage, name: string): Promise<vo
   await button(page, "History").click();
   await page.getByLabel("Version name").fill(name);
   await page.keyboard.press("Enter");
+  await expect(page.getByRole("list", { name: "Versions" })).toContainText(name);
   await page.keyboard.press("Escape");
 }
 
@@ -38,4 +39,5 @@ export async function previewVersion({ page }: NotesPage, name: string): Promise
 export async function restoreVersion(notes: NotesPage, name: string): Promise<void> {
   await previewVersion(notes, name);
   await button(notes.page, "Restore this version").click();
+  await expect(notes.page.getByRole("dialog")).toBeHidden();
 }

@@ -24,18 +24,20 @@ export class NotesPage {
   readonly people: Locator;
   readonly cursors: Locator;
 
-  constructor(readonly page: Page) {
-    this.list = page.getByRole("navigation", { name: "Notes" });
-    this.title = page.getByRole("textbox", { name: "Title" });
-    this.editor = page.getByRole("textbox", { name: "Text", exact: true });
-    this.tags = page.getByRole("list", { name: "Tags" });
-    this.todos = page.getByRole("region", { name: "To do" });
-    this.likes = page.getByRole("button", { name: /^Like this note/ });
-    this.badge = page.getByRole("status", { name: "Saved where" });
-    this.connection = page.getByRole("status", { name: "Connection" });
-    this.offline = page.getByRole("switch", { name: "Work offline" });
-    this.people = page.getByRole("list", { name: "Who else is here" });
-    this.cursors = page.locator(".cm-remote-caret");
+  /** The locators match only once the notebook is open, unless `includesPreview` is set. */
+  constructor(readonly page: Page, includesPreview = false) {
+    const app = page.locator(includesPreview ? ".app" : ".app[aria-busy=false]");
+    this.list = app.getByRole("navigation", { name: "Notes" });
+    this.title = app.getByRole("textbox", { name: "Title" });
+    this.editor = app.getByRole("textbox", { name: "Text", exact: true });
+    this.tags = app.getByRole("list", { name: "Tags" });
+    this.todos = app.getByRole("region", { name: "To do" });
+    this.likes = app.getByRole("button", { name: /^Like this note/ });
+    this.badge = app.getByRole("status", { name: "Saved where" });
+    this.connection = app.getByRole("status", { name: "Connection" });
+    this.offline = app.getByRole("switch", { name: "Work offline" });
+    this.people = app.getByRole("list", { name: "Who else is here" });
+    this.cursors = app.locator(".cm-remote-caret");
   }
 
   async newNote(title: string): Promise<void> {

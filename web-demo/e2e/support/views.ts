@@ -5,7 +5,7 @@ import type { NotesPage } from "./notes-page";
 
 export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 800 } };
 
-/** Calls `visit` while `laptop` shows each view. Both profiles start with the same empty notebook. */
+/** Calls `visit` while `laptop` shows each view. Both profiles start with the same empty notebook, on a relay that keeps history. */
 export async function visitEveryView(laptop: NotesPage, phone: NotesPage, visit: (view: string) => Promise<void>): Promise<void> {
   const { page } = laptop;
   const show = async (view: string): Promise<void> => {
@@ -64,6 +64,11 @@ export async function visitEveryView(laptop: NotesPage, phone: NotesPage, visit:
   await show("inspector");
   await button(page, "Close the inspector").click();
   await previewVersion(laptop, "First draft");
+  await show("journal");
+  await page.keyboard.press("Escape");
+  await laptop.goOffline(false);
+  await button(page, "History").click();
+  await expect(region(page, "Preview").locator(".driftwood-inserted")).toContainText(["No signal here."]);
   await show("history");
   await page.keyboard.press("Escape");
 

@@ -15,6 +15,8 @@ interface Props {
   visitors: readonly Visitor[];
   /** Whether it is a search result, which has no place in the tree. */
   flat: boolean;
+  /** Whether it cannot be moved or deleted yet. */
+  disabled: boolean;
   unread: boolean;
   /** Undefined for a note without children. */
   expanded: boolean | undefined;
@@ -25,7 +27,7 @@ interface Props {
 }
 
 /** One line of the list: a link to the note, with what is in it and who is there. */
-export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, unread, expanded, drop, onExpand, onRemove }: Props) {
+export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, disabled, unread, expanded, drop, onExpand, onRemove }: Props) {
   const name = note.title || "Untitled";
   const depth = flat ? 0 : note.ancestors.length;
   const facts = [
@@ -33,7 +35,7 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, unr
     note.tags.map((tag) => `#${tag}`).join(" "),
   ].filter((fact) => fact !== "");
   return (
-    <li className="note-item" style={{ "--depth": depth } as CSSProperties} aria-level={depth + 1} draggable={!flat} data-item={note.id} data-drop={drop}>
+    <li className="note-item" style={{ "--depth": depth } as CSSProperties} aria-level={depth + 1} draggable={!flat && !disabled} data-item={note.id} data-drop={drop}>
       <a href={hashOf(note.id)} draggable={false} data-note={note.id} aria-current={open ? "page" : undefined}>
         <Icon name={kindOf(note.id)} />
         <span className={note.title ? "name" : "name untitled"} dir="auto">{name}</span>
@@ -53,6 +55,7 @@ export const NoteItem = memo(function NoteItem({ note, open, visitors, flat, unr
         type="button"
         className="button bare square remove"
         aria-label={`Delete ${name}`}
+        disabled={disabled}
         onClick={({ currentTarget }) => {
           passFocusFrom(currentTarget.parentElement!);
           onRemove(note);

@@ -13,7 +13,8 @@ import { NoteItem } from "./note-item";
 const NOBODY: readonly Visitor[] = [];
 
 interface Props {
-  tree: PageTree;
+  /** Null while the list is a preview, which cannot be changed. */
+  tree: PageTree | null;
   self: Identity;
   notes: readonly NoteSummary[];
   /** Whether the list is cut down by a search. */
@@ -40,7 +41,7 @@ export function NoteList({ tree, self, notes, filtered, unsearched, open, visito
   useEffect(() => notes.find(({ id }) => id === open)?.ancestors.forEach((id) => expand(id, true)), [open]);
 
   const move = (id: string, to: Move | null): void => {
-    if (to === null || filtered) return;
+    if (to === null || filtered || tree === null) return;
     if (to.placement === "inside") expand(to.target.id, true);
     tree.move(id, to.placement, to.target.id);
     setAnnouncement(`Moved ${to.placement} ${to.target.title || "Untitled"}`);
@@ -65,7 +66,7 @@ export function NoteList({ tree, self, notes, filtered, unsearched, open, visito
     else if (parents.has(id) && (event.key === "ArrowLeft" || event.key === "ArrowRight")) expand(note.id, event.key === "ArrowRight");
     else if (event.key === "Delete") {
       // Held down, it would go through the whole list.
-      if (!event.repeat) {
+      if (!event.repeat && tree !== null) {
         passFocusFrom(event.target.parentElement!);
         onRemove(note);
       }
@@ -84,6 +85,7 @@ export function NoteList({ tree, self, notes, filtered, unsearched, open, visito
             open={note.id === open}
             visitors={visitorsIn(note, visitors)}
             flat={filtered}
+            disabled={tree === null}
             unread={note.changed && note.id !== open && !visitorsIn(note, visitors).some(({ person }) => person === self.person)}
             expanded={parents.has(note.id) ? !collapsed.includes(note.id) : undefined}
             drop={drag.target?.target.id === note.id ? drag.target.placement : undefined}

@@ -1,12 +1,15 @@
 import { useEffect, useState } from "react";
 import type { ReactNode } from "react";
 import type { Doc } from "driftwood-sync";
+import { usePreview } from "driftwood-sync/react";
 import { kindOf } from "../content";
+import { previewNote } from "../early";
 import { leaveFocusToPane } from "../focus";
 import { WhileAway } from "../history/while-away";
 import type { Identity } from "../identity";
-import type { Notebook } from "../notebook";
+import type { Notebook, NoteSummary } from "../notebook";
 import { hashOf } from "../settings";
+import type { Settings } from "../settings";
 import type { Words } from "../typed";
 import { DELETED, openingTrouble } from "../words";
 import { Icon } from "./icon";
@@ -15,7 +18,11 @@ import { NoteView } from "./note-view";
 import { TroubleBanner } from "./trouble-banner";
 
 interface Props {
-  notebook: Notebook;
+  /** Null until `opening` has resolved. */
+  notebook: Notebook | null;
+  opening: Promise<Notebook>;
+  settings: Settings;
+  notes: readonly NoteSummary[];
   id: string;
   /** Whether the notebook lists it. */
   listed: boolean;
@@ -29,13 +36,17 @@ interface Props {
 type Shown = { doc: Doc } | { error: unknown } | null;
 
 /** The open note, or words that say why there is none to show. */
-export function NotePane({ notebook, id, listed, fresh, self, inspecting, onInspect }: Props) {
-  const [shown, setShown] = useState<Shown>(() => asShown(notebook.noteIfOpen(id)));
+export function NotePane({ notebook, opening, settings, notes, id, listed, fresh, self, inspecting, onInspect }: Props) {
+  const [opened, setShown] = useState<Shown>(null);
+  const shown = opened ?? asShown(notebook?.noteIfOpen(id) ?? null);
+  const doc = shown !== null && "doc" in shown ? shown.doc : undefined;
+  // An open notebook opens a note faster than a preview could be read.
+  const early = usePreview(async () => (notebook === null ? previewNote(settings, id) : undefined), [id], doc);
   useEffect(() => {
-    if (!listed) return;
+    if (!listed || notebook === null) return;
     let current = true;
     notebook.note(id).then(
-      (doc) => current && setShown({ doc }),
+      (note) => current && setShown({ doc: note }),
       (error: unknown) => current && setShown({ error }),
     );
     return () => {
@@ -44,25 +55,34 @@ export function NotePane({ notebook, id, listed, fresh, self, inspecting, onInsp
   }, [notebook, id, listed]);
 
   if (shown !== null && "error" in shown) return <Failed error={shown.error} />;
-  const putBack = <PutBack onPutBack={() => notebook.putBack(id)} />;
-  if (shown === null && !listed) return notebook.canPutBack(id) ? <Unlisted putBack={putBack} /> : <NoSuchNote />;
-  if (shown === null && !fresh) return <p className="message">Opening…</p>;
-  const keep = (words: Words): void => notebook.keepTyped(id, words);
+  const putBack = <PutBack onPutBack={() => notebook?.putBack(id)} />;
+  if (shown === null && !listed && notebook !== null) return notebook.canPutBack(id) ? <Unlisted putBack={putBack} /> : <NoSuchNote />;
+  if (shown === null && !fresh && !(early && listed)) return <p className="message">Opening…</p>;
+  const keep = (words: Words): void => notebook?.keepTyped(id, words);
   const writeLater = (words: Words): void => {
     keep(words);
-    void notebook.write(id);
+    void notebook?.write(id);
   };
   const keepOverReload = (words: Words): void => {
     // One that somebody deleted meanwhile is not to come back by it.
-    if (notebook.has(id)) keep(words);
+    if (notebook?.has(id)) keep(words);
   };
   return (
     <>
       {/* Whoever is writing in it goes on, and loses nothing. */}
       {!listed && <TroubleBanner trouble={DELETED}>{putBack}</TroubleBanner>}
-      <NoteToolbar notebook={notebook} id={id} doc={shown && shown.doc} inspecting={inspecting} onInspect={onInspect} />
-      {shown && <WhileAway doc={shown.doc} marks={notebook.readMarks} self={self} />}
-      <NoteView kind={kindOf(id)} doc={shown && shown.doc} self={self} fresh={fresh} onLeft={writeLater} onPageGone={keepOverReload} />
+      <NoteToolbar notebook={notebook} notes={notes} id={id} doc={shown && shown.doc} inspecting={inspecting} onInspect={onInspect} />
+      {shown && notebook && <WhileAway doc={shown.doc} marks={notebook.readMarks} self={self} />}
+      <NoteView
+        kind={kindOf(id)}
+        doc={doc ?? null}
+        preview={early?.value}
+        open={async () => (await opening).note(id)}
+        self={self}
+        fresh={fresh}
+        onLeft={writeLater}
+        onPageGone={keepOverReload}
+      />
     </>
   );
 }

@@ -3,7 +3,7 @@ import type { ReactNode } from "react";
 import type { Doc } from "driftwood-sync";
 import { kindOf } from "../content";
 import { HistoryDialog } from "../history/history-dialog";
-import type { Notebook } from "../notebook";
+import type { Notebook, NoteSummary } from "../notebook";
 import { hashOf } from "../settings";
 import { MoveDialog } from "../tree/move-dialog";
 import { Icon } from "./icon";
@@ -11,7 +11,8 @@ import { Icon } from "./icon";
 const KIND_NAMES = { note: "Markdown note", page: "Page", board: "Board" };
 
 interface Props {
-  notebook: Notebook;
+  notebook: Notebook | null;
+  notes: readonly NoteSummary[];
   id: string;
   doc: Doc | null;
   inspecting: boolean;
@@ -19,9 +20,8 @@ interface Props {
 }
 
 /** The line above a note: its parent page and its tools. */
-export function NoteToolbar({ notebook, id, doc, inspecting, onInspect }: Props): ReactNode {
+export function NoteToolbar({ notebook, notes, id, doc, inspecting, onInspect }: Props): ReactNode {
   const [dialog, setDialog] = useState<"move" | "history" | null>(null);
-  const notes = notebook.notes();
   const parentId = notes.find((note) => note.id === id)?.ancestors.at(-1);
   const parent = notes.find((note) => note.id === parentId);
   return (
@@ -30,20 +30,20 @@ export function NoteToolbar({ notebook, id, doc, inspecting, onInspect }: Props)
         {KIND_NAMES[kindOf(id)]}
         {parent && <> in <a href={hashOf(parent.id)} dir="auto">{parent.title || "Untitled"}</a></>}
       </p>
-      <button type="button" className="button bare tool" onClick={() => setDialog("move")}>
+      <button type="button" className="button bare tool" disabled={notebook === null} onClick={() => setDialog("move")}>
         <Icon name="move" />
         Move
       </button>
-      <button type="button" className="button bare tool" onClick={() => setDialog("history")}>
+      <button type="button" className="button bare tool" disabled={notebook === null} onClick={() => setDialog("history")}>
         <Icon name="history" />
         History
       </button>
-      <button type="button" className="button bare tool" id="inspect" aria-pressed={inspecting} onClick={onInspect}>
+      <button type="button" className="button bare tool" id="inspect" aria-pressed={inspecting} disabled={notebook === null} onClick={onInspect}>
         <Icon name="pulse" />
         Inspect
       </button>
-      {dialog === "move" && <MoveDialog notebook={notebook} id={id} onClose={() => setDialog(null)} />}
-      {dialog === "history" && doc && <HistoryDialog doc={doc} onClose={() => setDialog(null)} />}
+      {dialog === "move" && notebook && <MoveDialog notebook={notebook} id={id} onClose={() => setDialog(null)} />}
+      {dialog === "history" && doc && <HistoryDialog doc={doc} kind={kindOf(id)} onClose={() => setDialog(null)} />}
     </div>
   );
 }

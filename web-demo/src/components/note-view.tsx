@@ -1,12 +1,14 @@
 import { useEffect, useLayoutEffect, useRef } from "react";
 import type { Doc } from "driftwood-sync";
 import { BoardView } from "../board/board-view";
-import type { NoteKind } from "../content";
+import { asString } from "../content";
+import type { Content, NoteKind } from "../content";
 import { useComputed } from "../hooks";
 import type { Identity } from "../identity";
 import { titleOf } from "../note";
 import { PageEditor } from "../rich-text/page-editor";
 import type { Words } from "../typed";
+import { EarlyHead, EarlySide } from "./early-fields";
 import { EarlyText } from "./early-text";
 import { Editor } from "./editor";
 import { Likes } from "./likes";
@@ -19,6 +21,9 @@ interface Props {
   kind: NoteKind;
   /** Null while the document of a new note is being opened: its title and text can be typed already. */
   doc: Doc | null;
+  /** The stored view of an existing note, until its document is open. */
+  preview: Content | undefined;
+  open: () => Promise<Doc>;
   self: Identity;
   fresh: boolean;
   /** Told what was typed when somebody leaves the note before its document is open. */
@@ -28,7 +33,7 @@ interface Props {
 }
 
 /** One note, all of it live. */
-export function NoteView({ kind, doc, self, fresh, onLeft, onPageGone }: Props) {
+export function NoteView({ kind, doc, preview, open, self, fresh, onLeft, onPageGone }: Props) {
   const early = useRef<string | null>(null);
   const title = useRef("");
   const typed = (): Words => ({ title: title.current, text: early.current ?? "" });
@@ -50,19 +55,20 @@ export function NoteView({ kind, doc, self, fresh, onLeft, onPageGone }: Props) 
     <article className="note" data-kind={kind} aria-labelledby="note-name">
       <header className="note-head">
         {doc && <NoteName doc={doc} />}
-        <TitleField doc={doc} autoFocus={fresh} typed={title} />
+        {preview ? <EarlyHead content={preview} /> : <TitleField doc={doc} autoFocus={fresh} typed={title} />}
         {doc && <TitleHint doc={doc} />}
         {doc && <TagList doc={doc} />}
       </header>
       <div className="note-text">
-        {kind === "note" && (doc ? <Editor doc={doc} self={self} early={early} /> : <EarlyText early={early} />)}
-        {kind === "page" && doc && <PageEditor doc={doc} self={self} />}
+        {kind === "note" && (doc || preview ? <Editor doc={doc} preview={asString(preview?.["body"])} open={open} self={self} early={early} /> : <EarlyText early={early} />)}
+        {kind === "page" && (doc || preview) && <PageEditor doc={doc} preview={preview?.["page"]} self={self} />}
         {kind === "board" && doc && <BoardView doc={doc} />}
       </div>
-      {kind === "note" && doc && (
+      {kind === "note" && (doc || preview) && (
         <aside className="note-side" aria-label="To do and likes">
-          <TodoList doc={doc} />
-          <Likes doc={doc} />
+          {preview && <EarlySide content={preview} />}
+          {doc && <TodoList doc={doc} />}
+          {doc && <Likes doc={doc} />}
         </aside>
       )}
     </article>

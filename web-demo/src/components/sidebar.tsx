@@ -6,6 +6,7 @@ import type { Identity, IdentityStore } from "../identity";
 import type { Notebook, NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
 import { hashOf, playgroundAddress } from "../settings";
+import { Store } from "../store";
 import { DownloadProgress } from "./download-progress";
 import { Icon } from "./icon";
 import { NoteList } from "./note-list";
@@ -17,9 +18,12 @@ const NEW_KINDS = [
   { kind: "note", label: "Note", hint: "New Markdown note (Alt+N)" },
 ] as const;
 
+const NO_REVISION = new Store(0);
+
 interface Props {
   title: string;
-  notebook: Notebook;
+  /** Null while the list is a preview. */
+  notebook: Notebook | null;
   notes: readonly NoteSummary[];
   open: string | null;
   /** The note that was made just now, here. */
@@ -44,16 +48,16 @@ export function Sidebar(props: Props) {
   const query = useDeferredValue(words);
   const filtered = query.trim() !== "";
   // What is searched for may come, or go, anywhere in a note.
-  const { revision } = notebook.search;
+  const revision = notebook?.search.revision ?? NO_REVISION;
   useStore({ get: () => (filtered ? revision.get() : 0), subscribe: revision.subscribe });
   useEffect(() => {
-    if (filtered) void notebook.search.build();
+    if (filtered) void notebook?.search.build();
   }, [notebook, filtered]);
-  const found = filtered ? notes.filter((note) => notebook.search.matches(note, query)) : notes;
+  const found = filtered ? notes.filter((note) => notebook?.search.matches(note, query)) : notes;
   // The list may still show what was found for the letters before.
   const openFirst = async (searched: string): Promise<void> => {
-    await notebook.search.build();
-    const first = notes.find((note) => notebook.search.matches(note, searched));
+    await notebook?.search.build();
+    const first = notes.find((note) => notebook?.search.matches(note, searched));
     if (first) location.hash = hashOf(first.id);
   };
   return (
@@ -70,6 +74,7 @@ export function Sidebar(props: Props) {
           type="search"
           placeholder="Search notes"
           aria-label="Search notes"
+          disabled={notebook === null}
           value={words}
           onChange={(event) => setWords(event.target.value)}
           onKeyDown={(event) => {
@@ -85,23 +90,23 @@ export function Sidebar(props: Props) {
       </div>
       <div className="create">
         {NEW_KINDS.map(({ kind, label, hint }) => (
-          <button key={kind} type="button" className="button" aria-label={`New ${kind}`} title={hint} onClick={() => onNew(kind)}>
+          <button key={kind} type="button" className="button" aria-label={`New ${kind}`} title={hint} disabled={notebook === null} onClick={() => onNew(kind)}>
             <Icon name="add" />
             {label}
           </button>
         ))}
       </div>
       <NoteList
-        tree={notebook.tree}
+        tree={notebook?.tree ?? null}
         self={self}
         notes={found}
         filtered={filtered}
-        unsearched={filtered && notes.some(({ id }) => notebook.workspace.has(id) && !notebook.search.has(id))}
+        unsearched={filtered && notes.some(({ id }) => notebook?.workspace.has(id) && !notebook.search.has(id))}
         open={open}
         visitors={visitors}
         onRemove={onRemove}
       />
-      <DownloadProgress workspace={notebook.workspace} />
+      {notebook && <DownloadProgress workspace={notebook.workspace} />}
       <a className="button bare playground-link" href={playgroundAddress()}>
         <Icon name="network" />
         Playground: see how it merges

@@ -1,61 +1,74 @@
-import { diffWordsWithSpace } from "diff";
-import { memo, useMemo, useState } from "react";
+import { useRef, useState } from "react";
 import type { ReactNode } from "react";
 import type { Doc } from "driftwood-sync";
-import { useSnapshot } from "driftwood-sync/react";
 import { Dialog } from "../components/dialog";
-import { plainText } from "../content";
+import type { NoteKind } from "../content";
+import { JournalPreview } from "./journal-preview";
+import { useTimeline } from "./timeline";
+import type { Entry } from "./timeline";
 import { Time } from "./time";
-import { restoreVersion, saveVersion, versionsOf } from "./versions";
-import type { Version } from "./versions";
+import { User } from "./user";
+import { VersionPreview } from "./version-preview";
 
-const DIFF_TIMEOUT_MS = 200;
+type Submit = Pick<Event, "preventDefault">;
 
-/** Lists a note's versions, previews one, and restores it. */
-export function HistoryDialog({ doc, onClose }: { doc: Doc; onClose: () => void }): ReactNode {
-  const [versions, setVersions] = useState(() => versionsOf(doc));
-  const [label, setLabel] = useState<string>();
+/** Lists a note's versions, previews one, and names or restores it. */
+export function HistoryDialog({ doc, kind, onClose }: { doc: Doc; kind: NoteKind; onClose: () => void }): ReactNode {
+  const timeline = useTimeline(doc);
+  const [key, setKey] = useState<string>();
   const [name, setName] = useState("");
   const [failure, setFailure] = useState("");
-  const selected = versions.find((version) => version.label === label) ?? versions[0];
+  const [isRestoring, setRestoring] = useState(false);
+  const footer = useRef<HTMLFormElement>(null);
+  const { entries = [], fallback } = timeline;
+  const selected = entries.find((entry) => entry.key === key) ?? entries[0];
 
-  const save = (event: Pick<Event, "preventDefault">): void => {
+  const save = (event: Submit): void => {
     event.preventDefault();
-    saveVersion(doc, name.trim() || "Saved version");
-    setVersions(versionsOf(doc));
-    setLabel(undefined);
+    setFailure("");
     setName("");
+    timeline.name(name.trim() || "Saved version", selected === entries[0] ? undefined : selected).then(setKey, (error: Error) => {
+      setName(name);
+      setFailure(`The version was not named: ${error.message}.`);
+    });
   };
-  const restore = (event: Pick<Event, "preventDefault">): void => {
-    try {
-      restoreVersion(doc, selected!);
-    } catch (error) {
-      event.preventDefault();
-      setFailure(`The version was not restored. ${String(error)}`);
-    }
+  const restore = (event: Submit): void => {
+    event.preventDefault();
+    setRestoring(true);
+    timeline.restore(selected!).then(() => footer.current?.closest("dialog")?.close(), (error: Error) => {
+      setRestoring(false);
+      setFailure(`The version was not restored: ${error.message}.`);
+    });
   };
+  const placeholder = !timeline.entries ? "Loading the history…" : fallback ? "No versions yet. One is saved whenever editing pauses for 30 seconds." : "No versions yet.";
   return (
     <Dialog title="Version history" className="history" onClose={onClose}>
       <form className="save-version" onSubmit={save}>
-        <input className="field" aria-label="Version name" placeholder="Name this version" maxLength={80} value={name} onChange={(event) => setName(event.target.value)} />
+        <input className="field" aria-label="Version name" placeholder={fallback ? "Name the current version" : "Name this version"} maxLength={80} value={name} onChange={(event) => setName(event.target.value)} />
         <button className="button">Save</button>
       </form>
       <ul className="versions" aria-label="Versions">
-        {versions.map((version) => (
-          <li key={version.label}>
-            <button type="button" aria-current={version === selected} onClick={() => setLabel(version.label)}>
-              <bdi>{version.name || "Automatic"}</bdi>
-              <Time ms={version.time} />
+        {entries.map((entry) => (
+          <li key={entry.key}>
+            <button type="button" aria-current={entry === selected} onClick={() => setKey(entry.key)}>
+              <Summary entry={entry} isLatest={entry === entries[0]} />
             </button>
           </li>
         ))}
+        {timeline.showOlder && (
+          <li>
+            <button type="button" className="older" onClick={timeline.showOlder}>Show older versions</button>
+          </li>
+        )}
       </ul>
       <section className="preview" aria-label="Preview" tabIndex={0}>
-        {selected ? <Comparison doc={doc} version={selected} /> : <p className="legend">No versions yet. One is saved whenever editing pauses for 30 seconds.</p>}
+        {!selected && <p className="legend">{placeholder}</p>}
+        {selected?.source === "relay" && <VersionPreview doc={doc} kind={kind} id={selected.key} previousId={selected.previousId} />}
+        {selected?.source === "journal" && <JournalPreview doc={doc} version={selected.version} />}
       </section>
-      <form method="dialog" className="restore" onSubmit={restore}>
-        {failure ? <p role="alert">{failure}</p> : <p>History stays on this device. A restore reaches everyone, and saves the current version first.</p>}
-        <button className="button primary" disabled={!selected}>
+      <form ref={footer} className="restore" onSubmit={restore}>
+        {failure ? <p role="alert">{failure}</p> : <p>{fallback ? `${fallback} These are the versions on this device.` : "A restore reaches everyone, and the current version stays in the history."}</p>}
+        <button className="button primary" disabled={!selected || isRestoring}>
           Restore this version
         </button>
       </form>
@@ -63,29 +76,18 @@ export function HistoryDialog({ doc, onClose }: { doc: Doc; onClose: () => void 
   );
 }
 
-/** The words that a restore would add and remove. */
-const Comparison = memo(function Comparison({ doc, version }: { doc: Doc; version: Version }): ReactNode {
-  const current = plainText(useSnapshot(doc));
-  const past = useMemo(() => textAt(doc, version), [doc, version]);
-  if (past === null) return <p className="legend">This version is no longer in the history.</p>;
-  const parts = diffWordsWithSpace(current, past, { timeout: DIFF_TIMEOUT_MS });
+function Summary({ entry, isLatest }: { entry: Entry; isLatest: boolean }): ReactNode {
+  const isShared = entry.source === "relay";
   return (
     <>
-      <p className="legend">
-        {current === past ? "The text is the same as now." : parts ? <>A restore <ins>adds</ins> and <del>removes</del> the marked text.</> : "Too much differs to mark it."}{" "}
-        Formatting is not shown.
-      </p>
-      <p className="comparison">
-        {parts?.map(({ added, removed, value }, index) => (added ? <ins key={index}>{value}</ins> : removed ? <del key={index}>{value}</del> : value)) ?? past}
-      </p>
+      <bdi className={entry.name ? "" : "unnamed"}>{entry.name || (isShared && isLatest ? "Latest" : "Automatic")}</bdi>
+      <Time ms={entry.time} />
+      {isShared && entry.users.length > 0 && (
+        <span className="users">
+          {entry.users.map((user) => <User key={user} user={user} />)}
+          {!entry.verified && <span>partly unverified</span>}
+        </span>
+      )}
     </>
   );
-});
-
-function textAt(doc: Doc, { version }: Version): string | null {
-  try {
-    return plainText(doc.journal.at(version));
-  } catch {
-    return null;
-  }
 }

@@ -23,7 +23,7 @@ export function FormatBar({ view, state }: { view: EditorView; state: EditorStat
     view.focus();
   };
   return (
-    <div className="format-bar" role="group" aria-label="Formatting">
+    <div className="format-bar" role="group" aria-label="Formatting" inert={!view.editable}>
       {FORMATS.map(({ label, icon, isActive, toggle }) => (
         <Tool key={label} label={label} icon={icon} pressed={isActive(state)} onClick={() => run(toggle)} />
       ))}

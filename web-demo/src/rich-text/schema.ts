@@ -7,6 +7,7 @@ import type { MarkSpec, NodeSpec } from "prosemirror-model";
 import { schema as basic } from "prosemirror-schema-basic";
 import { addListNodes } from "prosemirror-schema-list";
 import { pictureRef } from "driftwood-sync/prosemirror";
+import { reservedSpace } from "./picture-sizes";
 
 export function isSafeLink(href: unknown): href is string {
   return typeof href === "string" && /^(https?:\/\/|mailto:)\S+$/i.test(href);
@@ -23,7 +24,7 @@ const image: NodeSpec = {
   draggable: true,
   attrs: { src: { validate: requireAttachment }, alt: { default: "", validate: "string" } },
   parseDOM: [{ tag: "img[src]", getAttrs: (img) => pictureRef(img.getAttribute("src")) !== undefined && { src: img.getAttribute("src"), alt: img.getAttribute("alt") ?? "" } }],
-  toDOM: ({ attrs }) => ["img", attrs],
+  toDOM: ({ attrs }) => ["img", { ...attrs, style: reservedSpace(attrs["src"]) }],
 };
 
 /** The page's title is its only first-level heading. */

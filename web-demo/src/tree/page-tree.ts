@@ -29,15 +29,7 @@ export class PageTree {
 
   /** The listed notes, depth first. */
   rows(): TreeRow[] {
-    const remaining = new Map(Object.entries(this.doc.map("notes").toJSON()));
-    const visit = (nodes: TreeSnapshot, ancestors: readonly string[]): TreeRow[] =>
-      nodes.flatMap(({ data, children }) => {
-        const id = asString(data["note"]);
-        return remaining.delete(id) ? [{ id, ancestors }, ...visit(children, [...ancestors, id])] : visit(children, ancestors);
-      });
-    const placed = visit(this.#tree.toJSON(), []);
-    const unplaced = [...remaining].sort(([a, aEntry], [b, bEntry]) => createdAt(bEntry) - createdAt(aEntry) || (a < b ? -1 : 1));
-    return [...placed, ...unplaced.map(([id]) => ({ id, ancestors: [] }))];
+    return rowsOf({ notes: this.doc.map("notes").toJSON(), pages: this.#tree.toJSON() });
   }
 
   add(id: string): void {
@@ -74,6 +66,19 @@ export class PageTree {
     this.#tree.move(node, null);
     return node;
   }
+}
+
+/** The listed notes in the content of a notebook, depth first. */
+export function rowsOf({ notes, pages }: Readonly<Record<string, unknown>>): TreeRow[] {
+  const remaining = new Map(Object.entries(asFields(notes)));
+  const visit = (nodes: TreeSnapshot, ancestors: readonly string[]): TreeRow[] =>
+    nodes.flatMap(({ data, children }) => {
+      const id = asString(data["note"]);
+      return remaining.delete(id) ? [{ id, ancestors }, ...visit(children, [...ancestors, id])] : visit(children, ancestors);
+    });
+  const placed = visit((Array.isArray(pages) ? pages : []) as TreeSnapshot, []);
+  const unplaced = [...remaining].sort(([a, aEntry], [b, bEntry]) => createdAt(bEntry) - createdAt(aEntry) || (a < b ? -1 : 1));
+  return [...placed, ...unplaced.map(([id]) => ({ id, ancestors: [] }))];
 }
 
 /** A note cannot move to itself or to one of its descendants. */

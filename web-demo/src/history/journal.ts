@@ -1,4 +1,4 @@
-/** Version history, kept in a note's journal. The history stays on this device; a restore is an ordinary, synced change. */
+/** The versions in a note's journal. They stay on this device, and stand in for the relay's history when that is out of reach. */
 import type { Doc, NamedVersion, Unsubscribe } from "driftwood-sync";
 import { holdsAnything } from "../note";
 
@@ -27,15 +27,6 @@ export function saveVersion(doc: Doc, name = ""): void {
   doc.journal.name(label);
   channels.get(doc)?.postMessage(label);
   forgetOldVersions(doc);
-}
-
-export function restoreVersion(doc: Doc, { version }: Version): void {
-  saveVersion(doc, "Before restore");
-  const authors = doc.map("authors");
-  const known = authors.toJSON();
-  doc.revert(version);
-  // The revert has also removed the names of later authors.
-  for (const [replica, author] of Object.entries(known)) if (!authors.has(replica)) authors.set(replica, author);
 }
 
 /** Saves a version now and after each editing session. */

@@ -1,0 +1,85 @@
+import { expect, test } from "./fixtures";
+import { append, call, expectTitles, openWorkspace, status, synced, titles } from "./workspace-helpers";
+
+const NAMES = Array.from({ length: 320 }, (_, index) => `notes/${index}`);
+const titled = (title) => Object.fromEntries(NAMES.map((name) => [name, title]));
+
+/** Appends a text to notes with `update()`, and returns the error code of each failed name. */
+const update = (tab, names, text) => tab.run(async ([names, text]) => {
+  const { failed } = await ws.update(names, (note) => note.text("body").insert(note.text("body").length, text));
+  return Object.fromEntries(failed.map(({ name, error }) => [name, error.code]));
+}, [names, text]);
+
+/** Counts the reads of each document's records in `reads`, the transactions that have such a read in `transactions`, and the `sentFrames`. */
+const countWork = (tab) => tab.run(() => {
+  Object.assign(window, { reads: [], transactions: new Set(), sentFrames: 0 });
+  const { value: send } = Object.getOwnPropertyDescriptor(WebSocket.prototype, "send");
+  WebSocket.prototype.send = function (frame) {
+    sentFrames += 1;
+    send.call(this, frame);
+  };
+  const { value: getAll } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAll");
+  IDBObjectStore.prototype.getAll = function (range) {
+    if (range.lower[0] === "rec") {
+      reads.push(range.lower[1]);
+      transactions.add(this.transaction);
+    }
+    return getAll.call(this, range);
+  };
+});
+
+test("a bulk edit reaches another device, with few transactions and frames", async ({ newTab, relay }) => {
+  const [first, second] = [await newTab(), await newTab()];
+  await openWorkspace(first, { relay: relay.url });
+  expect(await update(first, NAMES, "Old")).toEqual({});
+  await synced(first);
+  await openWorkspace(second, { relay: relay.url });
+  await synced(second);
+  for (const tab of [first, second]) await countWork(tab);
+
+  expect(await update(first, NAMES, " and new")).toEqual({});
+  expect(await titles(first)).toEqual(titled("Old and new"));
+  await synced(first);
+  await expectTitles(second, titled("Old and new"));
+  for (const tab of [first, second]) {
+    const [readCount, transactionCount, frameCount] = await tab.run(() => [reads.length, transactions.size, sentFrames]);
+    // Without batches, each document takes at least three frames.
+    expect(frameCount).toBeLessThan(2 * NAMES.length);
+    // A document that closes while the outbox is being read is loaded once more.
+    expect(readCount).toBeLessThan(1.5 * NAMES.length);
+    expect(transactionCount).toBeLessThan(NAMES.length / 2);
+    expect(await tab.codes()).toEqual([]);
+  }
+
+  await relay.kill();
+  await first.reload();
+  await openWorkspace(first, { relay: relay.url });
+  expect([await titles(first), await first.run(() => summarized)]).toEqual([titled("Old and new"), 0]);
+  expect(await status(first)).toMatchObject({ unsent: 0 });
+});
+
+test("an offline bulk edit survives a reload and is uploaded", async ({ newTab, relay }) => {
+  const [first, second] = [await newTab(), await newTab()];
+  await relay.kill();
+  await openWorkspace(first, { relay: relay.url });
+  expect(await update(first, NAMES, "Offline")).toEqual({});
+  await first.reload();
+  await relay.restart();
+  for (const tab of [first, second]) await openWorkspace(tab, { relay: relay.url });
+  await synced(first);
+  await expectTitles(second, titled("Offline"));
+});
+
+test("update downloads a document that the device lacks, or fails offline", async ({ newTab, relay }) => {
+  const [first, second] = [await newTab(), await newTab()];
+  await openWorkspace(first, { relay: relay.url });
+  for (const name of ["notes/a", "notes/b"]) await append(first, name, "Trip");
+  await synced(first);
+  await openWorkspace(second, { relay: relay.url, keep: "opened" });
+  await synced(second);
+  expect(await update(second, ["notes/a"], "!")).toEqual({});
+  expect(await titles(second)).toEqual({ "notes/a": "Trip!" });
+  await call(second, "offline", true);
+  expect(await update(second, ["notes/a", "notes/b"], "?")).toEqual({ "notes/b": "OFFLINE" });
+  expect(await titles(second)).toEqual({ "notes/a": "Trip!?" });
+});
