@@ -84,6 +84,44 @@ test("a page without a bundler", async ({ project, page }) => {
   await expect.poll(stored).toContain("High tide");
 });
 
+for (const bundler of ["turbopack", "webpack"]) {
+  test(`Next.js with ${bundler}`, async ({ project, page }) => {
+    project.addProgram("driftwood-relay", relayProgram());
+    const { url } = await project.start("driftwood-relay --listen 127.0.0.1:0");
+    const options = JSON.stringify({ relay: url });
+    project.env["NEXT_TELEMETRY_DISABLED"] = "1";
+    project.write("package.json", '{ "type": "module" }');
+    project.write("app/layout.js", "export default ({ children }) => <html><body>{children}</body></html>;");
+    project.write(
+      "app/page.js",
+      `import { open } from "driftwood-sync";
+      import Client from "./client.js";
+      export const dynamic = "force-dynamic";
+      export default async function Page() {
+        const doc = await open("note", ${options});
+        await doc.text("body").insert(0, "High tide").saved("relay");
+        await doc.close();
+        return <Client />;
+      }`,
+    );
+    project.write(
+      "app/client.js",
+      `"use client";
+      import { open } from "driftwood-sync";
+      import { useDoc, useSnapshot } from "driftwood-sync/react";
+      const Body = ({ doc }) => <p>{useSnapshot(doc.text("body"))}</p>;
+      export default function Client() {
+        const doc = useDoc(() => open("note", ${options}), []);
+        return doc ? <Body doc={doc} /> : null;
+      }`,
+    );
+    await project.run(`npm install "$DIST"/driftwood-sync-*.tgz next@16 react@19 react-dom@19\nnpx next build --${bundler}`);
+    const server = await project.start("npx next start --hostname 127.0.0.1 --port 0");
+    await page.goto(server.url);
+    await expect(page.locator("p")).toContainText("High tide");
+  });
+}
+
 for (const host of RUNTIMES) {
   test(host.name, async ({ project }) => {
     await expect.poll(await runHost(project, host)).toContain("High tide");

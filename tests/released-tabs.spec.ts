@@ -4,6 +4,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, type BrowserContext, type Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
+import type * as Previews from "driftwood-sync/preview";
 import { relayProgram } from "../web-demo/e2e/support/paths";
 import { repository, test as base } from "./support/project";
 
@@ -59,6 +60,29 @@ async function typeTogether(tabs: Page[], round: number): Promise<string[]> {
   }, typed[index]!)));
   return typed.flat();
 }
+
+test("a preview does not show content that a released tab has removed", async ({ newTab }) => {
+  const today = await newTab("today");
+  const previewed = (): Promise<unknown> => today.evaluate(async (url) => {
+    const { preview } = (await import(url)) as typeof Previews;
+    return (await preview("note", { timeoutMs: 120_000 }))?.value["body"];
+  }, "/today/preview.js");
+  for (const [version, removal] of [["0.1.0", "destroy"], ["0.1.1", "destroy"], ["0.1.1", "erase"]] as const) {
+    await today.evaluate(async () => {
+      const doc = await window.driftwood.open("note", { view: true });
+      doc.text("body").insert(0, "Secret");
+      await doc.close();
+    });
+    expect(await previewed()).toBe("Secret");
+    await (await newTab(version)).evaluate(async (removal) => {
+      const doc = await window.driftwood.open("note");
+      if (removal === "erase") doc.erase(doc.text("body"));
+      await doc.close();
+      if (removal === "destroy") await window.driftwood.destroy("note");
+    }, removal);
+    expect(await previewed(), `${removal} in ${version}`).toBeUndefined();
+  }
+});
 
 for (const isOnline of [false, true]) {
   test(`tabs of all versions keep each other's edits across reloads, ${isOnline ? "with" : "without"} a relay`, async ({ newTab, relay, browser }) => {

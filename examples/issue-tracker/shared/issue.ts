@@ -1,0 +1,37 @@
+/** The data model, which the app and the bot share. Each issue is one document, so that it can be shared by itself. */
+import { z } from "zod";
+
+export const PREFIX = "issues/";
+export const STATES = ["Open", "In progress", "Done"] as const;
+export const LABELS = ["bug", "design", "docs", "urgent"] as const;
+
+/** Raise this when older code would misread what this code writes. */
+const SCHEMA_VERSION = 1;
+
+const Issue = z.object({
+  /** The fields that the board shows. */
+  meta: z.object({
+    title: z.string().min(1, "An issue needs a title").max(120, "A title can have at most 120 characters"),
+    state: z.enum(STATES),
+    created: z.number(),
+    assignee: z.string().optional(),
+    /** Stored as a set, so that concurrent additions all stay. */
+    labels: z.array(z.string()).optional(),
+  }),
+  /** A Tiptap page. */
+  description: z.string().optional(),
+  bot: z.object({ triaged: z.boolean().optional() }).optional(),
+});
+
+export type Issue = z.input<typeof Issue>;
+export type Summary = { title: string; state: State; created: number; assignee: string; labels: string[] };
+export type State = (typeof STATES)[number];
+
+/** Derives an issue's row on the board. Defaults and migrations belong here, because reading writes nothing. */
+function summarize({ meta }: Partial<Issue>): Summary | undefined {
+  if (!meta) return undefined;
+  return { title: meta.title, state: meta.state, created: meta.created, assignee: meta.assignee ?? "", labels: meta.labels ?? [] };
+}
+
+/** `summaryVersion` keeps the preview from showing the summaries of an older schema. */
+export const workspaceOptions = { schema: Issue, schemaVersion: SCHEMA_VERSION, summarize, summaryVersion: SCHEMA_VERSION };

@@ -1,0 +1,33 @@
+/** Shows the latest error until the user dismisses it. */
+import type { SchemaIssue } from "driftwood-sync";
+import { type ReactNode, useSyncExternalStore } from "react";
+
+/** Other components show these conditions for as long as they last. */
+const SHOWN_AS_STATUS = new Set(["TOKEN_FAILED", "UNAUTHENTICATED", "FORBIDDEN", "UPLOAD_FAILED", "SCHEMA_TOO_NEW"]);
+
+let message: string | undefined;
+const listeners = new Set<() => void>();
+
+function setMessage(next?: string): void {
+  message = next;
+  for (const listener of listeners) listener();
+}
+
+function subscribe(listener: () => void): () => void {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}
+
+export function showError(error: Error & { code?: string }): void {
+  setMessage(error.code === "INVALID_EDIT" ? (error.cause as SchemaIssue[]).map((issue) => issue.message).join(". ") : error.message);
+}
+
+/** For the `error` events of a workspace or a document. */
+export function showSyncError(error: Error & { code: string }): void {
+  if (!SHOWN_AS_STATUS.has(error.code)) showError(error);
+}
+
+export function ErrorToast(): ReactNode {
+  const shown = useSyncExternalStore(subscribe, () => message);
+  return shown && <p className="notice toast" role="alert">{shown} <button onClick={() => setMessage()}>Dismiss</button></p>;
+}

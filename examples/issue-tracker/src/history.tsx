@@ -1,0 +1,58 @@
+/** The versions that the relay keeps of an issue. */
+import type { Doc } from "driftwood-sync";
+import { history, type Version, type VersionChange } from "driftwood-sync/history";
+import { type ReactNode, useState } from "react";
+import type { Issue } from "../shared/issue.ts";
+import { nameOf } from "../shared/users.ts";
+import { showError } from "./errors.tsx";
+
+const SHOWN = 10;
+
+type Entry = Version & { changes: string[] };
+
+/** Listing ends the current version on the relay, so this runs on request and never on a timer. */
+async function load(doc: Doc<Issue>): Promise<Entry[]> {
+  const versions = await history(doc).list({ limit: SHOWN + 1 });
+  return Promise.all(versions.slice(0, SHOWN).map(async (version, index) => {
+    const previous = versions[index + 1];
+    const changes = previous ? (await history(doc).diff(previous.id, version.id)).flatMap(describe) : ["First version"];
+    return { ...version, changes };
+  }));
+}
+
+function describe(change: VersionChange): string[] {
+  const [root] = change.path;
+  if (root !== "meta" && root !== "description") return [];
+  if (change.kind === "set" && typeof change.value === "string") return [`Set ${change.key} to “${change.value}”`];
+  if (change.container === "text" && change.kind === "insert") return [`Added “${change.value.trim()}”`];
+  if (change.container === "text" && change.kind === "remove") return [`Removed “${change.removed.trim()}”`];
+  if (change.container === "set" && change.kind === "insert") return change.value.map((label) => `Added the label ${label as string}`);
+  if (change.container === "set" && change.kind === "remove") return change.removed.map((label) => `Removed the label ${label as string}`);
+  return change.kind === "format" ? ["Changed the formatting"] : [];
+}
+
+export function History({ doc, isEditable }: { doc: Doc<Issue>; isEditable: boolean }): ReactNode {
+  const [entries, setEntries] = useState<Entry[]>();
+  const refresh = (): Promise<void> => load(doc).then(setEntries, showError);
+
+  async function restore({ id }: Version): Promise<void> {
+    await history(doc).restore(id);
+    await doc.saved("relay");
+    await refresh();
+  }
+
+  return (
+    <details onToggle={({ currentTarget }) => void (currentTarget.open && refresh())}>
+      <summary>History</summary>
+      <ol aria-label="Versions">
+        {entries?.map((entry, index) => (
+          <li key={entry.id}>
+            {index > 0 && isEditable && <button onClick={() => void restore(entry).catch(showError)}>Restore</button>}
+            <strong>{entry.users.map(nameOf).join(", ")}</strong> <small>{new Date(entry.time).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })}</small>
+            {[...new Set(entry.changes)].map((change) => <div key={change}>{change}</div>)}
+          </li>
+        ))}
+      </ol>
+    </details>
+  );
+}

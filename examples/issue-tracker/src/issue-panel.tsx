@@ -1,0 +1,97 @@
+/** One issue. Its fields come from the collection, and its description and history from the open document. */
+import { eq, useLiveQuery } from "@tanstack/react-db";
+import type { Doc } from "driftwood-sync";
+import { useDoc, useSnapshot, useStatus } from "driftwood-sync/react";
+import { schemaStatus } from "driftwood-sync/schema";
+import { type ReactNode, useEffect, useState } from "react";
+import { type Issue, LABELS, PREFIX, type State, STATES } from "../shared/issue.ts";
+import { MEMBERS } from "../shared/users.ts";
+import { Description } from "./description.tsx";
+import { showSyncError } from "./errors.tsx";
+import { History } from "./history.tsx";
+import type { Row } from "./layout.tsx";
+import { user } from "./session.ts";
+import { Sharing } from "./sharing.tsx";
+import { documents, issues, updateIssue } from "./store.ts";
+
+export function IssuePanel({ id, onClose }: { id: string; onClose: () => void }): ReactNode {
+  const { data: row } = useLiveQuery((query) => query.from({ issue: issues }).where(({ issue }) => eq(issue.id, id)).findOne(), [id]);
+  return (
+    <aside aria-label="Issue">
+      <button className="close" onClick={onClose}>Close</button>
+      {row ? <OpenIssue row={row} /> : <p className="empty">You no longer have access to this issue.</p>}
+    </aside>
+  );
+}
+
+/** Keeps the document open only while the issue is listed, because a user who has lost access may destroy the local copy. */
+function OpenIssue({ row }: { row: Row }): ReactNode {
+  const doc = useDoc(() => documents.open(PREFIX + row.id, { presence: { name: user.name, colour: user.colour } }), [row.id]);
+  return doc && <Details doc={doc} row={row} />;
+}
+
+function Details({ doc, row }: { doc: Doc<Issue>; row: Row }): ReactNode {
+  const { access } = useStatus(doc);
+  useEffect(() => doc.on("error", showSyncError), [doc]);
+  // Any change can come from a newer release, so each one renders this component again.
+  useSnapshot(doc);
+  const { outdated } = schemaStatus(doc);
+  const isEditable = !outdated && access !== "read" && access !== "none";
+
+  return (
+    <>
+      <Fields row={row} isEditable={isEditable} />
+      {outdated && <p className="notice">A newer version of the app has edited this issue, so it is read-only here.</p>}
+      {access === "read" && <p className="hint">You can read this issue, but not edit it.</p>}
+      <Description doc={doc} isEditable={isEditable} />
+      {user.isMember && <Sharing name={doc.name} />}
+      {user.isMember && <History doc={doc} isEditable={isEditable} />}
+    </>
+  );
+}
+
+function Fields({ row, isEditable }: { row: Row; isEditable: boolean }): ReactNode {
+  // The title is written when the user leaves the field, because the schema refuses an empty one.
+  const [draft, setDraft] = useState<string>();
+  const saveTitle = (): void => {
+    if (draft !== undefined) updateIssue(row.id, (issue) => { issue.title = draft.trim(); });
+    setDraft(undefined);
+  };
+  const toggle = (label: string): void => updateIssue(row.id, (issue) => {
+    issue.labels = issue.labels.includes(label) ? issue.labels.filter((other) => other !== label) : [...issue.labels, label];
+  });
+
+  return (
+    <fieldset disabled={!isEditable}>
+      <input
+        className="title"
+        aria-label="Title"
+        value={draft ?? row.title}
+        onChange={({ target }) => setDraft(target.value)}
+        onBlur={saveTitle}
+        onKeyDown={({ key }) => key === "Enter" && saveTitle()}
+      />
+      <label className="field">
+        <span>State</span>
+        <select value={row.state} onChange={({ target }) => updateIssue(row.id, (issue) => { issue.state = target.value as State; })}>
+          {STATES.map((state) => <option key={state}>{state}</option>)}
+        </select>
+      </label>
+      <label className="field">
+        <span>Assignee</span>
+        <select value={row.assignee} onChange={({ target }) => updateIssue(row.id, (issue) => { issue.assignee = target.value; })}>
+          <option value="">Nobody</option>
+          {MEMBERS.map(({ id, name }) => <option key={id} value={id}>{name}</option>)}
+        </select>
+      </label>
+      <div className="field" role="group" aria-label="Labels">
+        <span>Labels</span>
+        <div>
+          {LABELS.map((label) => (
+            <label key={label}><input type="checkbox" checked={row.labels.includes(label)} onChange={() => toggle(label)} /> {label}</label>
+          ))}
+        </div>
+      </div>
+    </fieldset>
+  );
+}

@@ -1,0 +1,256 @@
+/** The issue tracker example, installed and started as the manual says. */
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { expect } from "@playwright/test";
+import { test } from "./support/issue-tracker";
+
+// The tests share one installation, so they run in order in one worker. Each creates its own issues.
+test.describe.configure({ mode: "default" });
+test.skip(process.platform === "win32", "needs a POSIX shell");
+
+test("the example type-checks against the packed packages", async ({ tracker }) => {
+  await expect(tracker.project.run("npm run check")).resolves.not.toContain("error");
+});
+
+test("the board filters the sample issues, and the schema refuses an empty title", async ({ signIn }) => {
+  const ada = await signIn("ada");
+  const titles = ada.cards.locator("strong");
+  await ada.page.getByLabel("Filter by label").selectOption("docs");
+  await expect(titles).toHaveText(["Explain the refund rules", "Publish the winter timetable"]);
+  await ada.page.getByLabel("Filter by assignee").selectOption("Ben");
+  await expect(titles).toHaveText(["Publish the winter timetable"]);
+
+  await ada.open("Publish the winter timetable");
+  await ada.rename("");
+  await expect(ada.page.getByRole("alert")).toContainText("An issue needs a title");
+  await expect(ada.panel.getByLabel("Title")).toHaveValue("Publish the winter timetable");
+  await ada.page.getByRole("button", { name: "Dismiss" }).click();
+
+  await ada.page.getByLabel("Search titles").fill("summer");
+  await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
+});
+
+test("two users edit one issue offline, and both keep every edit", async ({ signIn }) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+  await ada.create("Paint the hull");
+  await ada.open("Paint the hull");
+  await ada.type("Use blue.");
+  await ben.open("Paint the hull");
+  await expect.poll(() => ben.text()).toBe("Use blue.");
+  await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
+
+  await ada.rename("Paint the whole hull");
+  await ada.panel.getByLabel("design").check();
+  await ada.type(" Two coats.");
+  await ben.field("State").selectOption("In progress");
+  await ben.panel.getByLabel("urgent").check();
+  await ben.type(" Before May.");
+  for (const { status } of [ada, ben]) await expect(status).toHaveText("Offline, 1 unsent");
+  expect(await ben.text()).toBe("Use blue. Before May.");
+
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+  for (const device of [ada, ben]) {
+    await expect(device.card("Paint the whole hull", "In progress").locator(".label")).toHaveText(["design", "urgent"]);
+    await expect.poll(() => device.text()).toMatch(/^Use blue\.( Two coats\. Before May\.| Before May\. Two coats\.)$/);
+    await expect(device.status).toHaveText("Synced");
+  }
+  expect(await ada.text()).toBe(await ben.text());
+});
+
+test("a bulk edit changes only the shown issues, and merges with an offline edit", async ({ signIn }) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+  for (let number = 10; number < 22; number++) await ada.create(`Inspect lifeboat ${number}`);
+  await ada.create("Inspect the anchor");
+  await expect(ben.card("Inspect")).toHaveCount(13);
+  await ben.open("Inspect lifeboat 15");
+  await ben.setOffline(true);
+  await ben.field("Assignee").selectOption("Ben");
+
+  await ada.page.getByLabel("Search titles").fill("lifeboat");
+  await ada.page.getByLabel("Bulk edit").selectOption("Move to Done");
+  await ada.page.getByRole("button", { name: "Apply to 12 shown" }).click();
+  await expect(ada.card("lifeboat", "Done")).toHaveCount(12);
+  await ada.page.getByLabel("Search titles").clear();
+
+  await ben.setOffline(false);
+  for (const device of [ada, ben]) {
+    await expect(device.card("lifeboat", "Done")).toHaveCount(12);
+    await expect(device.card("lifeboat 15", "Done")).toContainText("Ben");
+    await expect(device.card("Inspect the anchor", "Open")).toBeVisible();
+  }
+});
+
+test("a guest sees an issue only while it is shared, and edits it only with that right", async ({ signIn }) => {
+  const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
+  await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
+  await ada.create("Translate the signs");
+  await ada.open("Translate the signs");
+  await ada.type("Into Danish.");
+
+  await ada.field("Share with Gil").selectOption("Can read");
+  await expect(gil.cards).toHaveText(["Translate the signs"]);
+  await gil.open("Translate the signs");
+  await expect.poll(() => gil.text()).toBe("Into Danish.");
+  await expect(gil.field("State")).toBeDisabled();
+  await expect(gil.description).toHaveAttribute("contenteditable", "false");
+
+  await ada.field("Share with Gil").selectOption("Can edit");
+  await expect(gil.field("State")).toBeEnabled();
+  await gil.type(" And Dutch.");
+  await expect.poll(() => ada.text()).toBe("Into Danish. And Dutch.");
+
+  await ada.field("Share with Gil").selectOption("Not shared");
+  await expect(gil.cards).toHaveCount(0);
+  await expect(gil.panel).toContainText("You no longer have access");
+  await gil.page.reload();
+  await expect(gil.status).toHaveText("Synced");
+  await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
+});
+
+test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({ signIn }) => {
+  const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
+  const sharing = ada.field("Share with Gil");
+  await ada.create("Order new ropes");
+  await ada.open("Order new ropes");
+  await sharing.selectOption("Can edit");
+  await gil.open("Order new ropes");
+
+  const typeDuringRevocation = async (text: string) => {
+    await gil.page.getByLabel("Work offline").check();
+    await gil.type(text);
+    await sharing.selectOption("Not shared");
+    await expect(sharing).toHaveValue("none");
+    await gil.page.getByLabel("Work offline").uncheck();
+    await expect(gil.card("Order new ropes")).toHaveCount(0);
+    await expect(gil.status).toHaveText("1 refused");
+  };
+
+  await typeDuringRevocation("Forty metres.");
+  expect(await ada.text()).toBe("");
+  await sharing.selectOption("Can edit");
+  await expect.poll(() => ada.text()).toBe("Forty metres.");
+  await expect(gil.status).toHaveText("Synced");
+
+  await typeDuringRevocation(" Or fifty.");
+  await gil.page.getByRole("button", { name: "Discard them" }).click();
+  await expect(gil.status).toHaveText("Synced");
+  await sharing.selectOption("Can edit");
+  await expect.poll(() => gil.text()).toBe("Forty metres.");
+});
+
+test("the app reloads offline with its unsent edits, and uploads them later", async ({ signIn }) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+  await ada.waitUntilCached();
+  await ada.setOffline(true);
+  await ada.create("Mend the gangway");
+  await ada.open("Mend the gangway");
+  await ada.type("One plank is loose.");
+  await expect(ada.status).toHaveText("Offline, 1 unsent");
+
+  await ada.page.reload();
+  await expect(ada.status).toHaveText("Offline, 1 unsent");
+  await expect(ada.card("Redraw the harbour map")).toBeVisible();
+  await ada.open("Mend the gangway");
+  await expect.poll(() => ada.text()).toBe("One plank is loose.");
+  await ada.panel.getByRole("button", { name: "Close" }).click();
+  await expect(ben.card("Mend the gangway")).toHaveCount(0);
+
+  await ada.setOffline(false);
+  await ben.open("Mend the gangway");
+  await expect.poll(() => ben.text()).toBe("One plank is loose.");
+  await expect(ada.status).toHaveText("Synced");
+});
+
+test("the bot labels a crash, and the history names each author and restores a version", async ({ signIn }) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+  await ada.create("The kiosk crashes");
+  await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
+  await ada.open("The kiosk crashes");
+  await ada.panel.getByText("History").click();
+  await expect(ada.panel.getByRole("listitem").first()).toContainText("Triage bot");
+
+  await ben.open("The kiosk crashes");
+  await ben.rename("The kiosk is fine");
+  await ben.type("Cannot reproduce.");
+  await expect.poll(() => ada.text()).toBe("Cannot reproduce.");
+  await ben.panel.getByText("History").click();
+  await expect(ben.panel.getByRole("listitem").first()).toContainText(/^Ben.*Added “Cannot reproduce\.”/);
+  await expect(ben.panel.getByRole("listitem").first()).toContainText("Set title to “The kiosk is fine”");
+
+  await ben.panel.getByRole("button", { name: "Restore" }).first().click();
+  await expect(ada.card("The kiosk crashes").locator(".label")).toHaveText(["bug"]);
+  await expect.poll(() => ada.text()).toBe("");
+});
+
+test("a returning user sees the board before the workspace is open, and the live board takes its place", async ({ signIn }) => {
+  const { page, cards, status } = await signIn("ada");
+  const layout = (): Promise<unknown[]> => cards.evaluateAll((all) => all.map((card) => [card.textContent, card.getBoundingClientRect().toJSON()]));
+  const before = await layout();
+  // The service worker answers the request for the module, so the test holds back its compilation.
+  await page.addInitScript(() => {
+    const [instantiate, released] = [WebAssembly.instantiateStreaming, new Promise((resolve) => { addEventListener("release", resolve); })];
+    WebAssembly.instantiateStreaming = (...args) => released.then(() => instantiate(...args));
+  });
+  await page.reload();
+  await expect(status).toHaveText("Opening…");
+  expect(await layout()).toEqual(before);
+  await expect(cards.first()).toBeDisabled();
+  const wasEmpty = await page.evaluateHandle(() => {
+    let isSeen = false;
+    new MutationObserver(() => { isSeen ||= document.querySelector(".card") === null; }).observe(document.body, { subtree: true, childList: true });
+    dispatchEvent(new Event("release"));
+    return () => isSeen;
+  });
+  await expect(status).toHaveText("Synced");
+  await expect(cards.first()).toBeEnabled();
+  expect(await wasEmpty.evaluate((read) => read())).toBe(false);
+});
+
+// This test changes the installed app, so it comes last.
+test("a deploy renames a field while an old tab has unsent edits, and nothing is lost", async ({ tracker, signIn }) => {
+  const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
+  await ada.create("Replace the horn");
+  await ada.open("Replace the horn");
+  await expect(ben.card("Replace the horn")).toBeVisible();
+  await Promise.all([ada.waitUntilCached(), ben.waitUntilCached()]);
+  await ada.setOffline(true);
+  await ada.field("Assignee").selectOption("Ada");
+  await ada.type("Typed in the old release.");
+  await expect(ada.status).toHaveText("Offline, 1 unsent");
+
+  // These are the steps under "Rename a field" in docs/getting-started/issue-tracker.md.
+  const { project } = tracker;
+  const edit = (file: string, change: (source: string) => string) => project.write(file, change(project.read(file)));
+  await tracker.stop();
+  for (const folder of ["server", "shared", "src"]) {
+    for (const file of readdirSync(join(project.folder, folder))) {
+      edit(join(folder, file), (source) => source.replaceAll("assignee", "owner").replaceAll("Assignee", "Owner"));
+    }
+  }
+  edit("shared/issue.ts", (source) => source
+    .replace("owner: z.string().optional(),", "$& assignee: z.string().optional(),")
+    .replace("meta.owner ??", "$& meta.assignee ??")
+    .replace("SCHEMA_VERSION = 1", "SCHEMA_VERSION = 2"));
+  await tracker.start();
+
+  await ben.page.getByRole("button", { name: "Reload" }).click();
+  await expect(ben.page.getByLabel("Filter by owner")).toBeVisible();
+  await expect(ben.card("Redraw the harbour map")).toContainText("Ada");
+  await ben.open("Replace the horn");
+  await ben.field("State").selectOption("In progress");
+
+  await ada.setOffline(false);
+  await expect(ben.field("Owner")).toHaveValue("ada");
+  await expect.poll(() => ben.text()).toBe("Typed in the old release.");
+  await expect(ada.panel).toContainText("A newer version of the app has edited this issue");
+  await expect(ada.field("Assignee")).toBeDisabled();
+  await expect(ada.description).toHaveAttribute("contenteditable", "false");
+
+  await ada.page.getByRole("button", { name: "Reload" }).click();
+  await expect(ada.page.getByLabel("Filter by owner")).toBeVisible();
+  await expect(ada.card("Replace the horn", "In progress")).toContainText("Ada");
+  await ada.open("Replace the horn");
+  await expect.poll(() => ada.text()).toBe("Typed in the old release.");
+  await ada.field("Owner").selectOption("Ben");
+  await expect(ben.card("Replace the horn")).toContainText("Ben");
+});
