@@ -14,7 +14,7 @@ import { inTurns } from "./turns.mjs";
 
 /**
  * @typedef {import("playwright-core").BrowserContext} Profile
- * @typedef {{ name: string, server: string, site: string, preloadingSite: string, bytes: number }} Stack
+ * @typedef {{ name: string, server: string, site: string, preloadingSite: string, previewingSite: string, bytes: number }} Stack
  */
 
 /** @param {string} file */
@@ -34,20 +34,22 @@ const IS_DELTA = {
 
 /** @param {string} name @param {string} scratch @returns {Promise<Stack>} */
 async function startStack(name, scratch) {
-  const engine = `export * from ${JSON.stringify(here(`app/${name}.mjs`))};`;
-  const main = `import { show } from ${JSON.stringify(here("app/page.mjs"))}; import { openNote } from "./engine.js"; globalThis.shown = show(openNote);`;
-  const site = async (head) => serveSite(await bundle(name, engine, mkdtempSync(join(scratch, "site-")), main, head));
+  /** @param {string} file */
+  const engine = (file) => `export * from ${JSON.stringify(here(`app/${file}.mjs`))};`;
+  const main = `import { show } from ${JSON.stringify(here("app/page.mjs"))}; import * as stack from "./engine.js"; globalThis.shown = show(stack);`;
+  const site = async (head, file = name) => serveSite(await bundle(name, engine(file), mkdtempSync(join(scratch, "site-")), main, head));
   const { url, bytes } = await site("");
-  if (name === "yjs") return { name, bytes, site: url, preloadingSite: url, server: await startServer(process.execPath, [here("app/y-websocket.mjs")]) };
+  if (name === "yjs") return { name, bytes, site: url, preloadingSite: url, previewingSite: url, server: await startServer(process.execPath, [here("app/y-websocket.mjs")]) };
   const wasm = relative(here(`node_modules/.pages/${name}`), here("../../wasm/dist/core.wasm"));
   const preloading = await site(`<link rel="preload" href="${wasm}" as="fetch" crossorigin>`);
-  return { name, bytes, site: url, preloadingSite: preloading.url, server: await startRelay(scratch) };
+  const previewing = await site("", "driftwood-preview");
+  return { name, bytes, site: url, preloadingSite: preloading.url, previewingSite: previewing.url, server: await startRelay(scratch) };
 }
 
-/** Navigates, and resolves with the milliseconds until the note is shown. @param {import("playwright-core").Page} page */
+/** Navigates, and resolves with the milliseconds until the note is shown, and until it is live. @param {import("playwright-core").Page} page */
 async function visit(page, /** @type {string} */ site, /** @type {string} */ server, /** @type {string} */ note) {
   await page.goto(`${site}?${new URLSearchParams({ server, note })}`);
-  return page.evaluate(async () => (globalThis.app = await globalThis.shown).shownMs);
+  return page.evaluate(async () => (globalThis.app = await globalThis.shown).times);
 }
 
 /** @param {Profile} profile @param {Stack} stack @param {string} site */
@@ -66,7 +68,7 @@ async function storeNote(profile, { server }, site) {
 }
 
 /** @param {Profile} profile @param {Stack} stack @param {string} site @param {boolean} isCold */
-async function returnToNote(profile, { name, server }, site, isCold) {
+async function returnToNote(profile, { name, server, previewingSite }, site, isCold) {
   const page = await profile.newPage();
   if (isCold) {
     const session = await profile.newCDPSession(page);
@@ -74,11 +76,13 @@ async function returnToNote(profile, { name, server }, site, isCold) {
     await session.send("Network.clearBrowserCache");
     await session.send("Network.emulateNetworkConditions", SLOW_NETWORK);
   }
-  const ms = await visit(page, site, server, site.replaceAll(/\W/g, ""));
+  const times = await visit(page, site, server, site.replaceAll(/\W/g, ""));
   if ((await page.evaluate(() => app.body)) !== NOTE.join("")) throw new Error(`${name} did not show the stored note`);
+  const expectsPreview = name === "driftwood" && site === previewingSite;
+  if (expectsPreview && (await page.evaluate(() => app.previewBody)) !== NOTE.join("")) throw new Error(`${name} did not preview the stored note`);
   await page.evaluate(() => app.note.synced());
   await page.close();
-  return ms;
+  return times;
 }
 
 /** Types in the last of some tabs. @param {Profile} profile @param {Stack} stack @param {number} count */
@@ -111,12 +115,17 @@ async function measureStacks(profile, stacks, quick, show) {
     show(table(`web-app: ${title}`, names, await inTurns(names, rounds, (name) => measure(stacks[names.indexOf(name)]))));
 
   await compare("download", 1, async ({ bytes }) => ({ "maps, text, storage and sync, gzip (bytes)": bytes }));
-  for (const stack of stacks) for (const site of new Set([stack.site, stack.preloadingSite])) await storeNote(profile, stack, site);
+  for (const stack of stacks) for (const site of new Set([stack.site, stack.preloadingSite, stack.previewingSite])) await storeNote(profile, stack, site);
   for (const [title, isCold] of [["returning visit", false], ["returning visit, empty HTTP cache, 9 Mbit/s and 60 ms", true]]) {
-    await compare(title, quick ? 5 : 15, async (stack) => ({
-      "navigation to first render (ms)": await returnToNote(profile, stack, stack.site, isCold),
-      "the same with a preload link (ms)": await returnToNote(profile, stack, stack.preloadingSite, isCold),
-    }));
+    await compare(title, quick ? 5 : 15, async (stack) => {
+      const { shownMs, liveMs } = await returnToNote(profile, stack, stack.previewingSite, isCold);
+      return {
+        "navigation to first render, with a preview (ms)": shownMs,
+        "navigation to a live document, after that preview (ms)": liveMs,
+        "navigation to first render, without a preview (ms)": (await returnToNote(profile, stack, stack.site, isCold)).shownMs,
+        "the same with a preload link (ms)": (await returnToNote(profile, stack, stack.preloadingSite, isCold)).shownMs,
+      };
+    });
   }
   await compare("2 tabs", quick ? 1 : 3, async (stack) => ({ "keystroke to the other tab (ms)": (await typeInTabs(profile, stack, 2)).medianMs }));
   await compare(`${TABS} tabs, ${KEYSTROKES} keystrokes`, 1, async (stack) => {

@@ -1,6 +1,6 @@
 /**
- * The first sync of a workspace in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
- * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md describes the method.
+ * The first sync of a workspace and a board of records in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
+ * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md and records/NOTES.md describe the method.
  */
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -15,6 +15,7 @@ import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
 import { measureRefill } from "./first-sync/refill.mjs";
+import { measureRecords } from "./records/measure.mjs";
 import { startRelay, startServer, stopServers } from "./servers.mjs";
 import { table } from "./table.mjs";
 import { inTurns } from "./turns.mjs";
@@ -22,6 +23,7 @@ import { inTurns } from "./turns.mjs";
 const { values: options } = parseArgs({
   options: {
     notes: { type: "string", default: "1000,10000" },
+    records: { type: "string", default: "3000,30000" },
     // The default is three rounds up to 1,000 notes, and one above.
     rounds: { type: "string" },
     // How many notes the Yjs page syncs at once.
@@ -33,6 +35,8 @@ const { values: options } = parseArgs({
 const STACKS = ["driftwood", "yjs"];
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
+/** An empty option skips its tables. @param {string} list */
+const countsIn = (list) => list.split(",").filter(Boolean).map(Number);
 globalThis.WebSocket ??= WebSocket;
 
 // The system's temporary folder may be in memory.
@@ -50,8 +54,9 @@ async function startFilledRelay(count, data) {
   return relay;
 }
 
-async function servePage() {
-  const { output } = await build({ input: here("first-sync/page.mjs"), platform: "browser", write: false });
+/** @param {string} script */
+async function servePage(script) {
+  const { output } = await build({ input: here(script), platform: "browser", write: false });
   const files = { "/page.js": ["text/javascript", output[0].code], "/core.wasm": ["application/wasm", readFileSync(here("../../wasm/dist/core.wasm"))] };
   const server = createServer(({ url }, response) => {
     const [type, body] = files[url] ?? ["text/html", '<meta charset="utf-8"><script type="module" src="/page.js"></script>'];
@@ -97,11 +102,11 @@ async function measureDevice(pageUrl, relay) {
 }
 
 try {
-  const pageUrl = await servePage();
+  const pageUrl = await servePage("first-sync/page.mjs");
   const machine = `${cpus().length} × ${cpus()[0].model}, load average ${loadavg()[0].toFixed(1)} at the start. Yjs syncs ${options.width} notes at a time.\n`;
   const report = ["# Results of `cargo xtask bench workspace`\n", machine, readFileSync(here("first-sync/NOTES.md"), "utf8")];
   console.log(machine);
-  for (const count of options.notes.split(",").map(Number)) {
+  for (const count of countsIn(options.notes)) {
     const data = mkdtempSync(join(scratch, "relay-"));
     const urls = { driftwood: await startFilledRelay(count, data), yjs: await startServer(process.execPath, [here("first-sync/hocuspocus.mjs"), String(count)]) };
     const rounds = Number(options.rounds ?? (count <= 1_000 ? 3 : 1));
@@ -112,6 +117,13 @@ try {
     report.push(table(`A device that stores ${count.toLocaleString("en")} closed notes, one run`, ["driftwood"], device).markdown);
     console.log(report.at(-1));
     stopServers();
+  }
+  const boardUrl = await servePage("records/page.mjs");
+  report.push(readFileSync(here("records/NOTES.md"), "utf8"));
+  for (const count of countsIn(options.records)) {
+    const results = await inTurns(STACKS, 1, (stack) => measureRecords({ stack, count, pageUrl: boardUrl, scratch }).finally(stopServers));
+    report.push(table(`${count.toLocaleString("en")} records, one run`, STACKS, results).markdown);
+    console.log(report.at(-1));
   }
   if (options.results) writeFileSync(options.results, report.join("\n"));
 } finally {

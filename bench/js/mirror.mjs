@@ -2,7 +2,7 @@
  * Mirrors a folder of notes and pictures to a second computer, with both computers and the relay on this machine.
  * `cargo xtask bench mirror` builds and runs it. It needs Linux, because it reads CPU times from /proc.
  */
-import { execFileSync, spawn } from "node:child_process";
+import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { appendFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -12,6 +12,7 @@ import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
+import { cpuSecondsOf } from "./cpu.mjs";
 import { startRelay, stopServers } from "./servers.mjs";
 
 const { values: options } = parseArgs({
@@ -30,7 +31,6 @@ const DELAY_TARGET_MS = 500;
 /** @param {string} file */
 const here = (file) => fileURLToPath(new URL(file, import.meta.url));
 const program = process.env.DRIFTWOOD_CLI_BIN ?? here("../../target/release/driftwood");
-const ticksPerSecond = Number(execFileSync("getconf", ["CLK_TCK"]));
 
 // The system's temporary folder may be in memory.
 mkdirSync(here("../../target/bench"), { recursive: true });
@@ -67,10 +67,7 @@ async function timeUntil(what, holds) {
 }
 
 /** @param {Computer} computer */
-function cpuSeconds({ child }) {
-  const fields = readFileSync(`/proc/${child.pid}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
-}
+const cpuSeconds = ({ child }) => cpuSecondsOf(child);
 
 /** Fills a folder and returns the paths of its files, notes first. @param {string} folder */
 function fill(folder) {

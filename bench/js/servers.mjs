@@ -28,6 +28,9 @@ export function startServer(program, args) {
   });
 }
 
+/** @param {string} url */
+export const processOf = (url) => listening.get(url);
+
 /** Kills one server, and waits until its port is free. @param {string} url */
 export async function stopServer(url) {
   const child = listening.get(url);
@@ -39,12 +42,13 @@ export function stopServers() {
   for (const child of servers.splice(0)) child.kill("SIGKILL");
 }
 
+export const RELAY = process.env.DRIFTWOOD_RELAY_BIN ?? fileURLToPath(new URL("../../target/release/driftwood-relay", import.meta.url));
+
 /**
  * Starts the release build of the relay.
  * @param {string} scratch The parent of its data folder, unless `data` is given.
- * @param {{ listen?: string, data?: string }} options
+ * @param {{ listen?: string, data?: string, flags?: string[] }} options
  */
-export function startRelay(scratch, { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")) } = {}) {
-  const program = process.env.DRIFTWOOD_RELAY_BIN ?? fileURLToPath(new URL("../../target/release/driftwood-relay", import.meta.url));
-  return startServer(program, ["--listen", listen, "--data", data]);
+export function startRelay(scratch, { listen = "127.0.0.1:0", data = mkdtempSync(join(scratch, "relay-")), flags = [] } = {}) {
+  return startServer(RELAY, ["--listen", listen, "--data", data, ...flags]);
 }

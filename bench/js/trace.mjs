@@ -3,9 +3,9 @@ import { readFileSync } from "node:fs";
 import { gunzipSync } from "node:zlib";
 
 /** The patches of a sequential trace in UTF-16 units, and the text at the end. */
-export function readTrace(file) {
+export function readTrace(file, convert = (json) => json) {
   if (!file || file === "-") return typed(20_000);
-  const { txns, endContent } = JSON.parse(gunzipSync(readFileSync(file)).toString());
+  const { txns, endContent } = JSON.parse(convert(gunzipSync(readFileSync(file)).toString()));
   const patches = txns.flatMap((txn) => txn.patches);
   if (patches.some(([, , inserted]) => /[^\0-\uffff]|[\ud800-\udfff]/.test(inserted))) {
     throw new Error("a trace with characters of two UTF-16 units is not supported here");

@@ -5,6 +5,7 @@ pub mod crowd;
 pub mod growth;
 pub mod history;
 pub mod offline;
+pub mod whole;
 
 use crate::contender::OURS;
 use crate::measure::{timed, Cap};

@@ -2,7 +2,7 @@
 
 use crate::contender::{Contender, Op, OURS};
 use crate::op::Patch;
-use crate::rows::{branches, crowd, growth, history, offline, Budget};
+use crate::rows::{branches, crowd, growth, history, offline, whole, Budget};
 use crate::table::Table;
 use crate::workload::{self, from_trace, History};
 use crate::{report, Args};
@@ -94,6 +94,7 @@ pub fn run(args: &Args) -> Result<()> {
     run.branches(&workload::repository(scale.authors))?;
     run.history(&workload::sets_over_keys(scale.operations, scale.keys))?;
     run.history(&workload::sets_of_distinct_keys(scale.operations))?;
+    run.whole(&workload::sets_of_distinct_keys(scale.operations / 5))?;
     run.history(&workload::pushes(scale.operations))?;
     run.history(&workload::blocks(scale.operations))?;
     run.history(&workload::increments(scale.operations))?;
@@ -167,6 +168,7 @@ fn is_row(part: &str) -> bool {
     let names = history::names()
         .into_iter()
         .chain(branches::names())
+        .chain(whole::names())
         .chain(offline::names())
         .chain(crowd::names());
     names.into_iter().any(|name| name.contains(part))
@@ -212,6 +214,13 @@ impl Run<'_> {
     fn branches(&mut self, repository: &workload::Repository) -> Result<()> {
         let wanted = |row: &str| self.wants(&repository.name, row);
         let table = branches::run(repository, &self.contenders(), &wanted, &self.budget)?;
+        self.show(table);
+        Ok(())
+    }
+
+    fn whole<O: Op>(&mut self, history: &History<O>) -> Result<()> {
+        let wanted = |row: &str| self.wants(&history.name, row);
+        let table = whole::run(history, &self.contenders(), &wanted, &self.budget)?;
         self.show(table);
         Ok(())
     }

@@ -31,10 +31,12 @@ enum What {
     Js(js::Args),
     /// Compare the relay under load with y-websocket, Hocuspocus, y-sweet and two baseline servers
     Relay(relay::Args),
-    /// Compare the first sync of a workspace with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
+    /// Compare the first sync of a workspace and a board of records with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
     Workspace,
     /// Mirror a folder of 10,000 notes and 500 pictures between two command-line clients; needs Linux
     Mirror,
+    /// Compare version history with Loro and Automerge, and measure its cost to the relay; needs Linux
+    History,
 }
 
 /// Runs a benchmark and prints its tables. A complete run also updates `bench/RESULTS.md`.
@@ -45,6 +47,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Relay(args) => relay::run(workspace, args),
         What::Workspace => js::first_sync(workspace),
         What::Mirror => js::mirror(workspace),
+        What::History => js::history(workspace),
     }
 }
 

@@ -32,8 +32,14 @@ const SMALL: [&str; 11] = [
     "--skip-pass=local-cse",
 ];
 
-/// The wasm-opt options that sort functions by name.
-const SORT: [&str; 2] = ["--reorder-functions-by-name", "-g"];
+/// The wasm-opt options that sort functions by name. The levels add no passes here, but without them wasm-opt writes the
+/// instructions unoptimised.
+const SORT: [&str; 4] = [
+    "--reorder-functions-by-name",
+    "-g",
+    "--optimize-level=3",
+    "--shrink-level=2",
+];
 
 /// The options of `cargo xtask build`.
 #[derive(clap::Args, Default)]
@@ -106,7 +112,8 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
     let (raw, optimised) = (cache.join("raw"), cache.join("optimised.wasm"));
     let bytes =
         fs::read(&module).with_context(|| format!("wasm-bindgen did not produce {MODULE}"))?;
-    let of = [SMALL.join(" ").as_bytes(), &bytes].concat();
+    let options = [&SMALL[..], &SORT].concat().join(" ");
+    let of = [options.as_bytes(), &bytes].concat();
     if !optimised.is_file() || fs::read(&raw).ok().as_ref() != Some(&of) {
         println!("Build: optimising the wasm module (about a minute)");
         fs::create_dir_all(&cache).context("cannot create xtask's cache folder")?;

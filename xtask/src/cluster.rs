@@ -87,6 +87,8 @@ fn serve(
             .args([
                 "--store",
                 "postgres",
+                "--history",
+                "*",
                 "--listen",
                 &format!("127.0.0.1:{port}"),
             ])

@@ -66,9 +66,11 @@ fn serve(
             .arg("--listen")
             .arg(format!("127.0.0.1:{port}"))
             .arg("--data")
-            .arg(&data);
+            .arg(&data)
+            .args(["--history", "*"]);
         if index > 0 {
-            relay.arg("--peer").arg(relay_address(relay_ports[0]));
+            let first = relay_address(relay_ports[0]);
+            relay.args(["--peer", &first, "--history-at", &first]);
         }
         let name = format!(
             "the relay at {} (documents in {})",

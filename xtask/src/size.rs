@@ -11,8 +11,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::{fs, iter};
 
-/// The limit on the gzipped wasm and JavaScript. Keep it 5 % above the measured size, which varies between compiler versions.
-const GZIP_MAX: usize = 660_000;
+/// The limit on the gzipped wasm and JavaScript. Keep it a little above the measured size, which varies between compiler versions.
+const GZIP_MAX: usize = 650_000;
 
 /// The files that every browser app loads. All others belong to optional entry points.
 const CORE: [&str; 3] = ["core.wasm", "driftwood.js", "index.js"];

@@ -2,8 +2,8 @@
 import { open } from "driftwood-sync";
 
 /** @type {import("./page.mjs").OpenNote} */
-export async function openNote(name, relay) {
-  const doc = await open(name, { relay });
+export async function openNote(name, relay, options) {
+  const doc = await open(name, { relay, ...options });
   const [text, fields] = [doc.text("body"), doc.map("fields")];
   return {
     read: () => ({ title: fields.get("title"), body: text.toString() }),

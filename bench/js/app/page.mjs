@@ -8,20 +8,29 @@
  * @property {(listener: () => void) => void} onChange
  * @property {() => Promise<void>} synced
  * @property {() => Promise<void>} stored
- * @typedef {(name: string, server: string) => Promise<Note>} OpenNote
+ * @typedef {(name: string, server: string, options?: object) => Promise<Note>} OpenNote
+ * @typedef {(name: string, server: string) => Promise<{ title: unknown, body: string } | undefined>} PreviewNote
  */
 
 /** A clock that all tabs share. */
 const now = () => performance.timeOrigin + performance.now();
 
-/** @param {OpenNote} openNote */
-export async function show(openNote) {
+/** @param {{ openNote: OpenNote, previewNote?: PreviewNote }} stack */
+export async function show({ openNote, previewNote }) {
   const query = new URLSearchParams(location.search);
+  const field = document.createElement("textarea");
+  /** Returns when the content was in the DOM. @param {{ title: unknown, body: string }} content */
+  function render({ title, body }) {
+    document.title = String(title);
+    if (field.value !== body) field.value = body;
+    if (!field.isConnected) document.body.append(field);
+    return performance.now();
+  }
+  const early = previewNote && await previewNote(query.get("note"), query.get("server"));
+  const previewMs = early && render(early);
   const note = await openNote(query.get("note"), query.get("server"));
-  const { title, body } = note.read();
-  document.title = String(title);
-  document.body.append(Object.assign(document.createElement("textarea"), { value: body }));
-  const shownMs = performance.now();
+  const content = note.read();
+  const liveMs = render(content);
 
   /** @type {number[]} */
   const changedAt = [];
@@ -37,5 +46,5 @@ export async function show(openNote) {
     }
     return typedAt;
   }
-  return { note, body, shownMs, changedAt, type };
+  return { note, body: content.body, previewBody: early?.body, times: { shownMs: previewMs ?? liveMs, liveMs }, changedAt, type };
 }

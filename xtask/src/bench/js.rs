@@ -1,4 +1,4 @@
-//! `cargo xtask bench js`, `bench workspace` and `bench mirror`: build what they need and run `bench/js` in Node and in Chromium.
+//! `cargo xtask bench js`, `workspace`, `mirror` and `history`: build what they need and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -43,7 +43,7 @@ pub(super) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     measure(workspace, node)
 }
 
-/// Measures the first sync of a workspace from a release build of the relay.
+/// Measures the first sync of a workspace and a board of records, with a release build of the relay.
 pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     let mut node = prepare(workspace, "bench/js/first-sync.mjs")?;
     build_relay(workspace, &mut node)?;
@@ -59,13 +59,28 @@ pub(super) fn mirror(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
+/// Measures version history with a release build of the relay.
+pub(super) fn history(workspace: &Workspace) -> Result<()> {
+    let mut node = prepare(workspace, "bench/js/history.mjs")?;
+    if let Some(traces) = super::traces(workspace, None) {
+        node.arg("--traces").arg(traces);
+    }
+    build_relay(workspace, &mut node)?;
+    measure(workspace, node)
+}
+
 /// Runs the benchmarks briefly with the debug relay, and records no results.
 pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
     install(workspace)?;
     native::binaries(workspace)?;
     for args in [
         &["bench/js/run.mjs", "--quick"][..],
-        &["bench/js/first-sync.mjs", "--notes=100", "--rounds=1"],
+        &[
+            "bench/js/first-sync.mjs",
+            "--notes=100",
+            "--records=100",
+            "--rounds=1",
+        ],
         &[
             "bench/js/mirror.mjs",
             "--notes=300",
@@ -73,8 +88,10 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
             "--saves=2",
             "--idle-seconds=1",
         ],
+        &["bench/js/history.mjs", "--versions=10", "--keystrokes=20"],
     ] {
-        if args[0].ends_with("mirror.mjs") && !cfg!(target_os = "linux") {
+        let reads_proc = ["mirror.mjs", "history.mjs"].map(|name| args[0].ends_with(name));
+        if reads_proc.contains(&true) && !cfg!(target_os = "linux") {
             continue;
         }
         let mut node = workspace.command("node");

@@ -359,7 +359,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "install",
-        about: "the getting-started page and a React app, from the packed files",
+        about: "the getting-started page, a React app and the example, from the packed files",
         needs: &["browser", "pack"],
         run: |workspace| process::run(&mut release_tests(workspace, "install")?),
         suites: Some(tally::playwright),
