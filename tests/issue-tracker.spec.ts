@@ -107,6 +107,22 @@ test("a guest sees an issue only while it is shared, and edits it only with that
   await expect(gil.page.getByText("Nothing is shared with you.")).toBeVisible();
 });
 
+test("shares that cannot be loaded are reported in place, and load on a second try", async ({ signIn }) => {
+  const ada = await signIn("ada");
+  await ada.page.evaluate(() => {
+    const original = fetch;
+    globalThis.fetch = (url, options) => {
+      if (typeof url !== "string" || !url.startsWith("/api/shares")) return original(url, options);
+      globalThis.fetch = original;
+      return Promise.reject(new TypeError("Failed to fetch"));
+    };
+  });
+  await ada.open("Redraw the harbour map");
+  await expect(ada.panel).toContainText("The shares could not be loaded");
+  await ada.panel.getByRole("button", { name: "Try again" }).click();
+  await expect(ada.field("Share with Gil")).toHaveValue("none");
+});
+
 test("a revocation holds back a guest's offline edits, until a new grant or until the guest discards them", async ({ signIn }) => {
   const [ada, gil] = await Promise.all([signIn("ada"), signIn("gil")]);
   const sharing = ada.field("Share with Gil");

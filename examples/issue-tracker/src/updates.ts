@@ -2,7 +2,12 @@
 import { showError } from "./errors.tsx";
 
 const workers = navigator.serviceWorker;
-if (!workers.controller) workers.register("/sw.js").catch(showError);
+
+/** A `TypeError` means that the server is unreachable, and the next connection tries again. */
+function install(): void {
+  if (!workers.controller) workers.register("/sw.js").catch((error: Error) => error instanceof TypeError || showError(error));
+}
+install();
 
 /** Resolves when a newer release is cached. The first worker to control a tab has the release that the tab runs. */
 export const updateReady = new Promise<void>((resolve) => {
@@ -15,5 +20,6 @@ export const updateReady = new Promise<void>((resolve) => {
 
 /** A failure means that the server is unreachable, and the next connection checks again. */
 export function checkForUpdate(): void {
+  install();
   workers.ready.then((registration) => registration.update()).catch(() => undefined);
 }
