@@ -201,7 +201,12 @@ impl Simulation {
             let devices = self.devices.iter().filter(|it| note.starts_with(it.1));
             for client in editors.chain(devices.map(|it| it.0)) {
                 let host = &world.hosts[client];
-                assert_eq!(host.durable(&document), log.version, "{note} on {client}");
+                let durable = host.durable(&document);
+                // A workspace lists a deleted document, but does not download it.
+                if is_deleted(&log.version) && durable.is_empty() && !EDITORS.contains(&client) {
+                    continue;
+                }
+                assert_eq!(durable, log.version, "{note} on {client}");
                 assert_eq!(host.canonical(&document), stored.canonical());
             }
         }
