@@ -15,13 +15,15 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::http::{header, HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
-use axum::middleware::{from_fn_with_state, Next};
+use axum::middleware::{from_fn, from_fn_with_state, Next};
 use axum::routing::{any, get};
 use axum::Router;
 use driftwood_net::connection::{Links, GOING_AWAY};
 use driftwood_net::tls::Acceptor;
 use driftwood_net::websocket::prepare;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{service_fn, Service as _};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -108,9 +110,38 @@ impl HttpState {
         admits
     }
 
+    /// Builds the routes that all connections share. Each request must carry its connection's [`HttpState`] and
+    /// [`Progress`], and the client's [`Remote`], as extensions.
+    pub(crate) fn routes(&self) -> Router {
+        let mut router = Router::new()
+            .route("/healthz", get(|| async { "ok\n" }))
+            .route("/readyz", get(ready))
+            .route("/metrics", get(metrics))
+            .route("/sync", any(sync))
+            .route("/api/documents", api::list_route())
+            .route("/api/documents/{*name}", api::document_route())
+            .route("/api/revocations", api::revocations::route())
+            .route("/api/attachments", any(api::attachments::handle))
+            .route("/api/attachments/{*rest}", any(api::attachments::handle))
+            .route("/api/history", any(api::history::handle))
+            .route("/api/history/{*rest}", any(api::history::handle))
+            .fallback(api::not_found);
+        if self.access.is_some() {
+            router = router.layer(from_fn(interrupt::supervise));
+        } else if !self.allow_anyone {
+            router = router.layer(from_fn(refuse_forwarded));
+        }
+        if self.metrics.traces().is_enabled() {
+            router = router.layer(from_fn_with_state(Arc::clone(&self.metrics), trace_request));
+        }
+        // Without this call, axum would turn the handlers into services for each request.
+        router.with_state(())
+    }
+
     /// Serves one accepted connection to its end.
     pub(crate) async fn serve(
         mut self,
+        routes: Router,
         stream: TcpStream,
         permits: ConnectionPermits,
         address: IpAddr,
@@ -132,12 +163,12 @@ impl HttpState {
             None => None,
         };
         // Boxing keeps this future small while the connection waits for a permit.
-        Box::pin(self.serve_admitted(stream, address)).await;
+        Box::pin(self.serve_admitted(routes, stream, address)).await;
     }
 
-    async fn serve_admitted(self, stream: LimitedStream, address: IpAddr) {
+    async fn serve_admitted(self, routes: Router, stream: LimitedStream, address: IpAddr) {
         let Some(acceptor) = self.acceptor.clone() else {
-            return self.serve_on(stream, address).await;
+            return self.serve_on(routes, stream, address).await;
         };
         let mut ending = self.ending.clone();
         let accepted = tokio::select! {
@@ -145,58 +176,38 @@ impl HttpState {
             _ = ending.wait_for(|ending| *ending) => return,
         };
         match accepted {
-            Ok(Ok(stream)) => self.serve_on(stream, address).await,
+            Ok(Ok(stream)) => self.serve_on(routes, stream, address).await,
             Ok(Err(error)) => tracing::debug!(%error, "TLS handshake failed"),
             Err(_elapsed) => tracing::debug!("TLS handshake timed out"),
         }
     }
 
-    async fn serve_on<S>(self, stream: S, address: IpAddr)
+    async fn serve_on<S>(self, routes: Router, stream: S, address: IpAddr)
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
         let mut ending = self.ending.clone();
         let progress = Progress::default();
-        let attachments = any(api::attachments::handle).layer(Extension(progress.clone()));
-        let router = Router::new()
-            .route("/healthz", get(|| async { "ok\n" }))
-            .route("/readyz", get(ready))
-            .route("/metrics", get(metrics))
-            .route("/sync", any(sync))
-            .route("/api/documents", api::list_route())
-            .route("/api/documents/{*name}", api::document_route())
-            .route("/api/revocations", api::revocations::route())
-            .route("/api/attachments", attachments.clone())
-            .route("/api/attachments/{*rest}", attachments)
-            .route("/api/history", any(api::history::handle))
-            .route("/api/history/{*rest}", any(api::history::handle))
-            .fallback(api::not_found)
-            .layer(from_fn_with_state((self.clone(), address), identify));
         let interrupter = Arc::clone(&self.interrupter);
-        let router = if self.access.is_some() {
-            router.layer(from_fn_with_state(
-                Arc::clone(&interrupter),
-                interrupt::supervise,
-            ))
-        } else {
-            router
-        };
-        let router = if self.metrics.traces().is_enabled() {
-            router.layer(from_fn_with_state(Arc::clone(&self.metrics), trace_request))
-        } else {
-            router
-        };
         let (head_time, use_time) = if self.proxies.contains(address) {
             (PROXY_IDLE_TIME, Duration::MAX)
         } else {
             (HEAD_TIME_MAX, USE_TIME)
         };
-        let router = router.with_state((self, address));
+        let (routes, transferred) = (TowerToHyperService::new(routes), progress.clone());
+        let service = service_fn(move |mut request: Request<Incoming>| {
+            let remote = self.proxies.remote(address, request.headers());
+            let extensions = request.extensions_mut();
+            extensions.insert(remote);
+            extensions.insert(self.clone());
+            extensions.insert(transferred.clone());
+            routes.call(request)
+        });
         let connection = http1::Builder::new()
             .timer(TokioTimer::new())
             .header_read_timeout(head_time)
             .max_buf_size(HEAD_BYTES_MAX)
-            .serve_connection(TokioIo::new(stream), TowerToHyperService::new(router))
+            .serve_connection(TokioIo::new(stream), service)
             .with_upgrades();
         let served = async {
             let mut connection = pin!(connection);
@@ -220,13 +231,12 @@ impl HttpState {
     }
 }
 
-/// Attaches the client's address ([`Remote`]) to a request. If authentication is off, refuses proxied requests by default.
-async fn identify(
-    State((state, peer)): State<(HttpState, IpAddr)>,
-    mut request: Request<Body>,
+/// Refuses requests that came through a proxy. This is the default if authentication is off.
+async fn refuse_forwarded(
+    Extension(remote): Extension<Remote>,
+    request: Request<Body>,
     next: Next,
 ) -> Response<Body> {
-    let remote = state.proxies.remote(peer, request.headers());
     // Health checks and CORS preflights are never refused. After a refused preflight, the browser would hide the real
     // error from the web app.
     let is_probe = matches!(request.uri().path(), "/healthz" | "/readyz")
@@ -234,12 +244,11 @@ async fn identify(
             && ["/api/attachments", "/api/documents/", "/api/history"]
                 .iter()
                 .any(|it| request.uri().path().starts_with(it)));
-    if remote.forwarded && state.access.is_none() && !state.allow_anyone && !is_probe {
+    if remote.forwarded && !is_probe {
         let message = "forwarded request refused because authentication is off; start the relay with --auth-issuer, --auth-key or --insecure-allow-anyone";
         tracing::warn!(address = %remote.address, "{message}");
         return public_error(StatusCode::FORBIDDEN, "REMOTE_REFUSED", message);
     }
-    request.extensions_mut().insert(remote);
     next.run(request).await
 }
 
@@ -291,7 +300,7 @@ async fn trace_request(
 }
 
 /// Handles `/readyz`. The relay is ready if the data folder exists and the event loop responds.
-async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> {
+async fn ready(Extension(state): Extension<HttpState>) -> Response<Body> {
     if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
     }
@@ -306,7 +315,7 @@ async fn ready(State((state, _)): State<(HttpState, IpAddr)>) -> Response<Body> 
 }
 
 async fn metrics(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Response<Body> {
@@ -356,7 +365,7 @@ pub(crate) fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
 
 /// Checks a WebSocket handshake (RFC 6455 §4.2.1), answers it, and runs the sync connection in its own task.
 async fn sync(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     mut request: Request<Body>,
 ) -> Response<Body> {

@@ -438,6 +438,7 @@ async fn accept(listener: TcpListener, permits: Permits, state: HttpState) {
     if let Some(set) = state.access.as_ref().and_then(|it| it.keys.published()) {
         let _ = timeout(KEY_SET_WAIT_MAX, set.first_attempt()).await;
     }
+    let routes = state.routes();
     let mut said: Option<Instant> = None;
     loop {
         if let Some(remedy) = permits.remedy() {
@@ -456,7 +457,11 @@ async fn accept(listener: TcpListener, permits: Permits, state: HttpState) {
         };
         match accepted {
             Ok(((stream, address), permit)) => {
-                tokio::spawn(state.clone().serve(stream, permit, address.ip()));
+                tokio::spawn(
+                    state
+                        .clone()
+                        .serve(routes.clone(), stream, permit, address.ip()),
+                );
             }
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a connection");

@@ -21,7 +21,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use axum::body::{to_bytes, Body, HttpBody as _};
-use axum::extract::{Extension, Path, Query, State};
+use axum::extract::{Extension, Path, Query};
 use axum::http::{header, HeaderMap, HeaderValue, Request, Response, StatusCode};
 use axum::middleware::map_response;
 use axum::routing::{get, MethodRouter};
@@ -96,12 +96,12 @@ pub(crate) struct Api {
 }
 
 /// The routes of `/api/documents`.
-pub(crate) fn list_route() -> MethodRouter<(HttpState, IpAddr)> {
+pub(crate) fn list_route() -> MethodRouter {
     get(list).fallback(async || Problem::Method.answer())
 }
 
 /// The routes of `/api/documents/NAME`.
-pub(crate) fn document_route() -> MethodRouter<(HttpState, IpAddr)> {
+pub(crate) fn document_route() -> MethodRouter {
     get(read)
         .options(preflight)
         .layer(map_response(async |mut answer: Answer| {
@@ -167,7 +167,7 @@ impl ListQuery {
 }
 
 async fn list(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     page: Result<Query<ListQuery>, axum::extract::rejection::QueryRejection>,
     headers: HeaderMap,
@@ -219,7 +219,7 @@ struct ReadQuery {
 }
 
 async fn read(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     query: Result<Query<ReadQuery>, axum::extract::rejection::QueryRejection>,
@@ -276,7 +276,7 @@ async fn read(
 }
 
 async fn write(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     request: Request<Body>,
@@ -325,7 +325,7 @@ async fn write(
 
 /// Purges a document and reports which relays have confirmed.
 async fn purge(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     Path(name): Path<String>,
     headers: HeaderMap,

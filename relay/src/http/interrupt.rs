@@ -10,14 +10,14 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::task::{Context, Poll};
 
 use axum::body::Body;
-use axum::extract::State;
+use axum::extract::Extension;
 use axum::http::{header, HeaderValue, Request, Response, StatusCode};
 use axum::middleware::Next;
 use bytes::Bytes;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
 use tokio::sync::Notify;
 
-use super::public_error;
+use super::{public_error, HttpState};
 use crate::access::{Interruption, RunningRequest};
 
 /// A response up to this size is written to the socket at once. Only a larger one is cut off if its caller loses access.
@@ -52,7 +52,7 @@ impl Interrupter {
 
 /// Runs a request, and then watches its response until the last byte is written.
 pub(super) async fn supervise(
-    State(interrupter): State<Arc<Interrupter>>,
+    Extension(HttpState { interrupter, .. }): Extension<HttpState>,
     request: Request<Body>,
     next: Next,
 ) -> Response<Body> {

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 
 use axum::body::{to_bytes, Body};
-use axum::extract::{Extension, Query, State};
+use axum::extract::{Extension, Query};
 use axum::http::{request, Method, Request};
 use driftwood_sync::{DocumentName, RateLimiter, Right};
 use http_body_util::BodyExt as _;
@@ -82,7 +82,7 @@ struct Call<'a> {
 
 /// Handles every attachment request, so that every response has the CORS and sandbox headers.
 pub(crate) async fn handle(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Answer {

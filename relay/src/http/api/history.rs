@@ -4,11 +4,10 @@ mod json;
 mod mesh;
 mod rejection;
 
-use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::body::{to_bytes, Body};
-use axum::extract::{Extension, Query, State};
+use axum::extract::{Extension, Query};
 use axum::http::{header, request, HeaderValue, Method, Request};
 use bytes::Bytes;
 use driftwood_crdt::{limits, Delta, Doc, Unit};
@@ -132,7 +131,7 @@ impl Route {
 
 /// Handles every history request, so that every response has the CORS headers.
 pub(crate) async fn handle(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Answer {

@@ -1,11 +1,10 @@
 //! `POST /api/revocations`: rechecks, disconnects or revokes users and documents.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{to_bytes, Body};
-use axum::extract::{Extension, State};
+use axum::extract::Extension;
 use axum::http::Request;
 use axum::routing::{post, MethodRouter};
 use driftwood_net::clock;
@@ -17,12 +16,12 @@ use crate::auth::is_global_admin;
 use crate::http::proxy::Remote;
 use crate::http::HttpState;
 
-pub(crate) fn route() -> MethodRouter<(HttpState, IpAddr)> {
+pub(crate) fn route() -> MethodRouter {
     post(handle).fallback(async || Problem::Method.answer())
 }
 
 async fn handle(
-    State((state, _)): State<(HttpState, IpAddr)>,
+    Extension(state): Extension<HttpState>,
     Extension(remote): Extension<Remote>,
     request: Request<Body>,
 ) -> Answer {
