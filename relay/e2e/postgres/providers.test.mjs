@@ -186,6 +186,8 @@ await suite("providers", 4, (test) => {
       await refusesToStart(t, database.flags, /too many connections.*--database-connections/);
     });
     await Promise.all(requests);
+    // The lock has aligned the polls of open documents with the relay's other periodic queries, and overlapping queries use two connections.
+    for (const writer of writers) await writer.doc.close();
     await until("the idle connections are closed", async () => (await database.count()) === 3);
     // The first relay may need another connection for a moment.
     const second = await until("another relay starts", () => readyRelay(t, database.flags).catch(() => undefined));

@@ -209,14 +209,17 @@ impl Executor {
         }
     }
 
-    /// Executes a batch of per-document requests. After `interval`, notifies the event loop that `lane` may start its
-    /// next batch.
-    pub(crate) fn exchange(&self, lane: Lane, batch: Vec<Exchange>, interval: Duration) {
-        let (this, timer) = (self.clone(), self.clone());
-        tokio::spawn(async move {
-            sleep(interval).await;
-            timer.answer(Answer::Rested(lane));
-        });
+    /// Executes a batch of per-document requests. After `pause`, unless it is zero, notifies the event loop that `lane`
+    /// may start its next batch.
+    pub(crate) fn exchange(&self, lane: Lane, batch: Vec<Exchange>, pause: Duration) {
+        if !pause.is_zero() {
+            let timer = self.clone();
+            tokio::spawn(async move {
+                sleep(pause).await;
+                timer.answer(Answer::Rested(lane));
+            });
+        }
+        let this = self.clone();
         tokio::spawn(async move {
             let outcomes = this.run_batch(lane, batch).await;
             this.answer(Answer::Exchanged(Some(lane), outcomes));

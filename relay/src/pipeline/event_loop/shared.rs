@@ -2,10 +2,10 @@
 //! first read a document's current state.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use driftwood_net::clock;
-use driftwood_store::postgres::BusEvent;
+use driftwood_store::postgres::{pause_after_batch, BusEvent};
 use driftwood_sync::shared::Exchange;
 use driftwood_sync::{DocumentName, Event as NodeEvent, Node};
 use tokio::sync::mpsc;
@@ -18,9 +18,6 @@ use crate::pipeline::pending::Answer;
 use crate::pipeline::rollback;
 use crate::telemetry::metrics::DatabaseReport;
 use crate::webhook::ChangeKind;
-
-/// The minimum time between two write batches, or between two read batches. A request after an idle period does not wait.
-const BATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The maximum number of concurrent write batches, and of read batches. More than one, so that a slow statement does
 /// not hold up all documents.
@@ -90,8 +87,10 @@ impl Shared {
             }
             let batch = take(node);
             if !batch.is_empty() {
-                (state.running, state.is_resting) = (state.running + 1, true);
-                self.executor.exchange(lane, batch, BATCH_INTERVAL);
+                let items = |it: &Exchange| it.append.as_ref().map_or(1, |it| it.deltas.len());
+                let pause = pause_after_batch(batch.iter().map(items).sum());
+                (state.running, state.is_resting) = (state.running + 1, !pause.is_zero());
+                self.executor.exchange(lane, batch, pause);
             }
         }
         if let Some(scopes) = node.take_listing() {

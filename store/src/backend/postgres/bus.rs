@@ -18,10 +18,7 @@ use tokio_postgres::types::Type;
 use self::payload::Outgoing;
 use super::connection::{Connection, Endpoint};
 use super::problem::describe;
-use super::{Database, Param, Result, StoreError, SHORT};
-
-/// The minimum interval between two batches of notifications.
-const SEND_INTERVAL: Duration = Duration::from_millis(10);
+use super::{pause_after_batch, Database, Param, Result, StoreError, SHORT};
 
 /// An idle relay notifies at this interval. A relay reconnects if it receives no notification, not even its own, for
 /// three intervals.
@@ -180,10 +177,14 @@ impl Bus {
 
     async fn keep_sending(&self, connection: &Connection) -> String {
         loop {
+            let pause = pause_after_batch(lock(&self.outgoing).len());
             if let Err(problem) = self.send_batch(connection).await {
                 return problem;
             }
-            sleep(SEND_INTERVAL).await;
+            // Even a sleep of zero waits for the timer's next millisecond.
+            if !pause.is_zero() {
+                sleep(pause).await;
+            }
             let _ = timeout(HEARTBEAT, self.wake.notified()).await;
         }
     }

@@ -41,8 +41,12 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
+    pub(super) fn len(&self) -> usize {
+        self.latest.len() + self.notices.len()
+    }
+
     pub(super) fn push(&mut self, mut message: Broadcast) {
-        if self.latest.len() + self.notices.len() >= WAITING_MAX {
+        if self.len() >= WAITING_MAX {
             self.has_dropped = true;
             self.latest.clear();
             self.notices.truncate(WAITING_MAX / 2);
