@@ -18,6 +18,7 @@ use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
 use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
+use crate::replication::uplink;
 use crate::state::context::Context;
 use crate::workspace::entry::{Keep, WorkspaceEntry};
 use crate::workspace::subscription::Workspace;
@@ -186,6 +187,11 @@ impl Workspaces {
                 workspace.on_open_result(name, refusal);
             }
         };
+        // A revocation takes two messages, and a listing without the document may arrive between them.
+        let is_refusal = |name, code| {
+            code == ErrorCode::Purged
+                || code == ErrorCode::Forbidden && uplink::is_forbidden(cx, name)
+        };
         for output in cx.outbox.pending() {
             match output {
                 Output::Synced { document, link } => record(document, *link, None),
@@ -193,7 +199,7 @@ impl Workspaces {
                     document: Some(document),
                     link: Some(link),
                     error,
-                } if error.code == ErrorCode::Purged => record(document, *link, Some(error.code)),
+                } if is_refusal(document, error.code) => record(document, *link, Some(error.code)),
                 _ => {}
             }
         }

@@ -396,7 +396,7 @@ fn recheck(world: &mut World, is_listing: bool) {
 #[test]
 fn guest_ends_with_exactly_its_shares_despite_disconnects_crashes_and_late_rechecks() {
     let notes = ["notes/0", "notes/1", "notes/2", "notes/3", "notes/4"];
-    for seed in 0..scaled(30, 1_000) as u64 {
+    for seed in 0..scaled(100, 1_000) as u64 {
         let mut world = World::new(seed);
         (world.guarded, world.lanes) = (true, seed % 2 == 1);
         world.relay();
