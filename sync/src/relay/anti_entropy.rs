@@ -267,6 +267,7 @@ pub(crate) fn exchange_alarm(cx: &mut Context, feed: &Feed, purges: &Purges, lin
     let ask = exchange.due.take_if(|at| now >= *at).is_some();
     let survey = exchange.survey_due.take_if(|at| now >= *at).is_some();
     if ask {
+        let cursor = cursor.or(exchange.reconciled.take());
         purges.send_digest(cx, link);
         request_feed(cx, feed, link, cursor.unwrap_or(0));
     }

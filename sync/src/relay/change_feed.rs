@@ -65,6 +65,10 @@ impl Feed {
         }
     }
 
+    pub(crate) fn take_cursor(&mut self, relay: NodeId) -> Option<u64> {
+        self.cursors.remove(&relay)
+    }
+
     pub(crate) fn seen(&self, relay: NodeId) -> u64 {
         self.seen.get(&relay).copied().unwrap_or_default()
     }

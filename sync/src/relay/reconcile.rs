@@ -118,6 +118,13 @@ fn compared(
     let found = differ.iter().filter_map(|item| find(item).ok());
     let keys: Vec<DocumentKey> = found.map(|at| ours.items[at].1).collect();
     matched(cx, feed, link, (ours.head, &keys), number);
+    // The peer moves its differing documents past `number` only once `Unmatched` has arrived. If the link fails before
+    // that, a saved position would skip them, so the next link must compare again.
+    if let Some(session) = cx.links.get_mut(&link) {
+        if let Some(remote) = session.remote.filter(|_| keys.len() < differ.len()) {
+            session.exchange().reconciled = feed.take_cursor(remote);
+        }
+    }
 }
 
 /// Handles an `Unmatched` message: finds the local documents whose hashes the other relay lacks.

@@ -14,6 +14,9 @@ pub(crate) struct AntiEntropyState {
     pub(crate) seen: u64,
     /// The change feed position just before the first document that differed in this poll. The next poll starts there.
     pub(crate) differed: Option<u64>,
+    /// The peer's feed position that a reconciliation has reached, if that position is only valid on this link. The next
+    /// poll starts there.
+    pub(crate) reconciled: Option<u64>,
     /// While the peer's request for this relay's change feed is unanswered, the feed position after which it requested
     /// entries.
     pub(crate) to_answer: Option<u64>,

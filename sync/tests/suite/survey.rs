@@ -23,6 +23,8 @@ struct Pair {
     opened: [BTreeSet<String>; 2],
     /// The number of documents listed in `Changes` messages, which carry a relay's change feed.
     listed: usize,
+    /// Whether the connection fails just before an `Unmatched` message arrives.
+    loses_unmatched: bool,
 }
 
 fn version(seq: u64) -> VersionVector {
@@ -48,6 +50,7 @@ impl Pair {
             bytes: BTreeMap::new(),
             opened: [BTreeSet::new(), BTreeSet::new()],
             listed: 0,
+            loses_unmatched: false,
         }
     }
 
@@ -122,6 +125,7 @@ impl Pair {
                     self.opened[1 - side].insert(document.as_str().to_owned());
                 }
                 Message::Changes(changes) => self.listed += changes.documents.len(),
+                Message::Unmatched { .. } if self.loses_unmatched => return,
                 _ => {}
             }
             let link = self.link;
@@ -267,6 +271,24 @@ fn a_reconnect_lists_only_changed_documents() {
     // Differences that were not repaired before the link broke are found again.
     pair.meet();
     assert_eq!(&pair.opened[0] | &pair.opened[1], both);
+}
+
+#[test]
+fn a_difference_is_found_again_if_the_link_fails_at_the_end_of_a_reconciliation() {
+    for side in 0..2 {
+        let mut pair = Pair::new(|_| {});
+        for number in 0..200 {
+            pair.hold(side, &document(number), 1);
+            if number != 7 {
+                pair.hold(1 - side, &document(number), 1);
+            }
+        }
+        pair.loses_unmatched = true;
+        pair.meet();
+        pair.loses_unmatched = false;
+        pair.meet();
+        assert!(pair.opened[side].contains(&document(7)), "side {side}");
+    }
 }
 
 #[test]
