@@ -1,4 +1,4 @@
-import { button, create, previewVersion, region, saveVersion } from "./support/actions";
+import { button, changedText, create, previewVersion, region, saveVersion } from "./support/actions";
 import { fill } from "./support/notes-page";
 import type { NotesPage } from "./support/notes-page";
 import { expect, test } from "./support/test";
@@ -53,7 +53,8 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   const versions = page.getByRole("list", { name: "Versions" }).getByRole("listitem");
   await expect(versions.filter({ hasText: "New route" }).locator(".user")).toHaveText(["ada", "grace"]);
   await expect(versions.filter({ hasText: "First draft" }).locator(".user")).toHaveText(["ada"]);
-  await expect(preview.getByTitle("Inserted by ada", { exact: true }).filter({ hasText: sentence })).toBeVisible();
+  const insertedByAda = () => changedText(preview.getByTitle("Inserted by ada", { exact: true }));
+  await expect.poll(insertedByAda).toContain(sentence);
   await preview.getByLabel("Show changes").uncheck();
   await expect(preview.getByRole("heading", { name: "Getting there" })).toBeVisible();
   await expect(preview.getByAltText("sea.png")).toHaveJSProperty("naturalWidth", 160);
@@ -62,7 +63,7 @@ test("a new device lists versions, sees who wrote and who deleted a sentence, an
   await preview.getByLabel("Show changes").check();
   await versions.filter({ hasText: "New route" }).click();
   await expect(preview.getByTitle("Deleted by grace", { exact: true })).toHaveText(sentence);
-  await expect(preview.getByTitle("Inserted by ada", { exact: true })).toHaveText(" and pegs");
+  await expect.poll(insertedByAda).toBe(" and pegs");
   await expect(preview.getByAltText("sea.png")).toHaveJSProperty("naturalWidth", 160);
   for (const [width, viewport] of process.env["DRIFTWOOD_SCREENSHOTS"] ? Object.entries(VIEWPORTS) : []) {
     await page.setViewportSize(viewport);

@@ -6,6 +6,9 @@ import type { NotesPage } from "./notes-page";
 export const button = (within: Page | Locator, name: string): Locator => within.getByRole("button", { name, exact: true });
 export const region = (within: Page | Locator, name: string): Locator => within.getByRole("region", { name, exact: true });
 
+/** Joins the marked parts of a diff, which splits typed text whenever the clock reaches a new minute. */
+export const changedText = async (parts: Locator): Promise<string> => (await parts.allTextContents()).join("");
+
 export async function create(notes: NotesPage, kind: "page" | "board", title: string): Promise<void> {
   await button(notes.page, `New ${kind}`).click();
   await notes.title.fill(title);

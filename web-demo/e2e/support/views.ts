@@ -1,6 +1,6 @@
 /** Walks through every view of the demo, for the accessibility test and the screenshots. */
 import { expect } from "@playwright/test";
-import { addCard, button, previewVersion, region, saveVersion } from "./actions";
+import { addCard, button, changedText, previewVersion, region, saveVersion } from "./actions";
 import type { NotesPage } from "./notes-page";
 
 export const VIEWPORTS = { wide: { width: 1280, height: 800 }, narrow: { width: 390, height: 800 } };
@@ -68,7 +68,7 @@ export async function visitEveryView(laptop: NotesPage, phone: NotesPage, visit:
   await page.keyboard.press("Escape");
   await laptop.goOffline(false);
   await button(page, "History").click();
-  await expect(region(page, "Preview").locator(".driftwood-inserted")).toContainText(["No signal here."]);
+  await expect.poll(() => changedText(region(page, "Preview").locator(".driftwood-inserted"))).toContain("No signal here.");
   await show("history");
   await page.keyboard.press("Escape");
 
