@@ -15,9 +15,22 @@ async function load(doc: Doc<Issue>): Promise<Entry[]> {
   const versions = await history(doc).list({ limit: SHOWN + 1 });
   return Promise.all(versions.slice(0, SHOWN).map(async (version, index) => {
     const previous = versions[index + 1];
-    const changes = previous ? (await history(doc).diff(previous.id, version.id)).flatMap(describe) : ["First version"];
+    const changes = previous ? joinTyping(await history(doc).diff(previous.id, version.id)).flatMap(describe) : ["First version"];
     return { ...version, changes };
   }));
+}
+
+/** A diff splits typed text at each minute, which may be in the middle of a word. */
+function joinTyping(changes: readonly VersionChange[]): VersionChange[] {
+  const joined: VersionChange[] = [];
+  for (const change of changes) {
+    const last = joined.at(-1);
+    const areInsertions = last?.container === "text" && last.kind === "insert" && change.container === "text" && change.kind === "insert";
+    if (areInsertions && last.path[0] === change.path[0] && last.start + last.value.length === change.start) {
+      joined[joined.length - 1] = { ...last, value: last.value + change.value };
+    } else joined.push(change);
+  }
+  return joined;
 }
 
 function describe(change: VersionChange): string[] {
