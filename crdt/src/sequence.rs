@@ -483,11 +483,17 @@ impl<C: Content> Sequence<C> {
         };
         let items = self.collect(all);
         let built = bulk_load::build(&items.columns()).expect("the runs form a tree");
-        let order = |sequence: &Self| -> Vec<Dot> {
-            let spans = sequence.index.pieces().map(|piece| piece.span);
-            spans
-                .flat_map(|span| sequence.run_of_span(span).dots())
-                .collect()
+        // Compare maximal runs, because a few bytes can encode billions of tombstones.
+        let order = |sequence: &Self| {
+            let mut runs: Vec<DotRun> = Vec::new();
+            for piece in sequence.index.pieces() {
+                let run = sequence.run_of_span(piece.span);
+                match runs.last_mut() {
+                    Some(last) if last.start.plus(last.len) == run.start => last.len += run.len,
+                    _ => runs.push(run),
+                }
+            }
+            runs
         };
         assert_eq!(
             order(self),
