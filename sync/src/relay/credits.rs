@@ -16,7 +16,7 @@ use crate::state::document::Document;
 /// credits, a change from another relay therefore no longer ends the credit of the replica's owner.
 const ALTERNATIONS_MAX: u64 = 16;
 
-/// The last credit of a replica names nobody. Without a limit, two users could make the relay store a credit with each change.
+/// The most credits for one replica; the last one has no user. Without a limit, two users could make the relay store a credit with each change.
 const SERIAL_MAX: u64 = 256;
 
 /// Returns the credits for a delta that is about to be accepted, each with the unused replica ID to store it under.
