@@ -304,7 +304,7 @@ async fn ready(Extension(state): Extension<HttpState>) -> Response<Body> {
     if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
     }
-    match state.handle.report().await {
+    match state.handle.report_if_ready().await {
         Some(report) if report.database.is_some_and(|it| !it.is_available) => refuse(
             StatusCode::SERVICE_UNAVAILABLE,
             "the database is unavailable\n",

@@ -15,7 +15,10 @@ use crate::telemetry::metrics::Report;
 const QUEUE_CAPACITY: usize = 1024;
 
 /// The relay counts as not ready if the event loop takes longer than this to answer a status request.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+const READY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest wait for metrics. They matter most on an overloaded relay, so this exceeds a scraper's usual timeout.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest wait for a request that depends on a shared database.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -140,6 +143,11 @@ impl Handle {
         .ok()?
     }
 
+    /// Like [`report`](Self::report), but with the short time limit of a readiness check.
+    pub(crate) async fn report_if_ready(&self) -> Option<Report> {
+        timeout(READY_TIMEOUT, self.report()).await.ok()?
+    }
+
     /// If `what` is set, purges a document or lifts its purge. Then waits up to `wait` for all relays to confirm, and
     /// returns the status. `Some(None)` means that the document was never purged.
     pub(crate) async fn purge(
@@ -165,5 +173,24 @@ impl Handle {
             }
             sleep(PURGE_POLL_INTERVAL).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_event_loop_is_not_ready_but_still_reports_metrics() {
+        let (handle, mut requests) = Handle::new(false);
+        let slow_event_loop = async {
+            let Some(Request::Report { answer }) = requests.recv().await else {
+                panic!("expected a request for metrics");
+            };
+            assert_eq!(handle.report_if_ready().await, None);
+            let _ = answer.send(Report::default());
+        };
+        let (report, ()) = tokio::join!(handle.report(), slow_event_loop);
+        assert_eq!(report, Some(Report::default()));
     }
 }
