@@ -1,11 +1,16 @@
 //! `cargo xtask soak`, and the commands that run the engine's *schedules*: random sequences of edits and syncs.
 
-use crate::process;
 use crate::tally::{self, Suite};
 use crate::workspace::Workspace;
+use crate::{native, process, system};
 use anyhow::{Context, Result};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// The number of schedules in the gate.
+const SCHEDULES: u64 = 10_000;
+
+const SCHEDULES_AT_FULL_SCALE: u64 = 100_000;
 
 /// The options of `cargo xtask soak`.
 #[derive(clap::Args)]
@@ -29,9 +34,26 @@ pub(crate) fn soak(workspace: &Workspace, args: &Args) -> Result<()> {
     process::run(&mut command)
 }
 
+/// Runs the schedules of the gate in the build of the native tests, or at full scale in a release build.
+pub(crate) fn check(workspace: &Workspace) -> Result<()> {
+    let (mut cargo, count) = if system::is_full_scale() {
+        (command(workspace, true), SCHEDULES_AT_FULL_SCALE)
+    } else {
+        let mut cargo = workspace.cargo("test", &native::CRATES);
+        // The filter matches none of xtask's tests. `native::binaries` explains why they are selected.
+        cargo.args(["--bin", "xtask", "--test", "schedules"]);
+        cargo.arg("random_schedules_match_the_model");
+        (with_defaults(cargo), SCHEDULES)
+    };
+    process::run(cargo.env("DRIFTWOOD_SCHEDULES", count.to_string()))
+}
+
 /// Returns the command that runs the schedules in a release build. Environment variables set the seed and the count.
 pub(crate) fn command(workspace: &Workspace, locked: bool) -> Command {
-    let mut command = release_test(workspace, "schedules", locked);
+    with_defaults(release_test(workspace, "schedules", locked))
+}
+
+fn with_defaults(mut command: Command) -> Command {
     command.args(["--", "--nocapture"]);
     for name in ["SEED", "SCHEDULES", "MINUTES", "SHRINK"] {
         command.env_remove(format!("DRIFTWOOD_{name}"));

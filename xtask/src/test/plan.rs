@@ -110,7 +110,7 @@ mod tests {
         let tiers = [Tier::Quick, Tier::Gate, Tier::Full].map(|it| names(&tier(it)));
         let included = |name| tiers.each_ref().map(|steps| steps.contains(&name));
         assert_eq!(included("smoke"), [true, true, true]);
-        assert_eq!(included("wasm32"), [false, true, true]);
+        assert_eq!(included("postgres"), [false, true, true]);
         assert_eq!(included("mutants"), [false, false, true]);
         assert_eq!(tiers[2].len(), STEPS.len());
     }

@@ -17,7 +17,6 @@ pub(super) fn suffixes(workspace: &Workspace) -> Vec<(&'static str, bool)> {
     vec![
         ("_needs_root", system::is_root()),
         ("_needs_traces", traces),
-        ("_needs_valgrind", process::find("valgrind").is_some()),
         ("_needs_seaweedfs", seaweedfs(workspace).is_some()),
         ("_needs_postgres", POSTGRES.find(workspace).is_ok()),
     ]

@@ -314,8 +314,8 @@ mod tests {
     fn the_summary_names_the_steps_of_higher_tiers() {
         let [quick, gate, full] =
             [Tier::Quick, Tier::Gate, Tier::Full].map(|tier| left_out(tier).collect::<String>());
-        assert!(quick.contains("--gate") && quick.contains("firefox") && quick.ends_with(&gate));
-        assert!(gate.contains("--full") && gate.contains("mutants") && !gate.contains("firefox"));
+        assert!(quick.contains("--gate") && quick.contains("postgres") && quick.ends_with(&gate));
+        assert!(gate.contains("--full") && gate.contains("mutants") && !gate.contains("postgres"));
         assert_eq!(full, "");
     }
 }

@@ -22,6 +22,12 @@ const CASES_FROM: &str = "PROPTEST_RNG_SEED";
 /// The Playwright tag of the end-to-end tests in the `smoke` step. The `e2e` step runs all others.
 const SMOKE_TAG: &str = "@smoke";
 
+/// The end of the names of tests that count instructions with Valgrind. The `bounds` step runs them.
+const VALGRIND_SUFFIX: &str = "_needs_valgrind";
+
+/// The relay's Node tests often wait for timers, so it takes three files at once to keep two cores busy.
+const CONCURRENT_FILES: &str = "--test-concurrency=3";
+
 /// A set of steps. Running a tier also runs the tiers before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Tier {
@@ -218,6 +224,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "gecko",
         about: "find or install Firefox",
+        tier: Tier::Full,
         ahead: true,
         run: |workspace| browser::FIREFOX.ensure(workspace),
         ..STEP
@@ -262,7 +269,8 @@ pub(super) static STEPS: &[Step] = &[
     // This step uses only one core, so the background steps can run beside it.
     Step {
         name: "bounds",
-        about: "memory and instruction bounds for hostile deltas (release build)",
+        about: "memory and instruction bounds for hostile deltas and messages",
+        tier: Tier::Full,
         run: bounds,
         suites: Some(tally::cargo),
         ..STEP
@@ -270,17 +278,16 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "wasm32",
         about: "the CRDT and protocol suites, compiled to wasm, in Node",
+        tier: Tier::Full,
         needs: &["setup"],
         ahead: true,
         run: wasm32_suites,
         suites: Some(tally::cargo),
-        ..STEP
     },
     Step {
         name: "schedules",
-        about: "10,000 random schedules against the engine (release build)",
-        ahead: true,
-        run: random_schedules,
+        about: "10,000 random schedules against the engine",
+        run: schedules::check,
         suites: Some(schedules::suites),
         ..STEP
     },
@@ -291,8 +298,7 @@ pub(super) static STEPS: &[Step] = &[
         suites: Some(tally::cargo),
         ..STEP
     },
-    // All background steps end before this one. Even at low priority, the random-schedule tests would double the time
-    // of the Firefox tests.
+    // All background steps end before this one. Even at low priority, they would slow down the browser tests.
     Step {
         name: "smoke",
         about: "a few end-to-end tests in Chromium: tabs, relays, offline edits and reloads",
@@ -313,6 +319,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "firefox",
         about: "storage, tab, focus and typing tests in Firefox",
+        tier: Tier::Full,
         needs: &["setup", "gecko", "binaries", "page"],
         run: in_firefox,
         suites: Some(tally::playwright),
@@ -464,11 +471,12 @@ fn cargo_test(workspace: &Workspace) -> Command {
     test
 }
 
-/// Runs the native tests, except those with prerequisites. The `conditional` step runs those, and they must not also
-/// count as skipped here.
+/// Runs the native tests, except those with prerequisites. The `conditional` and `bounds` steps run those, and they
+/// must not also count as skipped here.
 fn native_tests(workspace: &Workspace) -> Result<()> {
     let suffixes = prerequisites::suffixes(workspace).into_iter();
-    let filters = suffixes.flat_map(|(suffix, _)| ["--skip", suffix]);
+    let suffixes = suffixes.map(|(suffix, _)| suffix).chain([VALGRIND_SUFFIX]);
+    let filters = suffixes.flat_map(|suffix| ["--skip", suffix]);
     process::run(cargo_test(workspace).arg("--").args(filters))
 }
 
@@ -500,23 +508,16 @@ fn bounds(workspace: &Workspace) -> Result<()> {
         system::try_install(workspace, &["valgrind"])?;
     }
     let mut test = schedules::release_test(workspace, "bounds", true);
+    let mut corpus = cargo_test(workspace);
+    corpus.args(["--tests", "--", VALGRIND_SUFFIX]);
     if process::find("valgrind").is_some() {
         test.args(["--", "--include-ignored", "--skip", "write_seeds"]);
+        corpus.arg("--include-ignored");
     } else {
         ensure!(!system::is_ci(), "valgrind is missing; install it");
         println!("The instruction limits will be skipped; install valgrind to check them.");
     }
-    process::run(&mut test)
-}
-
-fn random_schedules(workspace: &Workspace) -> Result<()> {
-    let mut command = schedules::command(workspace, true);
-    let count = if system::is_full_scale() {
-        "100000"
-    } else {
-        "10000"
-    };
-    process::run(command.env("DRIFTWOOD_SCHEDULES", count))
+    process::run(&mut test).and(process::run(&mut corpus))
 }
 
 fn types(workspace: &Workspace) -> Result<()> {
@@ -581,13 +582,13 @@ fn deployment_tests(workspace: &Workspace) -> Result<()> {
     if system::is_ci() && ["nginx", "openssl"].map(process::find).contains(&None) {
         system::try_install(workspace, &["nginx-light", "openssl"])?;
     }
-    let mut test = node_tests(workspace, "relay/e2e", &[])?;
+    let mut test = node_tests(workspace, "relay/e2e", &[CONCURRENT_FILES])?;
     process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
 }
 
 fn postgres_tests(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
-    let mut test = node_tests(workspace, "relay/e2e/postgres", &["--test-concurrency=2"])?;
+    let mut test = node_tests(workspace, "relay/e2e/postgres", &[CONCURRENT_FILES])?;
     test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
     let servers = [POSTGRES, RECENT_POSTGRES, PGBOUNCER];
     process::run(test.envs(prerequisites::databases(workspace, &servers)?))
