@@ -91,7 +91,8 @@ fn random_stories_keep_the_promises() {
 #[test]
 fn stories_with_rare_combinations_of_faults_keep_the_promises() {
     let seeds = [
-        7_491, 9_656, 10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 87_608,
+        7_491, 9_656, 10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 63_920,
+        87_608,
     ];
     for seed in seeds {
         let violations = run(&Story::generate(seed), false).violations;

@@ -529,7 +529,10 @@ impl Browser {
                 );
                 self.tasks.insert(name, task);
             }
-            _ => {
+            unapplied => {
+                if unapplied.is_none() && task.content == Content::Discarded {
+                    host.discarded.push(name.clone());
+                }
                 if task.has_opened && self.documents.get(&name).is_some_and(|it| !it.is_held) {
                     self.detach(host, &name);
                 }

@@ -204,6 +204,9 @@ impl Files {
         if self.has_lost_data && host.disk.fault(host.now).is_none() {
             self.read_outbox(host);
         }
+        for name in take(&mut host.discarded) {
+            self.cancel_uploads(host, &name);
+        }
         let mut written = take(&mut host.written);
         for name in host.notebook().notes.clone() {
             let Some(doc) = shell.document(&name) else {
@@ -239,6 +242,23 @@ impl Files {
         }
         while let Some(command) = self.queue.poll(host.time()) {
             self.execute(host, command);
+        }
+    }
+
+    /// Gives up the files of a discarded document. The queue does not review a document that the app has closed.
+    fn cancel_uploads(&mut self, host: &mut Host, name: &DocumentName) {
+        let ids: Vec<_> = host.files(name).map(|(id, _)| id.clone()).collect();
+        let has_unsent = host
+            .files(name)
+            .any(|(_, it)| it.state == FileState::Unsent);
+        let cancel = |it: &mut LocalFile| {
+            (it.reference, it.state) = (Reference::Removed, FileState::Settled);
+        };
+        if ids.iter().all(|id| host.update_file(id, cancel).is_ok()) {
+            self.reload(host, name);
+            if has_unsent {
+                self.queue.retry_all();
+            }
         }
     }
 

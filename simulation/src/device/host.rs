@@ -65,6 +65,8 @@ pub(crate) struct Host {
     pub(super) retries_files: bool,
     /// Whether the core has reported that the relay has lost data, and the attachment queue has not heard it yet.
     pub(super) has_lost_data: bool,
+    /// The documents that the workspace has discarded since the attachment queue last ran.
+    pub(super) discarded: Vec<DocumentName>,
     /// The hashes that edits have written since the attachment queue last ran.
     pub(super) written: BTreeMap<DocumentName, Written>,
 }
@@ -87,6 +89,7 @@ impl Host {
             effects: Vec::new(),
             retries_files: false,
             has_lost_data: false,
+            discarded: Vec::new(),
             written: BTreeMap::new(),
         }
     }
