@@ -16,6 +16,7 @@ test.beforeEach(({ project }) => {
 
 test("npm installs a working driftwood-sync", async ({ project, browser }) => {
   project.copy("tests/fixtures/react-app");
+  project.write(".npmrc", "allow-git=root\n");
   await project.run('npm install "driftwood-sync@git+$REPOSITORY#$COMMIT"');
   project.addProgram("driftwood-relay", relayProgram());
   const relay = await project.start("driftwood-relay --listen 127.0.0.1:0");

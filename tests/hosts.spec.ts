@@ -39,7 +39,8 @@ const RUNTIMES: readonly Host[] = [
 async function runHost(project: Project, { packages, command, setup = "" }: Omit<Host, "name">): Promise<() => Promise<string>> {
   project.addProgram("driftwood-relay", relayProgram());
   const { url } = await project.start("driftwood-relay --listen 127.0.0.1:0");
-  project.write("package.json", '{ "type": "module" }');
+  // npm 12 runs only approved install scripts, and Bun does not start unless its script has run.
+  project.write("package.json", '{ "type": "module", "allowScripts": { "bun": true } }');
   project.write(
     "main.js",
     `import { open } from "driftwood-sync";
