@@ -11,8 +11,8 @@ import { repository, test as base } from "./support/project";
 /** Globals of the test page. */
 declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc; notes: Driftwood.Workspace; codes: string[] };
 
-const RELEASED = { "0.1.0": "2cbfc452", "0.1.1": "6e1fd041" };
-const VERSIONS = ["0.1.0", "0.1.1", "today"] as const;
+const RELEASED = { "0.1.0": "2cbfc452", "0.1.1": "6e1fd041", "0.1.2": "90f7e4cc" };
+const VERSIONS = ["0.1.0", "0.1.1", "0.1.2", "today"] as const;
 type Version = (typeof VERSIONS)[number];
 
 const packages = join(repository, "../shared/released");
@@ -61,26 +61,39 @@ async function typeTogether(tabs: Page[], round: number): Promise<string[]> {
   return typed.flat();
 }
 
-test("a preview does not show content that a released tab has removed", async ({ newTab }) => {
-  const today = await newTab("today");
-  const previewed = (): Promise<unknown> => today.evaluate(async (url) => {
+const previewed = (tab: Page, version: Version): Promise<unknown> =>
+  tab.evaluate(async (url) => {
     const { preview } = (await import(url)) as typeof Previews;
     return (await preview("note", { timeoutMs: 120_000 }))?.value["body"];
-  }, "/today/preview.js");
-  for (const [version, removal] of [["0.1.0", "destroy"], ["0.1.1", "destroy"], ["0.1.1", "erase"]] as const) {
-    await today.evaluate(async () => {
-      const doc = await window.driftwood.open("note", { view: true });
-      doc.text("body").insert(0, "Secret");
-      await doc.close();
-    });
-    expect(await previewed()).toBe("Secret");
+  }, `/${version}/preview.js`);
+
+const prependWithView = (tab: Page, text: string): Promise<void> =>
+  tab.evaluate(async (text) => {
+    const doc = await window.driftwood.open("note", { view: true });
+    doc.text("body").insert(0, text);
+    await doc.close();
+  }, text);
+
+test("a 0.1.2 tab and today's preview each other's stored views", async ({ newTab }) => {
+  const [released, today] = [await newTab("0.1.2"), await newTab("today")];
+  await prependWithView(released, "tide");
+  expect(await previewed(today, "today")).toBe("tide");
+  await prependWithView(today, "High ");
+  expect(await previewed(released, "0.1.2")).toBe("High tide");
+});
+
+test("a preview does not show content that a released tab has removed", async ({ newTab }) => {
+  const today = await newTab("today");
+  for (const [version, removal] of [["0.1.0", "destroy"], ["0.1.1", "destroy"], ["0.1.1", "erase"], ["0.1.2", "destroy"], ["0.1.2", "erase"]] as const) {
+    await prependWithView(today, "Secret");
+    expect(await previewed(today, "today")).toBe("Secret");
     await (await newTab(version)).evaluate(async (removal) => {
       const doc = await window.driftwood.open("note");
       if (removal === "erase") doc.erase(doc.text("body"));
       await doc.close();
       if (removal === "destroy") await window.driftwood.destroy("note");
     }, removal);
-    expect(await previewed(), `${removal} in ${version}`).toBeUndefined();
+    expect(await previewed(today, "today"), `${removal} in ${version}`).toBeUndefined();
   }
 });
 
@@ -129,7 +142,7 @@ const readFile = (tab: Page, name: string): Promise<string> =>
 
 const names = (tab: Page): Promise<string[]> => tab.evaluate(() => [...window.notes.names()].toSorted());
 
-for (const [first, second] of [["0.1.1", "today"], ["today", "0.1.1"]] as const) {
+for (const [first, second] of [["0.1.1", "today"], ["today", "0.1.1"], ["0.1.2", "today"], ["today", "0.1.2"]] as const) {
   test(`a workspace in a ${second} tab takes over from a ${first} tab, and uploads the notes and files that it left`, async ({ newTab, relay, browser }) => {
     const [leader, follower, otherDevice] = [await newTab(first), await newTab(second), await newTab("today", await browser.newContext())];
     for (const tab of [leader, follower, otherDevice]) await openWorkspace(tab, relay);

@@ -1,43 +1,14 @@
-/** Data written by a released version opens intact. Each `fixtures/VERSION-data.tgz` records its content in `expected.json`. */
-import { execFileSync } from "node:child_process";
+/** Documents stored by a released version open intact. */
 import { existsSync, readdirSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, type Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
-import { cliProgram, relayProgram } from "../web-demo/e2e/support/paths";
-import { fixtures, repository, test } from "./support/project";
+import { relayProgram } from "../web-demo/e2e/support/paths";
+import { repository } from "./support/project";
+import { restoreIndexedDb, test, unpack } from "./support/stored-data";
 
 /** Globals of the test page. */
 declare const window: { driftwood: typeof Driftwood; doc: Driftwood.Doc };
-
-interface DatabaseDump {
-  name: string;
-  version: number;
-  stores: { store: string; keyPath: string | null; autoIncrement: boolean; keys: IDBValidKey[]; values: unknown[] }[];
-}
-
-/** Runs in the page. Recreates the databases of a JSON dump, in which binary values and objects are tagged. */
-async function restoreIndexedDb(json: string): Promise<void> {
-  type Tagged = { buffer?: number[]; bytes?: number[]; fields?: [string, unknown][] } | null;
-  const dumps: DatabaseDump[] = JSON.parse(json, (_key, value: Tagged) => {
-    if (value?.buffer) return Uint8Array.from(value.buffer).buffer;
-    if (value?.bytes) return Uint8Array.from(value.bytes);
-    return value?.fields ? Object.fromEntries(value.fields) : value;
-  });
-  for (const dump of dumps) {
-    await new Promise<void>((resolve, reject) => {
-      const request = indexedDB.open(dump.name, dump.version);
-      request.onerror = () => reject(request.error);
-      request.onsuccess = () => resolve(request.result.close());
-      request.onupgradeneeded = () => {
-        for (const { store: name, keys, values, ...options } of dump.stores) {
-          const store = request.result.createObjectStore(name, options);
-          for (const [index, key] of keys.entries()) store.add(values[index], store.keyPath === null ? key : undefined);
-        }
-      };
-    });
-  }
-}
 
 async function reloadAndOpen(page: Page, name: string, options: { relay?: string; storage?: "memory"; journal?: true }): Promise<void> {
   await page.reload();
@@ -53,22 +24,16 @@ const edit = (page: Page, level: "local" | "relay"): Promise<void> =>
 type Content = { json: object; rich: unknown };
 const edited = ({ json, rich }: Content): Content => ({ json: { ...json, upgrade: { done: true } }, rich });
 
-for (const version of ["0.1.0"]) {
+for (const version of ["0.1.0", "0.1.1", "0.1.2"]) {
   test.describe(`data of ${version}`, () => {
     let expected: { log: Content; redb: Content; browser: Content & { start: unknown }; cli: Record<string, unknown> };
 
-    test.beforeEach(async ({ project, page }) => {
-      execFileSync("tar", ["-xzf", join(fixtures, `${version}-data.tgz`), "--no-same-owner"], { cwd: project.folder });
-      expected = JSON.parse(project.read("expected.json"));
-      project.addProgram("driftwood-relay", relayProgram());
-      project.addProgram("driftwood", cliProgram());
-      project.copy("wasm/dist", "package");
-      project.write("index.html", '<script type="module">import * as api from "/package/index.js"; window.driftwood = api;</script>');
-      await page.goto(await project.serve("."));
+    test.beforeEach(({ project }) => {
+      expected = unpack(project, `${version}-data`);
     });
 
     for (const [folder, store] of [["relay-log", "log"], ["relay-redb", "redb"], ["restored-backup", "log"]] as const) {
-      test(`${folder} is served, and keeps an edit across a restart`, async ({ project, page }) => {
+      test(`${folder} is served, and keeps an edit across a restart`, async ({ project, app: page }) => {
         if (folder === "restored-backup") await project.run(`driftwood-relay restore backup --data ${folder}`);
         for (const state of [expected[store], edited(expected[store])]) {
           const relay = await project.start(`driftwood-relay --listen 127.0.0.1:0 --data ${folder}`);
@@ -80,7 +45,7 @@ for (const version of ["0.1.0"]) {
       });
     }
 
-    test("IndexedDB opens with its journal, and keeps an edit across a reload", async ({ project, page }) => {
+    test("IndexedDB opens with its journal, and keeps an edit across a reload", async ({ project, app: page }) => {
       await page.evaluate(restoreIndexedDb, project.read("indexeddb.json"));
       const { start, ...stored } = expected.browser;
       for (const state of [stored, edited(stored)]) {
@@ -91,7 +56,7 @@ for (const version of ["0.1.0"]) {
       }
     });
 
-    test("an export imports", async ({ page }) => {
+    test("an export imports", async ({ app: page }) => {
       await reloadAndOpen(page, "copy", {});
       await page.evaluate(async () => void window.doc.import(new Uint8Array(await (await fetch("/export.bin")).arrayBuffer())));
       expect(await content(page)).toEqual(expected.log);
@@ -113,6 +78,7 @@ if (existsSync(cases)) {
         SCRIPT: join(cases, script),
         DRIFTWOOD_ROOT: repository,
         DRIFTWOOD_BIN: dirname(relayProgram()),
+        DRIFTWOOD_POSTGRES_BIN: process.env["DRIFTWOOD_POSTGRES_BIN"],
       });
       console.log((await project.run('node "$SCRIPT"')).trim());
     });
