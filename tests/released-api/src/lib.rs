@@ -4,13 +4,30 @@
 #![allow(deprecated, unused, clippy::all)]
 
 #[cfg(not(target_arch = "wasm32"))]
-mod v0_1_0 {
+mod native {
     include!("v0_1_0/driftwood_crdt.rs");
     include!("v0_1_0/driftwood_sync.rs");
     include!("v0_1_0/driftwood_relay.rs");
+
+    include!("v0_1_1/driftwood_crdt.rs");
+    include!("v0_1_1/driftwood_sync.rs");
+    include!("v0_1_1/driftwood_net.rs");
+    include!("v0_1_1/driftwood_store.rs");
+    include!("v0_1_1/driftwood_client.rs");
+    include!("v0_1_1/driftwood_relay.rs");
+
+    include!("v0_1_2/driftwood_crdt.rs");
+    include!("v0_1_2/driftwood_sync.rs");
+    include!("v0_1_2/driftwood_net.rs");
+    include!("v0_1_2/driftwood_store.rs");
+    include!("v0_1_2/driftwood_client_core.rs");
+    include!("v0_1_2/driftwood_client.rs");
+    include!("v0_1_2/driftwood_relay.rs");
 }
 
 #[cfg(target_arch = "wasm32")]
-mod v0_1_0 {
+mod wasm {
     include!("v0_1_0/driftwood_wasm.rs");
+    include!("v0_1_1/driftwood_wasm.rs");
+    include!("v0_1_2/driftwood_wasm.rs");
 }
