@@ -1,7 +1,7 @@
 //! Tests the log under power loss, a full disk and exhausted file descriptors.
 
 use super::*;
-use crate::testing::fault_disk::FaultDisk;
+use crate::testing::fault_disk::{DurableState, FaultDisk, Loss, Op, Rng};
 use crate::testing::power_cut::cut_at_every_moment;
 
 fn open(world: &FaultDisk) -> Box<dyn Store> {
@@ -12,6 +12,42 @@ fn open(world: &FaultDisk) -> Box<dyn Store> {
 fn acknowledged_writes_survive_a_power_cut_at_any_moment() {
     let images = cut_at_every_moment(open, 420, 5);
     assert!(images > 1_000, "{images} images");
+}
+
+/// A killed process leaves its unsynced writes in the page cache. The next process reads them, and a relay acknowledges
+/// every version that its store reports at start-up.
+#[test]
+fn records_recovered_after_a_process_crash_survive_a_power_cut() {
+    let world = FaultDisk::default();
+    let store = open(&world);
+    let document = DocumentName::new("trip").expect("a valid name");
+    let mut doc = Doc::new(ReplicaId::new(1));
+    while world.names().len() < 3 {
+        let mut edit = doc.edit(1);
+        let text = "boots ".repeat(50);
+        edit.text("body").insert(0, &text).expect("fits");
+        let delta = edit.commit();
+        let appended = store.append(&document, &delta.encode(), delta.to());
+        appended.expect("the disk has space");
+        store.flush().expect("the disk has space");
+    }
+    let trace = world.trace();
+    for killed_after in 0..=trace.len() {
+        let world = FaultDisk::default();
+        for op in &trace[..killed_after] {
+            match op {
+                Op::Create(name, file) => assert_eq!(world.create(name), *file),
+                op => world.act(op.clone()),
+            }
+        }
+        let restarted = open(&world);
+        let reported = restarted.version(&document).expect("not damaged");
+        let mut durable = DurableState::default();
+        world.trace().iter().for_each(|op| durable.follow(op));
+        let after_cut = open(&FaultDisk::of(durable.image(Loss::All, &mut Rng(1))));
+        let kept = after_cut.version(&document).expect("not damaged");
+        assert_eq!(kept, reported, "killed after {killed_after} operations");
+    }
 }
 
 #[test]
