@@ -6,8 +6,8 @@ use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_sync::deletion::{clear, delete, is_deleted, restore};
 use driftwood_sync::{
     ChangeKind, Config, DocumentState, ErrorCode, Event, Hello, Input, Keep, LinkId, LinkKind,
-    ListingStatus, Message, Node, NodeId, Right, Role, Shares, Summary, Symbol, Time, Token,
-    WorkspaceEntry, WorkspaceMessage,
+    ListingStatus, Message, Node, NodeId, Output, Right, Role, Shares, Summary, Symbol, Time,
+    Token, WorkspaceEntry, WorkspaceMessage,
 };
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -271,6 +271,42 @@ fn unauthorized_documents_are_not_listed_and_cannot_be_fetched() {
         world.sync_all();
         assert_eq!(last_change(&world, BOB), change);
         assert!(world.status(BOB).is_synced());
+    }
+}
+
+#[test]
+fn download_omits_a_document_whose_access_ends_during_the_read() {
+    for (token, expected) in [("bob read notes/a/", 1), ("bob read notes/b/", 0)] {
+        let mut world = shared_note("bob", Keep::Opened);
+        let link = world.link_between(BOB, RELAY).unwrap();
+        let send = |world: &mut World, message: WorkspaceMessage| {
+            let bytes = message.encode().to_vec();
+            world.input(RELAY, Input::Received { link, bytes });
+        };
+        let (request, names) = (1, vec![name(NOTE)]);
+        send(&mut world, WorkspaceMessage::Fetch { request, names });
+        log_in(&mut world, BOB, token);
+        world.run(Duration::from_secs(1));
+        // New rights restart the subscription. Reusing its request number keeps the pending read valid.
+        let subscribe = WorkspaceMessage::Subscribe {
+            request,
+            prefix: PREFIX.into(),
+            key: 0,
+            symbols: Vec::new(),
+        };
+        send(&mut world, subscribe);
+
+        let relay = &mut world.hosts[RELAY];
+        let logs = vec![relay.durable_log(name(NOTE))];
+        let outputs = relay.node.documents_read(world.now, link, logs);
+        let sent = outputs.filter_map(|output| match output {
+            Output::Send { frame, .. } => match WorkspaceMessage::decode(&frame).unwrap()? {
+                WorkspaceMessage::Documents { documents, .. } => Some(documents.len()),
+                _ => None,
+            },
+            _ => None,
+        });
+        assert_eq!(sent.collect::<Vec<_>>(), [expected], "{token}");
     }
 }
 
