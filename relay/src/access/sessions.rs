@@ -483,3 +483,39 @@ fn denial(error: TokenError) -> Denial {
         _ => Denial::Unspecified,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::access::Denylist;
+    use crate::auth::{make_key, sign, KeyKind, Keys};
+
+    #[test]
+    fn revocation_from_another_relay_survives_a_restart() -> anyhow::Result<()> {
+        let folder = tempfile::tempdir()?;
+        let key = folder.path().join("key");
+        make_key(KeyKind::Hs256, &key)?;
+        let start = || {
+            let keys = Keys::read(std::slice::from_ref(&key), None)?.expect("one key");
+            anyhow::Ok(Access::start(keys, Vec::new(), None, Some(folder.path()))?)
+        };
+        let now_s = clock::system().as_millis() / 1_000;
+        let claims = json!({ "sub": "eve", "iat": now_s, "exp": now_s + 3_600 });
+        let token = sign(&key, &serde_json::from_value(claims)?)?;
+        assert!(start()?.login(LinkId(1), token.as_bytes()).is_ok());
+
+        // One thread runs the blocking tasks in order, so the empty task ends after the save.
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .max_blocking_threads(1)
+            .build()?;
+        runtime.block_on(async {
+            start()?.merge(&[Denylist::default().add_user("eve", now_s)]);
+            anyhow::Ok(tokio::task::spawn_blocking(|| ()).await?)
+        })?;
+        let login = start()?.login(LinkId(1), token.as_bytes());
+        assert_eq!(login, Err(Denial::Revoked));
+        Ok(())
+    }
+}
