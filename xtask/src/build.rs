@@ -5,10 +5,16 @@ use crate::workspace::Workspace;
 use crate::{order, process, rustflags, size, wasm};
 use anyhow::{Context, Result};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The folder from which the package's build script takes the module and its bindings.
+const BINDINGS: &str = "wasm/pkg";
 
 /// The module that wasm-bindgen writes.
-const MODULE: &str = "wasm/pkg/driftwood_wasm_bg.wasm";
+const MODULE: &str = "driftwood_wasm_bg.wasm";
+
+/// The output of wasm-opt. It has function names, which the packaged module lacks.
+const OPTIMISED: &str = "optimised.wasm";
 
 /// The wasm-opt options. They minimise the gzipped size, not the raw size.
 ///
@@ -42,7 +48,7 @@ const SORT: [&str; 4] = [
 ];
 
 /// The options of `cargo xtask build`.
-#[derive(clap::Args, Default)]
+#[derive(clap::Args)]
 pub(crate) struct Args {
     /// Build the npm package but not the demo page
     #[arg(long)]
@@ -56,8 +62,7 @@ pub(crate) struct Args {
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     setup::run(workspace)?;
     if args.no_opt {
-        compile(workspace)?;
-        bundle(workspace)?;
+        quick_package(workspace)?;
     } else {
         package(workspace)?;
     }
@@ -67,26 +72,56 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     page(workspace)
 }
 
-/// Builds the npm package `driftwood-sync` into `wasm/dist`.
+/// Builds the npm package `driftwood-sync` into `wasm/dist`, as it is released.
 pub(crate) fn package(workspace: &Workspace) -> Result<()> {
-    compile(workspace)?;
-    let named = optimise(workspace)?;
+    module(workspace)?;
+    package_from_module(workspace)
+}
+
+/// Builds the npm package into `wasm/dist` without wasm-opt. The gate reuses this compilation for the released module.
+pub(crate) fn quick_package(workspace: &Workspace) -> Result<()> {
+    compile(workspace, &workspace.path(BINDINGS))?;
+    bundle(workspace)
+}
+
+/// Builds the released module and its bindings into xtask's cache. Tests of the quick package can run meanwhile.
+pub(crate) fn module(workspace: &Workspace) -> Result<()> {
+    compile(workspace, &cache(workspace).join("pkg"))?;
+    optimise(workspace)
+}
+
+/// Builds the npm package into `wasm/dist` from the output of [`module`].
+pub(crate) fn package_from_module(workspace: &Workspace) -> Result<()> {
+    let (cache, bindings) = (cache(workspace), workspace.path(BINDINGS));
+    let named = fs::read(cache.join(OPTIMISED)).context("the module has not been built")?;
+    let bare = wasm::bare(&named)?;
+    let install = || {
+        fs::create_dir_all(&bindings)?;
+        for file in fs::read_dir(cache.join("pkg"))? {
+            let file = file?;
+            fs::copy(file.path(), bindings.join(file.file_name()))?;
+        }
+        fs::write(bindings.join(MODULE), bare)
+    };
+    install().with_context(|| format!("cannot copy the module to {BINDINGS}"))?;
     bundle(workspace)?;
     size::report(workspace, &named)
 }
 
-fn compile(workspace: &Workspace) -> Result<()> {
-    println!("Build: the wasm module (about a minute the first time)");
+fn cache(workspace: &Workspace) -> PathBuf {
+    workspace.cache().join(WASM_TARGET)
+}
+
+/// Compiles the module, and writes it to `out` with its JavaScript bindings.
+fn compile(workspace: &Workspace, out: &Path) -> Result<()> {
+    println!("Build: the wasm module (a minute or two the first time)");
     let mut cargo = workspace.cargo("build", &["--package", "driftwood-wasm"]);
     rustflags::apply(workspace, &mut cargo);
     process::run(cargo.args(["--target", WASM_TARGET, "--profile", "wasm-release"]))?;
     let built = workspace.target().join(WASM_TARGET);
-    let mut bindgen = workspace.command("wasm-bindgen");
+    let mut bindgen = workspace.command("driftwood-bindgen");
     bindgen.arg(built.join("wasm-release/driftwood_wasm.wasm"));
-    // The TypeScript wrapper supplies the wasm file's URL. Omit the default URL from the generated code, or bundlers
-    // would find both.
-    bindgen.arg("--omit-default-module-path");
-    process::run(bindgen.args(["--target", "web", "--out-dir", "wasm/pkg"]))
+    process::run(bindgen.arg(out))
 }
 
 fn bundle(workspace: &Workspace) -> Result<()> {
@@ -104,19 +139,16 @@ pub(crate) fn page(workspace: &Workspace) -> Result<()> {
 ///
 /// Do not pass `--all-features`: wasm-opt would emit instructions that no browser loads. By default it uses only the features
 /// that the module declares.
-///
-/// Returns the optimised module with its function names. The packaged module has none.
-fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
-    let module = workspace.path(MODULE);
-    let cache = workspace.cache().join(WASM_TARGET);
-    let (raw, optimised) = (cache.join("raw"), cache.join("optimised.wasm"));
+fn optimise(workspace: &Workspace) -> Result<()> {
+    let cache = cache(workspace);
+    let module = cache.join("pkg").join(MODULE);
+    let (raw, optimised) = (cache.join("raw"), cache.join(OPTIMISED));
     let bytes =
         fs::read(&module).with_context(|| format!("wasm-bindgen did not produce {MODULE}"))?;
     let options = [&SMALL[..], &SORT].concat().join(" ");
     let of = [options.as_bytes(), &bytes].concat();
     if !optimised.is_file() || fs::read(&raw).ok().as_ref() != Some(&of) {
         println!("Build: optimising the wasm module (about a minute)");
-        fs::create_dir_all(&cache).context("cannot create xtask's cache folder")?;
         let wasm_opt = |from: &Path, how: &[&str], to: &Path| {
             let mut wasm_opt = workspace.command("wasm-opt");
             process::run(wasm_opt.arg(from).args(how).arg("-o").arg(to))
@@ -130,8 +162,5 @@ fn optimise(workspace: &Workspace) -> Result<Vec<u8>> {
         // Write the cache key last, so that an interrupted run is not taken as complete.
         fs::write(&raw, &of).context("writing to cargo's target folder")?;
     }
-    let named = fs::read(&optimised).context("cannot read wasm-opt's output")?;
-    let bare = wasm::bare(&named)?;
-    fs::write(&module, bare).with_context(|| format!("writing {MODULE}"))?;
-    Ok(named)
+    Ok(())
 }

@@ -1,9 +1,8 @@
 //! `cargo xtask demo`: builds and serves the demo page and a relay.
 
-use crate::build;
-use crate::process;
 use crate::program::{self, answers, must_be_free, Program, LOOK_EVERY};
 use crate::workspace::Workspace;
+use crate::{build, process, setup};
 use anyhow::{Context, Result};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -127,9 +126,16 @@ fn data_folder(first: &Path, index: usize) -> PathBuf {
 
 /// Builds the npm package, the demo page and the relay.
 pub(crate) fn build_all(workspace: &Workspace) -> Result<()> {
-    build::run(workspace, &build::Args::default())?;
-    println!("Build: the relay (the first time, 1 to 3 minutes)");
-    process::run(&mut workspace.cargo("build", &["--package", "driftwood-relay"]))
+    setup::run(workspace)?;
+    let relay = || {
+        println!("Build: the relay (the first time, 1 to 3 minutes)");
+        let mut cargo = workspace.cargo("build", &["--package", "driftwood-relay"]);
+        // Hide Cargo's progress bar, because the build of the module draws its own.
+        process::run(cargo.env("CARGO_TERM_PROGRESS_WHEN", "never"))
+    };
+    let page = || build::quick_package(workspace).and_then(|()| build::page(workspace));
+    // Much of the module's build uses one core.
+    process::together(relay, page)
 }
 
 /// Serves the built demo page on a loopback port.

@@ -9,9 +9,9 @@ use anyhow::{ensure, Context, Result};
 use platform::Platform;
 use sha2::{Digest, Sha256};
 use std::fmt::Write;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
-use std::{fs, panic, thread};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const PROGRAMS: [&str; 2] = ["driftwood", "driftwood-relay"];
@@ -72,12 +72,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         let platforms = platforms(workspace, &args.target)?;
         // Build the programs and the npm package in parallel, because much of the npm build uses one core. They use
         // different Cargo profiles, so neither locks the other's build folder.
-        thread::scope(|scope| {
-            let programs = scope.spawn(|| compile(workspace, platforms, args));
-            let package = package();
-            let programs = programs.join();
-            package.and(programs.unwrap_or_else(|payload| panic::resume_unwind(payload)))
-        })?
+        process::together(|| compile(workspace, platforms, args), package)?
     };
     let out = workspace.path("target/dist");
     pack_npm(workspace, &binaries, &out)?;

@@ -23,6 +23,7 @@ mod rustflags;
 mod schedules;
 mod servers;
 mod setup;
+mod shard;
 mod simulation;
 mod size;
 mod system;
@@ -62,7 +63,7 @@ enum Command {
     Docs(docs::Args),
     /// Build the release artifacts into target/dist: npm tarballs, archives, crates and checksums
     Dist(dist::Args),
-    /// Run the lints, the type checks and the main tests; --gate and --full run more
+    /// Run the Rust tests, the package's tests and a few browser tests; --gate and --full run more
     Test(test::Args),
     /// Run all CI checks; the same as `test --gate`
     Ci(test::Args),
@@ -72,7 +73,7 @@ enum Command {
     Soak(schedules::Args),
     /// Repeatedly kill a relay under load and check that no acknowledged write is lost
     Crash(crash::Args),
-    /// Inject bugs into the engine and the client core, and check that the random tests detect each one
+    /// Inject deliberate bugs, and check that the tests detect each one
     Mutants(mutants::Args),
     /// Benchmark Driftwood against other engines and servers
     Bench(bench::Args),

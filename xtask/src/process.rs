@@ -1,11 +1,11 @@
 //! Runs other programs. Commands are echoed, and errors name the command.
 
 use anyhow::{bail, Context, Result};
-use std::env;
 use std::ffi::OsStr;
 use std::io::{self, BufRead, BufReader};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
+use std::{env, panic, thread};
 
 /// Runs a command with inherited output. Fails if it exits with an error.
 pub(crate) fn run(command: &mut Command) -> Result<()> {
@@ -39,6 +39,19 @@ pub(crate) fn watch(mut command: Command, each: &mut dyn FnMut(String)) -> Resul
     }
     let status = child.wait().context("waiting for a program to end")?;
     Ok(status.success())
+}
+
+/// Runs two tasks in parallel until both have ended, and returns the result of the first.
+pub(crate) fn together<T: Send>(
+    first: impl FnOnce() -> Result<T> + Send,
+    second: impl FnOnce() -> Result<()>,
+) -> Result<T> {
+    thread::scope(|scope| {
+        let first = scope.spawn(first);
+        let second = second();
+        let first = first.join();
+        second.and(first.unwrap_or_else(|payload| panic::resume_unwind(payload)))
+    })
 }
 
 /// Lowers the priority of this process and its children, to about a tenth of a contended core.

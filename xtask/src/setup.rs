@@ -9,14 +9,20 @@ use std::time::{Duration, SystemTime};
 
 pub(crate) const WASM_TARGET: &str = "wasm32-unknown-unknown";
 
-/// The binaries of the `tools` crate.
-const TOOLS: [&str; 2] = ["wasm-bindgen", "wasm-bindgen-test-runner"];
-
-/// Installs the wasm target, the wasm tools and the npm packages if they are missing.
+/// Installs the wasm target, wasm-bindgen and the npm packages if they are missing.
 pub(crate) fn run(workspace: &Workspace) -> Result<()> {
-    wasm_target(workspace)?;
-    tools(workspace)?;
-    npm_packages(workspace, workspace.root())
+    process::together(
+        || wasm_target(workspace).and_then(|()| npm_packages(workspace, workspace.root())),
+        || process::run(&mut workspace.cargo("build", &["--package", "tools"])),
+    )
+}
+
+/// Builds the program that runs Rust tests in WebAssembly.
+pub(crate) fn test_runner(workspace: &Workspace) -> Result<()> {
+    let mut cargo = workspace.cargo("build", &["--package", "tools", "--features", "runner"]);
+    cargo.args(["--bin", "wasm-bindgen-test-runner"]);
+    // A dependency of the runner's web server causes a future-incompatibility warning that users cannot act on.
+    process::run(cargo.args(["--config", "future-incompat-report.frequency=\"never\""]))
 }
 
 fn wasm_target(workspace: &Workspace) -> Result<()> {
@@ -39,15 +45,6 @@ fn wasm_target(workspace: &Workspace) -> Result<()> {
     .context(
         "cannot add the wasm target; without rustup, install it with your system's package manager",
     )
-}
-
-fn tools(workspace: &Workspace) -> Result<()> {
-    if TOOLS.iter().any(|tool| !workspace.bin(tool).is_file()) {
-        println!("Setup: wasm-bindgen from Cargo.lock (about a minute the first time)");
-    }
-    // A dependency of wasm-bindgen's test server causes a future-incompatibility warning that users cannot act on.
-    let quiet = "future-incompat-report.frequency=\"never\"";
-    process::run(&mut workspace.cargo("build", &["--package", "tools", "--config", quiet]))
 }
 
 /// Installs the dependencies of the npm project in `folder`, unless they are current.

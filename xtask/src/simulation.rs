@@ -1,5 +1,6 @@
 //! The commands that run the simulation's *stories*: random uses of devices and relays, with faults.
 
+use crate::shard::Shard;
 use crate::workspace::Workspace;
 use crate::{native, process, system};
 use anyhow::Result;
@@ -13,7 +14,9 @@ const STORIES_AT_FULL_SCALE: u64 = 100_000;
 /// Runs the stories of the gate in the build of the native tests, or at full scale in a release build.
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     if system::is_full_scale() {
-        return process::run(&mut release_command(workspace, true, STORIES_AT_FULL_SCALE));
+        let seeds = Shard::current()?.range(STORIES_AT_FULL_SCALE);
+        let mut cargo = release_command(workspace, true, seeds.end - seeds.start);
+        return process::run(cargo.env("DRIFTWOOD_SEED", (1 + seeds.start).to_string()));
     }
     let mut cargo = workspace.cargo("test", &native::CRATES);
     // The filter matches none of xtask's tests. `native::binaries` explains why they are selected.

@@ -10,7 +10,7 @@ pub(crate) fn is_ci() -> bool {
     env::var("CI").is_ok_and(|value| !matches!(value.as_str(), "" | "0" | "false"))
 }
 
-const FULL_SCALE: &str = "DRIFTWOOD_FULL_SCALE";
+pub(crate) const FULL_SCALE: &str = "DRIFTWOOD_FULL_SCALE";
 
 /// Whether the tests run with full-size workloads, which take too long for the CI run on every change.
 pub(crate) fn is_full_scale() -> bool {

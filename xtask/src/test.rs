@@ -1,18 +1,18 @@
 //! `cargo xtask test`: runs the checks of one tier (quick, gate or full), step by step. A failed step does not stop the others.
 
+mod parts;
 mod plan;
 mod prerequisites;
-mod record;
 mod report;
+mod runners;
 mod steps;
 mod turns;
 
 use crate::workspace::Workspace;
-use crate::{process, system};
+use crate::{process, shard, system};
 use anyhow::{ensure, Result};
-use plan::{Plan, Reuse};
-use record::Record;
 use report::Report;
+use std::env;
 use std::process::Command;
 use steps::{Step, Tier, STEPS};
 
@@ -26,21 +26,24 @@ pub(crate) struct Args {
     /// Run every step, at full scale; takes hours
     #[arg(long)]
     full: bool,
-    /// Skip the steps that passed in the previous run
-    #[arg(long)]
-    resume: bool,
-    /// Keep the previous run's results for this commit, including failures, and run only the other steps
-    #[arg(long = "continue", conflicts_with = "resume")]
-    keep_results: bool,
+    /// Omit the tests of the quick tier, because they have just run
+    #[arg(long, requires = "gate")]
+    skip_quick: bool,
+    /// Run one part of the full tier
+    #[arg(long, value_name = "PART", conflicts_with_all = ["only", "gate"])]
+    part: Option<String>,
     /// Run this step and its dependencies; repeatable
-    #[arg(long, value_name = "STEP")]
+    #[arg(long, value_name = "STEP", conflicts_with = "skip_quick")]
     only: Vec<String>,
     /// Run this step without its dependencies or a summary
-    #[arg(long, value_name = "STEP", conflicts_with_all = ["only", "resume", "keep_results"])]
+    #[arg(long, value_name = "STEP", conflicts_with_all = ["only", "part"])]
     just: Option<String>,
     /// List all steps and their tiers without running them
     #[arg(long)]
     list: bool,
+    /// Print the names of the full tier's parts as a JSON array
+    #[arg(long)]
+    list_parts: bool,
 }
 
 impl Args {
@@ -51,17 +54,9 @@ impl Args {
             (false, false) => Tier::Quick,
         }
     }
-
-    fn reuse(&self) -> Reuse {
-        match (self.resume, self.keep_results) {
-            (true, _) => Reuse::Passed,
-            (false, true) => Reuse::SameCommit,
-            (false, false) => Reuse::Nothing,
-        }
-    }
 }
 
-/// Runs the steps and prints a summary. Fails if a step failed, now or in an earlier run whose result is reused.
+/// Runs the steps and prints a summary. Fails if a step failed.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if args.list {
         for step in STEPS {
@@ -69,28 +64,36 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         }
         return Ok(());
     }
-    if args.full {
+    if args.list_parts {
+        let names = parts::all().map(|part| part.name);
+        println!("{}", names.collect::<serde_json::Value>());
+        return Ok(());
+    }
+    if args.full || args.part.is_some() {
         system::enable_full_scale();
     }
     if let Some(name) = &args.just {
         return just(workspace, plan::named(name)?);
     }
-    let chosen = plan::choose(args.tier(), &args.only)?;
-    let record = Record::of(workspace);
-    let is_whole_tier = args.only.is_empty();
-    if is_whole_tier && args.reuse() == Reuse::Nothing {
-        record.clear()?;
-    }
-    let Plan { kept, pending } = Plan::new(&chosen, args.reuse(), &record);
-    let mut report = Report::start(record, kept, &pending)?;
+    let (steps, tier) = if let Some(name) = &args.part {
+        let part = parts::named(name)?;
+        env::set_var(shard::VARIABLE, part.shard.to_string());
+        (plan::of_steps(part.steps)?, None)
+    } else if args.only.is_empty() {
+        let lowest = if args.skip_quick {
+            Tier::Gate
+        } else {
+            Tier::Quick
+        };
+        (plan::of_tiers(&(lowest..=args.tier())), Some(args.tier()))
+    } else {
+        (plan::of_steps(&args.only)?, None)
+    };
+    let mut report = Report::start(steps.len());
     let workspace = workspace.clone();
-    turns::take(
-        &pending,
-        report.failures(),
-        move |step, line| apart(&workspace, step, line),
-        &mut report,
-    );
-    println!("{}", report.summary(is_whole_tier.then(|| args.tier())));
+    let perform = move |step: &Step, line: &mut dyn FnMut(String)| apart(&workspace, step, line);
+    turns::take(&steps, perform, &mut report);
+    println!("{}", report.summary(tier));
     let failures = report.failures();
     ensure!(failures.is_empty(), "{} failed", failures.join(", "));
     Ok(())

@@ -1,12 +1,10 @@
 //! Collects the results of the steps and prints the summary.
 
-use super::record::{Entry, Record};
 use super::steps::{Step, Tier, STEPS};
 use super::turns::{Audience, End};
 use crate::tally::{Suite, Tally};
-use anyhow::Result;
 use std::mem;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// How the compilers and test runners mark a failure.
 const FAILURE_MARKS: [&str; 7] = [
@@ -28,8 +26,6 @@ struct Verdict {
     end: End,
     suites: Vec<Suite>,
     excerpt: Vec<String>,
-    /// If this result is reused from an earlier run, the commit of that run.
-    kept_from: Option<String>,
 }
 
 /// The first lines of a step's output that mark a failure, and its last lines.
@@ -53,20 +49,6 @@ impl Verdict {
             end,
             suites,
             excerpt: excerpt(lines),
-            kept_from: None,
-        }
-    }
-
-    fn kept(step: &Step, entry: Entry) -> Self {
-        let Entry {
-            ok,
-            took,
-            commit,
-            lines,
-        } = entry;
-        Self {
-            kept_from: Some(commit),
-            ..Self::of(step, End::Ran { ok, took }, &lines)
         }
     }
 
@@ -109,13 +91,9 @@ impl Verdict {
     }
 }
 
-/// Prints each step's output, records its result, and builds the summary.
+/// Prints each step's output and builds the summary.
 pub(super) struct Report {
-    record: Record,
     started: Instant,
-    /// The total duration of the earlier runs that this run continues.
-    elapsed_earlier: Duration,
-    /// The number of steps, including those whose result is reused from an earlier run.
     steps: usize,
     /// The output of the current step.
     lines: Vec<String>,
@@ -136,15 +114,9 @@ impl Audience for Report {
     fn end(&mut self, step: &Step, end: End) -> bool {
         let lines = mem::take(&mut self.lines);
         let verdict = Verdict::of(step, end, &lines);
-        if let End::Ran { ok, took } = verdict.end {
-            if step.suites.is_some() && verdict.suites.is_empty() {
-                println!("No test was run");
-            }
-            let elapsed = self.elapsed_earlier + self.started.elapsed();
-            let written = self.record.write(step.name, ok, took, &lines);
-            if let Err(error) = written.and_then(|()| self.record.set_elapsed(elapsed)) {
-                println!("Warning: a resumed run may repeat this step: {error:#}");
-            }
+        let has_run = matches!(verdict.end, End::Ran { .. });
+        if has_run && step.suites.is_some() && verdict.suites.is_empty() {
+            println!("No test was run");
         }
         let (word, seconds, good) = (verdict.word(), verdict.seconds(), verdict.is_good());
         println!("-- {}: {word} ({seconds:.1} s)", step.name);
@@ -154,30 +126,13 @@ impl Audience for Report {
 }
 
 impl Report {
-    /// Starts a report with the results reused from earlier runs (`kept`), and deletes the stored results of the `pending` steps.
-    pub(super) fn start(
-        record: Record,
-        kept: Vec<(&Step, Entry)>,
-        pending: &[&Step],
-    ) -> Result<Self> {
-        for step in pending {
-            record.remove(step.name)?;
-        }
-        if !kept.is_empty() {
-            println!("Keeping the earlier results of {} steps", kept.len());
-        }
-        let steps = kept.len() + pending.len();
-        let kept = kept.into_iter();
-        Ok(Self {
+    pub(super) fn start(steps: usize) -> Self {
+        Self {
             started: Instant::now(),
-            elapsed_earlier: record.elapsed(),
-            record,
             steps,
             lines: Vec::new(),
-            verdicts: kept
-                .map(|(step, entry)| Verdict::kept(step, entry))
-                .collect(),
-        })
+            verdicts: Vec::new(),
+        }
     }
 
     pub(super) fn failures(&self) -> Vec<&'static str> {
@@ -200,32 +155,19 @@ impl Report {
         let mut total = Tally::default();
         for verdict in &self.verdicts {
             let (name, seconds, word) = (verdict.name, verdict.seconds(), verdict.word());
-            let origin = verdict.kept_from.as_ref();
-            let origin = origin.map_or(String::new(), |commit| {
-                format!(" (earlier run at {commit})")
-            });
-            lines.push(format!("{name:<14} {seconds:>7.1} s  {word}{origin}"));
+            lines.push(format!("{name:<14} {seconds:>7.1} s  {word}"));
             for suite in &verdict.suites {
                 lines.push(format!("{:26} {}: {}", "", suite.name, suite.tally));
             }
             total.add(verdict.tally());
         }
-        let mut took = self.started.elapsed();
-        if self.verdicts.iter().any(|it| it.kept_from.is_some()) {
-            lines.push(time_row("earlier runs", self.elapsed_earlier));
-            lines.push(time_row("this run", took));
-            took += self.elapsed_earlier;
-        }
-        lines.push(time_row("total", took));
+        let seconds = self.started.elapsed().as_secs_f64();
+        let (label, minutes) = ("total", seconds / 60.0);
+        lines.push(format!("{label:<14} {seconds:>7.1} s  ({minutes:.1} min)"));
         lines.extend(tier.into_iter().flat_map(left_out));
         lines.push(format!("\n{total}"));
         lines.join("\n")
     }
-}
-
-fn time_row(label: &str, time: Duration) -> String {
-    let seconds = time.as_secs_f64();
-    format!("{label:<14} {seconds:>7.1} s  ({:.1} min)", seconds / 60.0)
 }
 
 /// Returns a paragraph for each tier above `tier`, with its command and the steps that it adds.
@@ -245,6 +187,7 @@ mod tests {
     use super::*;
     use crate::tally;
     use crate::test::steps::STEP;
+    use std::time::Duration;
 
     #[test]
     fn output_excerpt_keeps_early_failure_line_and_last_lines() {
@@ -273,38 +216,24 @@ mod tests {
     }
 
     #[test]
-    fn a_continued_run_reports_earlier_failures_counts_and_time() {
-        let folder = tempfile::tempdir().unwrap();
-        let record = || Record::new(folder.path(), "abc");
-        let [first, second] = ["first", "second"].map(|name| Step {
-            name,
-            suites: Some(tally::playwright),
-            ..STEP
-        });
-        let finish = |report: &mut Report, step: &Step, output: &str| {
+    fn the_summary_repeats_a_failure_and_adds_up_the_counts() {
+        let mut report = Report::start(2);
+        for (name, output) in [
+            ("first", "Error: lost\n1 failed\n2 passed"),
+            ("second", "4 passed"),
+        ] {
+            let step = Step {
+                name,
+                suites: Some(tally::playwright),
+                ..STEP
+            };
             output.lines().for_each(|line| report.line(line.to_owned()));
             let took = Duration::from_secs(90);
-            report.end(step, End::Ran { ok: true, took })
-        };
-        let mut report = Report::start(record(), vec![], &[&first]).unwrap();
-        report.elapsed_earlier = Duration::from_secs(600);
-        assert!(!finish(
-            &mut report,
-            &first,
-            "Error: lost\n1 failed\n2 passed"
-        ));
-
-        let kept = vec![(&first, record().read("first").unwrap())];
-        let mut report = Report::start(record(), kept, &[&second]).unwrap();
-        assert!(report.elapsed_earlier >= Duration::from_secs(600));
-        assert!(finish(&mut report, &second, "4 passed"));
+            report.end(&step, End::Ran { ok: true, took });
+        }
         assert_eq!(report.failures(), ["first"]);
         let summary = report.summary(Some(Tier::Gate));
-        for part in [
-            "Error: lost",
-            "90.0 s  FAILED (earlier run at abc)",
-            "\nearlier runs",
-        ] {
+        for part in ["Error: lost", "90.0 s  FAILED"] {
             assert!(summary.contains(part), "{summary}");
         }
         assert!(summary.ends_with("\n6 passed, 1 failed"), "{summary}");

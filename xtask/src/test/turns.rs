@@ -28,16 +28,14 @@ enum Held {
 
 /// Calls `perform` for each step whose dependencies passed. `perform` forwards the step's output and returns whether it passed.
 ///
-/// Dependencies must precede their dependents. A dependency outside `steps` counts as passed unless it is in `failed_earlier`.
+/// Dependencies must precede their dependents.
 pub(super) fn take(
     steps: &[&'static Step],
-    failed_earlier: Vec<&'static str>,
     perform: impl Fn(&Step, &mut dyn FnMut(String)) -> bool + Send + Sync + 'static,
     audience: &mut impl Audience,
 ) {
     let run = Arc::new(Run {
         steps: steps.iter().map(|&step| (step, OnceLock::new())).collect(),
-        failed_earlier,
         perform,
     });
     let (sender, held) = mpsc::channel();
@@ -62,7 +60,6 @@ pub(super) fn take(
 struct Run<P> {
     /// Each step and whether it passed. The flag is set once the step's result has been reported.
     steps: Vec<(&'static Step, OnceLock<bool>)>,
-    failed_earlier: Vec<&'static str>,
     perform: P,
 }
 
@@ -78,10 +75,6 @@ impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
 
     /// Waits for the step's dependencies, and runs it if they passed.
     fn step(&self, step: &Step, line: &mut dyn FnMut(String)) -> End {
-        let mut needs = step.needs.iter();
-        if let Some(need) = needs.find(|need| self.failed_earlier.contains(need)) {
-            return End::Skipped { need };
-        }
         for (other, good) in &self.steps {
             if step.needs.contains(&other.name) && !good.wait() {
                 return End::Skipped { need: other.name };
@@ -139,7 +132,7 @@ mod tests {
             line(step.name.to_uppercase());
             ok && done.send(()).is_ok()
         };
-        take(&STEPS.each_ref(), vec![], perform, &mut shown);
+        take(&STEPS.each_ref(), perform, &mut shown);
         assert_eq!(shown.join(" "), "first: FIRST true. early: EARLY true.");
     }
 
@@ -153,27 +146,10 @@ mod tests {
             step("d", &["c"], false),
         ];
         let mut shown = Vec::new();
-        take(
-            &STEPS.each_ref(),
-            vec![],
-            |step, _| step.name != "bad",
-            &mut shown,
-        );
+        take(&STEPS.each_ref(), |step, _| step.name != "bad", &mut shown);
         assert_eq!(
             shown.join(" "),
             "bad: false. a: without bad. b: without a. c: true. d: true."
         );
-    }
-
-    #[test]
-    fn step_is_skipped_if_its_dependency_failed_in_an_earlier_run() {
-        static STEPS: [Step; 3] = [
-            step("a", &["bad"], true),
-            step("b", &["a"], false),
-            step("c", &["good"], false),
-        ];
-        let mut shown = Vec::new();
-        take(&STEPS.each_ref(), vec!["bad"], |_, _| true, &mut shown);
-        assert_eq!(shown.join(" "), "a: without bad. b: without a. c: true.");
     }
 }

@@ -1,0 +1,309 @@
+//! The commands of the steps that run linters and test suites.
+//!
+//! All native steps select the same packages and flags, so that Cargo resolves the same features and they share build output.
+
+use super::prerequisites;
+use crate::servers::{PGBOUNCER, POSTGRES, RECENT_POSTGRES};
+use crate::setup::WASM_TARGET;
+use crate::shard::Shard;
+use crate::workspace::Workspace;
+use crate::{browser, dist, native, process, schedules, system};
+use anyhow::{ensure, Context, Result};
+use std::process::Command;
+use std::{env, fs, thread};
+
+/// The environment variable that sets proptest's seed.
+const CASES_FROM: &str = "PROPTEST_RNG_SEED";
+
+/// The Playwright tag of the end-to-end tests in the `smoke` step.
+const SMOKE_TAG: &str = "@smoke";
+
+/// The end of the names of tests that count instructions with Valgrind. The `bounds` step runs them.
+const VALGRIND_SUFFIX: &str = "_needs_valgrind";
+
+/// The modules of `relay/tests/relay` that put a relay under heavy load. The `load` step runs them.
+const LOAD_TESTS: [&str; 3] = ["abuse::", "memory_cap::", "slow_reader::"];
+
+const THREADS: &str = "RUST_TEST_THREADS";
+const EXTRA_THREADS: usize = 2;
+
+/// The relay's Node tests often wait for timers, so it takes three files at once to keep two cores busy.
+const CONCURRENT_FILES: &str = "--test-concurrency=3";
+
+/// The number of stories that the shards of the `stories` step divide. `stories.test.mjs` plays as many without shards.
+const STORIES_AT_FULL_SCALE: u64 = 200;
+
+const CORE_IN_WASM: [&str; 6] = [
+    "--package",
+    "driftwood-crdt",
+    "--package",
+    "driftwood-sync",
+    "--target",
+    WASM_TARGET,
+];
+const WASM: [&str; 4] = ["--package", "driftwood-wasm", "--target", WASM_TARGET];
+
+/// Each Rust release adds lints, so warnings are errors only in CI.
+fn lint_flags() -> &'static [&'static str] {
+    if system::is_ci() {
+        &["--deny", "warnings"]
+    } else {
+        &[]
+    }
+}
+
+pub(super) fn clippy(workspace: &Workspace) -> Result<()> {
+    clippy_on(workspace, &native::CRATES)
+}
+
+pub(super) fn clippy_wasm(workspace: &Workspace) -> Result<()> {
+    let packages = [&WASM[..], &["--package", "released-api"]].concat();
+    clippy_on(workspace, &packages)
+}
+
+fn clippy_on(workspace: &Workspace, packages: &[&str]) -> Result<()> {
+    let mut clippy = workspace.cargo("clippy", packages);
+    process::run(clippy.args(["--all-targets", "--"]).args(lint_flags()))
+}
+
+pub(super) fn documentation(workspace: &Workspace) -> Result<()> {
+    for packages in [&native::CRATES[..], &WASM[..]] {
+        let mut doc = workspace.cargo("doc", packages);
+        process::run(
+            doc.arg("--no-deps")
+                .env("RUSTDOCFLAGS", lint_flags().join(" ")),
+        )?;
+    }
+    Ok(())
+}
+
+/// Property tests get a fixed seed, so that a change does not fail on an unrelated rare case. Plain `cargo test` picks a new seed.
+fn cargo_test(workspace: &Workspace) -> Command {
+    let mut test = workspace.cargo("test", &native::CRATES);
+    if env::var_os(CASES_FROM).is_none() {
+        test.env(CASES_FROM, "1");
+    }
+    // Many tests wait for timers or other processes, so one thread for each core would leave the cores idle.
+    if let (None, Ok(cores)) = (env::var_os(THREADS), thread::available_parallelism()) {
+        test.env(THREADS, (cores.get() + EXTRA_THREADS).to_string());
+    }
+    test.arg("--no-fail-fast");
+    test
+}
+
+/// Runs the native tests, except those of the `load`, `conditional` and `bounds` steps, which must not count as skipped here.
+pub(super) fn native(workspace: &Workspace) -> Result<()> {
+    let suffixes = prerequisites::suffixes(workspace).into_iter();
+    let suffixes = suffixes.map(|(suffix, _)| suffix).chain([VALGRIND_SUFFIX]);
+    let filters = suffixes.chain(LOAD_TESTS).flat_map(|it| ["--skip", it]);
+    process::run(cargo_test(workspace).arg("--").args(filters))
+}
+
+pub(super) fn load(workspace: &Workspace) -> Result<()> {
+    let mut test = workspace.cargo("test", &native::CRATES);
+    // The filters match none of xtask's tests. `native::binaries` explains why they are selected.
+    test.args(["--bin", "xtask", "--test", "relay", "--"]);
+    process::run(test.args(LOAD_TESTS))
+}
+
+/// Runs the tests whose prerequisite is met, and reports the others as skipped. It reuses the binaries of the `native` step.
+pub(super) fn conditional(workspace: &Workspace) -> Result<()> {
+    prerequisites::install_seaweedfs(workspace)?;
+    let databases = prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?;
+    let suffixes = prerequisites::suffixes(workspace);
+    let run = |met: bool| {
+        let matching = suffixes.iter().filter(|(_, is_met)| *is_met == met);
+        let filters: Vec<_> = matching.map(|(suffix, _)| suffix).collect();
+        // Without a filter, every test would run.
+        if filters.is_empty() {
+            return Ok(());
+        }
+        let mut test = cargo_test(workspace);
+        test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
+        test.envs(databases.iter().cloned());
+        test.args(["--tests", "--"]).args(filters);
+        process::run(test.args(met.then_some("--include-ignored")))
+    };
+    run(false).and(run(true))
+}
+
+/// Runs the memory and instruction limit tests. The instruction tests need Valgrind; outside CI they are skipped if it
+/// cannot be installed.
+pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
+    if process::find("valgrind").is_none() {
+        system::try_install(workspace, &["valgrind"])?;
+    }
+    let mut test = schedules::release_test(workspace, "bounds", true);
+    let mut corpus = cargo_test(workspace);
+    corpus.args(["--tests", "--", VALGRIND_SUFFIX]);
+    if process::find("valgrind").is_some() {
+        test.args(["--", "--include-ignored", "--skip", "write_seeds"]);
+        corpus.arg("--include-ignored");
+    } else {
+        ensure!(!system::is_ci(), "valgrind is missing; install it");
+        println!("The instruction limits will be skipped; install valgrind to check them.");
+    }
+    process::run(&mut test).and(process::run(&mut corpus))
+}
+
+pub(super) fn types(workspace: &Workspace) -> Result<()> {
+    for package in ["wasm", "web-demo"] {
+        process::run(&mut workspace.npm(&["run", "check", "--workspace", package]))?;
+    }
+    process::run(workspace.command("tsc").args(["--project", "tests"]))?;
+    process::run(workspace.command("publint").args(["--strict", "wasm"]))
+}
+
+pub(super) fn wasm(workspace: &Workspace) -> Result<()> {
+    let mut test = workspace.cargo("test", &WASM);
+    // Enable the engine's default features only so that this step shares one build of the engine with the `wasm32` step.
+    test.args(["--features", "driftwood-crdt/default"])
+        .env("CHROMEDRIVER", browser::CHROMEDRIVER.find()?)
+        // The timeout, in seconds, for a test page that prints nothing. The default is too short for a busy machine.
+        .env("WASM_BINDGEN_TEST_TIMEOUT", "120");
+    process::run(&mut test)
+}
+
+/// Runs the `suite` test binaries in WebAssembly. Doctests are omitted because each would be a separate wasm module,
+/// and the other test binaries because they need threads, files or a clock.
+pub(super) fn wasm32(workspace: &Workspace) -> Result<()> {
+    let mut test = workspace.cargo("test", &CORE_IN_WASM);
+    // `driftwood-wasm` has no `suite` test, but selecting it gives the dependencies the same features as in the `wasm` step.
+    test.args(["--package", "driftwood-wasm"]);
+    process::run(test.args(["--test", "suite", "--no-fail-fast"]))
+}
+
+pub(super) fn wasm32_unit(workspace: &Workspace) -> Result<()> {
+    process::run(workspace.cargo("test", &CORE_IN_WASM).arg("--lib"))
+}
+
+pub(super) fn smoke(workspace: &Workspace) -> Result<()> {
+    let mut test = end_to_end_tests(workspace);
+    test.args(["--", "--grep", SMOKE_TAG])
+        .env_remove(system::FULL_SCALE);
+    process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+}
+
+pub(super) fn end_to_end(workspace: &Workspace) -> Result<()> {
+    let mut test = end_to_end_tests(workspace);
+    test.args(["--", "--shard", &Shard::current()?.to_string()]);
+    process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+}
+
+pub(super) fn firefox(workspace: &Workspace) -> Result<()> {
+    let firefox = browser::FIREFOX.find()?;
+    let mut test = end_to_end_tests(workspace);
+    test.args(["--", "fields", "offline", "presence", "reload", "tabs"])
+        .args(["package/accounts", "package/early-changes"])
+        .env("DRIFTWOOD_BROWSER", "firefox")
+        .env("FIREFOX_PATH", firefox);
+    process::run(&mut test)
+}
+
+fn end_to_end_tests(workspace: &Workspace) -> Command {
+    with_programs(
+        workspace,
+        workspace.npm(&["run", "test:e2e", "--workspace", "web-demo"]),
+    )
+}
+
+/// The quick build of the module is too slow for the full scale, which the `vitest` step covers.
+pub(super) fn quick_vitest(workspace: &Workspace) -> Result<()> {
+    process::run(package_tests(workspace)?.env_remove(system::FULL_SCALE))
+}
+
+pub(super) fn vitest(workspace: &Workspace) -> Result<()> {
+    process::run(&mut package_tests(workspace)?)
+}
+
+fn package_tests(workspace: &Workspace) -> Result<Command> {
+    let mut test = with_programs(workspace, workspace.npm(&["test", "--workspace", "wasm"]));
+    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?);
+    Ok(test)
+}
+
+pub(super) fn deployment(workspace: &Workspace) -> Result<()> {
+    // Installing nginx starts a system service, so only CI does it. Elsewhere the tests that need it are skipped.
+    if system::is_ci() && ["nginx", "openssl"].map(process::find).contains(&None) {
+        system::try_install(workspace, &["nginx-light", "openssl"])?;
+    }
+    let mut test = node_tests(workspace, "relay/e2e", &[CONCURRENT_FILES])?;
+    process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
+}
+
+pub(super) fn postgres(workspace: &Workspace) -> Result<()> {
+    prerequisites::install_seaweedfs(workspace)?;
+    let mut test = node_tests(workspace, "relay/e2e/postgres", &[CONCURRENT_FILES])?;
+    test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
+    let servers = [POSTGRES, RECENT_POSTGRES, PGBOUNCER];
+    process::run(test.envs(prerequisites::databases(workspace, &servers)?))
+}
+
+pub(super) fn stories(workspace: &Workspace) -> Result<()> {
+    // The Rust device is an example. Selecting only that would build it as a test, so this repeats the `native` step's build.
+    process::run(cargo_test(workspace).arg("--no-run"))?;
+    let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
+    let shard = Shard::current()?;
+    if system::is_full_scale() && shard != Shard::WHOLE {
+        let seeds = shard.range(STORIES_AT_FULL_SCALE);
+        test.env("DRIFTWOOD_SEED", seeds.start.to_string())
+            .env("DRIFTWOOD_STORIES", seeds.count().to_string());
+    }
+    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?);
+    process::run(test.envs(prerequisites::databases(workspace, &[POSTGRES])?))
+}
+
+/// The command for the `*.test.mjs` files of one folder. They are listed because Node would also run those of subfolders.
+fn node_tests(workspace: &Workspace, folder: &str, flags: &[&str]) -> Result<Command> {
+    let path = workspace.path(folder);
+    let mut files = Vec::new();
+    for entry in fs::read_dir(&path).with_context(|| format!("cannot list {folder}"))? {
+        files.push(entry?.file_name());
+    }
+    files.retain(|file| file.to_string_lossy().ends_with(".test.mjs"));
+    files.sort();
+    ensure!(!files.is_empty(), "{folder} has no *.test.mjs files");
+    let mut test = with_programs(workspace, workspace.command("node"));
+    test.args(["--test", "--test-reporter=spec"])
+        .args(flags)
+        .args(files)
+        .current_dir(path);
+    Ok(test)
+}
+
+pub(super) fn released(workspace: &Workspace) -> Result<()> {
+    let mut test = release_project(workspace, "released")?;
+    process::run(test.envs(prerequisites::databases(workspace, &[POSTGRES])?))
+}
+
+/// Runs one project of `tests/playwright.config.ts`.
+pub(super) fn release_tests(workspace: &Workspace, project: &str) -> Result<()> {
+    process::run(&mut release_project(workspace, project)?)
+}
+
+fn release_project(workspace: &Workspace, project: &str) -> Result<Command> {
+    let mut test = with_programs(workspace, workspace.command("playwright"));
+    test.args(["test", "--config", "tests", "--project", project])
+        .env("CHROMIUM_PATH", browser::HEADLESS.find()?);
+    if env::var_os("DRIFTWOOD_DIST").is_none() {
+        test.env("DRIFTWOOD_DIST", dist::test_folder(workspace));
+    }
+    Ok(test)
+}
+
+pub(super) fn git_install(workspace: &Workspace) -> Result<()> {
+    let mut test = release_project(workspace, "git-install")?;
+    // Keep compiled dependencies between runs, in a target folder separate from this checkout's.
+    test.env("CARGO_TARGET_DIR", workspace.cache().join("git-install"))
+        .env(
+            "DRIFTWOOD_USER_PATH",
+            env::var_os("PATH").unwrap_or_default(),
+        );
+    process::run(&mut test)
+}
+
+fn with_programs(workspace: &Workspace, mut test: Command) -> Command {
+    test.env("DRIFTWOOD_RELAY_BIN", workspace.bin("driftwood-relay"))
+        .env("DRIFTWOOD_CLI_BIN", workspace.bin("driftwood"));
+    test
+}
