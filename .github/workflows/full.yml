@@ -1,4 +1,4 @@
-# Runs every test step at full scale: weekly, on request, and before a release.
+# Runs every test step at full scale, one job for each part: weekly, on request, and before a release.
 name: Full tests
 
 on:
@@ -10,35 +10,52 @@ on:
 permissions:
   contents: read
 
+env:
+  # Warnings are errors in CI, and each Rust release adds lints. release.yml names the same version.
+  RUSTUP_TOOLCHAIN: "1.95.0"
+
 jobs:
-  full:
+  parts:
     runs-on: ubuntu-latest
-    timeout-minutes: 360
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - id: list
+        run: |
+          names=$(cargo xtask test --list-parts)
+          echo "names=$names" >> "$GITHUB_OUTPUT"
+
+  test:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
     # As root on Debian, xtask installs the browsers and servers, and runs the tests that need root.
     container:
       image: rust:1-bookworm
       options: --init --shm-size 2g
-    env:
-      CARGO_INCREMENTAL: "0"
-      CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - uses: actions/checkout@v5
         with:
           # The `git-install` step clones this checkout.
           fetch-depth: 0
       - run: git config --system --add safe.directory '*'
-      - run: rustup component add clippy rustfmt
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
-      - run: cargo xtask test --full
-      - uses: actions/upload-artifact@v4
-        if: failure()
+      # GitHub's home folder belongs to another user, and Firefox refuses to run as root with such a folder.
+      - run: HOME=~root cargo xtask test --part ${{ matrix.part }}
+      - uses: actions/upload-artifact@v7
+        if: failure() && matrix.part == 'fuzz'
         with:
-          name: results
-          path: |
-            target/debug/xtask-cache/results-full
-            fuzz/crashes
+          name: crashes
+          path: fuzz/crashes

@@ -9,6 +9,10 @@ on:
 permissions:
   contents: read
 
+env:
+  # Build with the compiler that full.yml tests.
+  RUSTUP_TOOLCHAIN: "1.95.0"
+
 jobs:
   binaries:
     strategy:
@@ -25,7 +29,7 @@ jobs:
       PROGRAMS: target/${{ matrix.target }}/release
     steps:
       - uses: actions/checkout@v5
-      - run: rustup target add ${{ matrix.target }}
+      - run: rustup toolchain install ${{ env.RUSTUP_TOOLCHAIN }} --profile minimal --target ${{ matrix.target }}
       # A binary needs the glibc that it was linked against. AlmaLinux 8 has 2.28, the version that the manual states.
       - name: Build in a container with an old glibc
         if: runner.os == 'Linux'
@@ -46,7 +50,7 @@ jobs:
               exit 1
             fi
           done
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: ${{ matrix.target }}
           if-no-files-found: error
@@ -59,18 +63,19 @@ jobs:
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: actions/setup-node@v5
         with:
           node-version: 24
       - name: Check that the tag matches the version
         if: github.ref_type == 'tag'
         run: test "$GITHUB_REF_NAME" = "v$(jq -r .version wasm/package.json)"
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           pattern: "*-*-*"
           path: target/prebuilt
       - run: cargo xtask dist --prebuilt target/prebuilt
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: target/dist
@@ -86,7 +91,7 @@ jobs:
     permissions:
       contents: write
     steps:
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v8
         with:
           name: dist
           path: dist
