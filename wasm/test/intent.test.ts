@@ -19,6 +19,9 @@ import { seedRandomness } from "./seeded.js";
 /** Multiplies the number of seeds. */
 const SCALE = Number(process.env["INTENT_SCALE"] ?? 1);
 
+/** The results of y-prosemirror do not change with Driftwood's code, so only the full tier measures them. */
+const RUNS_PEER = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
+
 /** docs/editors/page-model.md lists these. */
 const KNOWN_ANOMALIES = [
   // Splitting an item while it is indented, which "wrap in list" also does.
@@ -94,9 +97,11 @@ async function failures(name: string, create: () => Replica | Promise<Replica>, 
   return details;
 }
 
-test.each([[2, 1_000], [3, 300]])("concurrent commands of %i authors keep their intent", async (authors, seeds) => {
+test.each([[2, 1_000, 1], [3, 300, 2]])("concurrent commands of %i authors keep their intent", async (authors, seeds, anomaliesMax) => {
   const ours = await failures("Driftwood", driftwoodReplica, authors, seeds * SCALE);
-  const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
   expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
+  if (SCALE === 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
+  if (!RUNS_PEER) return;
+  const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
   expect(ours.length).toBeLessThan(theirs.length);
 }, 1_200_000 * SCALE);
