@@ -9,7 +9,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use driftwood_client_core::attachments::FileId;
+use driftwood_client_core::attachments::{FileId, FileState};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 
@@ -43,8 +43,8 @@ pub(crate) struct Monitor {
     /// The versions of discarded documents that a device need not upload, because a quota has refused them.
     abandoned: BTreeMap<(usize, User, DocumentName), VersionVector>,
     pub(crate) violations: Vec<Violation>,
-    /// The files that a relay has deleted as unused.
-    freed: BTreeSet<FileId>,
+    /// The files that a device may still report as saved, because it cannot know that its relay has freed them.
+    freed: BTreeSet<(usize, User, FileId)>,
     pub(crate) tally: Tally,
 }
 
@@ -104,6 +104,20 @@ impl World {
             .get(&(device, host.user, name.clone()));
         abandoned.is_some_and(|it| *it == host.disk.version(host.user, name))
             && self.is_discarded(device, name)
+    }
+
+    /// Ends the exemption of an abandoned document or a freed file once the relay holds it, and of a file that is unsent again.
+    fn end_exemptions(&mut self) {
+        let (devices, servers) = (&self.devices, &self.servers);
+        let server_of = |index: usize| &servers[devices[index].host.setup.relay];
+        self.monitor.abandoned.retain(|(index, _, name), version| {
+            !server_of(*index).holds.of(name).includes(version)
+        });
+        self.monitor.freed.retain(|(index, user, id)| {
+            let file = devices[*index].host.disk.files.get(&(*user, id.clone()));
+            file.is_some_and(|it| it.state != FileState::Unsent)
+                && !server_of(*index).files.holds.contains(id)
+        });
     }
 
     /// Returns the changes that any relay has ever held.

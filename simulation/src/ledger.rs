@@ -72,9 +72,15 @@ impl Ledger {
             })
     }
 
-    /// Returns whether a version includes any deletion.
-    pub(crate) fn has_deletion(&self, name: &DocumentName, version: &VersionVector) -> bool {
-        self.within(name, version).any(|it| is_deletion(&it.change))
+    /// Returns whether a document is deleted at the version `from`, or the version `to` adds a deletion.
+    pub(crate) fn was_deleted_between(
+        &self,
+        name: &DocumentName,
+        from: &VersionVector,
+        to: &VersionVector,
+    ) -> bool {
+        let mut changes = self.within(name, to).map(|entry| &entry.change);
+        self.is_deleted(name, from) || changes.any(|it| is_deletion(it) && !from.contains(it.last))
     }
 
     /// Returns the last dot and the user of each insertion that a version includes.

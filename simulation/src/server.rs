@@ -96,8 +96,8 @@ pub(crate) struct Server {
     pub(crate) process: Option<Process>,
     pub(crate) quota: Option<Quota>,
     setup: Setup,
-    /// Whether the relay was restored or wiped.
-    pub(crate) has_lost_data: bool,
+    /// `has_held` at the last restore or wipe.
+    pub(crate) held_before_loss: Versions,
     pub(crate) down_until: u64,
     pub(crate) full_until: u64,
     /// The changes that are durable on this relay.
@@ -119,7 +119,7 @@ impl Server {
             process: None,
             quota: setup.quota,
             setup: setup.clone(),
-            has_lost_data: false,
+            held_before_loss: Versions::default(),
             down_until: 0,
             full_until: 0,
             holds: Versions::default(),
@@ -200,7 +200,7 @@ impl Server {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
         self.files.replace(self.files.backup.copy());
-        self.has_lost_data = true;
+        self.held_before_loss = self.has_held.clone();
     }
 
     pub(crate) fn wipe(&mut self) {
@@ -208,7 +208,7 @@ impl Server {
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
         self.files.replace(AttachmentFolder::default());
         self.id = RelayId(self.rng.next());
-        self.has_lost_data = true;
+        self.held_before_loss = self.has_held.clone();
     }
 
     /// Answers a request about an attachment, if the relay runs.

@@ -54,7 +54,13 @@ impl World {
                 self.report(self.violation(Kind::FreedInUse, None, Some(&id.document)));
             }
             self.monitor.tally.freed_files += 1;
-            self.monitor.freed.insert(id);
+            for device in 0..self.devices.len() {
+                if self.monitor.setup(device).relay == index {
+                    let exempt = User::ALL.map(|user| (device, user, id.clone()));
+                    self.monitor.freed.extend(exempt);
+                }
+            }
+            self.end_exemptions();
         }
     }
 

@@ -117,6 +117,11 @@ impl World {
 
     fn check_refusals(&mut self, refused: Vec<Violation>) {
         self.log(format_args!("END: the devices reconnect"));
+        let abandoned = self.monitor.abandoned.keys();
+        let abandoned: Vec<_> = abandoned
+            .map(|(index, _, name)| (*index, name.clone()))
+            .filter(|(index, name)| self.is_abandoned(*index, name))
+            .collect();
         for index in 0..self.devices.len() {
             self.cut_links(End::Device(index), false);
         }
@@ -139,8 +144,10 @@ impl World {
                 Kind::StaleFileRefusal(code)
             } else if !remaining.iter().any(is_same) {
                 // On reconnecting, another device offers its abandoned deletion, which can make this upload smaller.
-                let mut abandoned = self.monitor.abandoned.keys();
-                if abandoned.any(|(other, _, document)| *other != index && document == name) {
+                if abandoned
+                    .iter()
+                    .any(|(other, document)| *other != index && document == name)
+                {
                     continue;
                 }
                 Kind::StaleRefusal(code)

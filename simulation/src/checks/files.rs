@@ -2,7 +2,7 @@
 
 use driftwood_client_core::attachments::{FileId, FileState, Reference};
 use driftwood_relay::simulation::sha256;
-use driftwood_sync::{DocumentName, Level};
+use driftwood_sync::{DocumentName, Level, Right};
 
 use crate::content::{self, Edit};
 use crate::device::LocalFile;
@@ -10,6 +10,12 @@ use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
 
 impl World {
+    /// Returns whether a device may still rely on a file that its relay has freed.
+    fn is_freed(&self, index: usize, id: &FileId) -> bool {
+        let user = self.devices[index].host.user;
+        self.monitor.freed.contains(&(index, user, id.clone()))
+    }
+
     /// Explains why a device's relay lacks a file.
     fn lack_of_file(&self, index: usize, id: &FileId, file: &LocalFile) -> Lack {
         if file.state != FileState::Unsent && self.server_of(index).files.has_held.contains(id) {
@@ -39,9 +45,10 @@ impl World {
         } else {
             &relay.has_held
         };
-        for (id, file) in host.files(name).filter(|(id, it)| {
-            it.reference != Reference::Removed && !self.monitor.freed.contains(id)
-        }) {
+        for (id, file) in host
+            .files(name)
+            .filter(|(_, it)| it.reference != Reference::Removed)
+        {
             let holders = self.servers.iter();
             if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
                 && is_saved(Level::Replicated)
@@ -50,15 +57,15 @@ impl World {
                 let claim = Claim::Saved(Level::Replicated);
                 found.push(Kind::FalseFileClaim(claim, Lack::NeverReceived));
             }
-            if held.contains(id) {
+            if held.contains(id) || self.is_freed(index, id) {
                 continue;
             }
             let is_listed = host
                 .files(name)
                 .any(|(_, it)| it.state == FileState::Unsent)
                 || shell.unsent(host).contains(name)
- // A disk that fails cannot record the loss, and the app is told of that failure.
- || files.has_lost_data;
+                // A disk that fails cannot record the loss, and the app is told of that failure.
+                || files.has_lost_data;
             let is_synced = shell.is_synced(host) == Some(true) && files.is_synced(host);
             let claims = [
                 (Claim::NotUnsent, !is_listed),
@@ -80,14 +87,24 @@ impl World {
         else {
             return;
         };
-        let hash = sha256(&content::file(letter));
-        let file = host.files(name).find(|(id, _)| *id.sha256 == hash);
-        let is_removed = file.map(|(_, it)| (it.reference == Reference::Removed, it.state));
+        if host.disk.fault(self.now).is_some() {
+            return;
+        }
+        let id = FileId {
+            document: name.clone(),
+            sha256: sha256(&content::file(letter)).into(),
+        };
+        let file = host.disk.files.get(&(host.user, id.clone()));
+        let is_removed = file.map(|it| (it.reference == Reference::Removed, it.state));
         let is_wrong = match edit {
             Edit::Refer(_) => matches!(is_removed, None | Some((true, _))),
             _ => is_removed == Some((false, FileState::Unsent)),
         };
-        if is_wrong && host.disk.fault.is_none() {
+        if let Edit::Refer(_) = edit {
+            // The device that adds a reference must upload a freed file again.
+            self.monitor.freed.remove(&(index, host.user, id));
+        }
+        if is_wrong {
             self.report_on(Kind::ReferenceIgnored, index, name);
         }
     }
@@ -107,14 +124,13 @@ impl World {
         let (files, mut found) = (&process.files, Vec::new());
         for (id, file) in host.files(name) {
             let refusal = files.refusal(host, id, file);
+            let is_forbidden = refusal == Some("FORBIDDEN") && host.right() != Some(Right::Write);
             if file.reference == Reference::Removed {
                 found.extend((file.state == FileState::Unsent).then_some(Kind::FileNeverSaved));
-            } else if !holds.contains(id)
-                && (file.state == FileState::Unsent || !self.monitor.freed.contains(id))
-            {
+            } else if !holds.contains(id) && !self.is_freed(index, id) {
                 let lack = self.lack_of_file(index, id, file);
                 found.push(Kind::FileNotUploaded(lack, refusal));
-            } else if file.state == FileState::Unsent && refusal != Some("FORBIDDEN") {
+            } else if file.state == FileState::Unsent && !is_forbidden {
                 found.push(Kind::FileNeverSaved);
             }
         }

@@ -46,15 +46,19 @@ impl World {
                 return Some(format!("version {index}: {kind:?}"));
             }
         }
-        // Another user may upload a change that this relay has lost, or that came through the other relay.
-        if server.has_lost_data || self.servers.len() > 1 {
+        // Another user may upload a change that came through the other relay.
+        if self.servers.len() > 1 {
             return None;
         }
+        let lost = server.held_before_loss.of(name);
         let mut insertions = self.monitor.ledger.insertions(name, &version).into_iter();
         insertions.find_map(|(dot, user)| {
             let author = authors.of(dot);
-            let is_right =
-                author.is_some_and(|it| it.verified && Some(&*it.user) == user.map(User::name));
+            // Another user may also upload a lost change. The relay cannot tell it from the later changes in the same delta.
+            let is_right = lost.contains(dot)
+                || author.is_some_and(|it| {
+                    (it.verified || !lost.is_empty()) && Some(&*it.user) == user.map(User::name)
+                });
             (!is_right).then(|| format!("{dot:?} by {user:?} is credited to {author:?}"))
         })
     }

@@ -15,6 +15,7 @@ const ACKNOWLEDGEMENT_MAX_MS: u64 = 1_000;
 
 impl World {
     pub(crate) fn check_status(&mut self, index: usize) {
+        self.end_exemptions();
         let device = &self.devices[index];
         let Some(shell) = device.shell() else {
             return;
@@ -85,20 +86,19 @@ impl World {
             let lack = Lack::NeverReceived;
             found.push(Kind::FalseClaim(Claim::Saved(Level::Replicated), lack));
         }
+        let at_connection = watch.held_at_connection.of(name);
+        let was_deleted = || {
+            let ledger = &self.monitor.ledger;
+            ledger.was_deleted_between(name, &at_connection, &server.has_held.of(name))
+        };
         let present = match shell.document(name) {
             Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
-            None if stored.is_empty()
-                && self
-                    .monitor
-                    .ledger
-                    .has_deletion(name, &server.has_held.of(name)) =>
-            {
-                None
-            }
+            // A workspace lists a deleted document without downloading it.
+            None if stored.is_empty() && was_deleted() => None,
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
                 .then_some(&stored),
         };
-        if present.is_some_and(|it| !it.includes(&watch.held_at_connection.of(name))) {
+        if present.is_some_and(|it| !it.includes(&at_connection)) {
             found.push(Kind::SyncedTooEarly);
         }
         found.extend(self.false_file_claims(index, name, has_heard));

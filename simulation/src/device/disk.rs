@@ -88,12 +88,12 @@ pub(crate) struct Disk {
     /// The attachments. Each write to them is a transaction of its own.
     pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
     queue: Vec<(User, DocumentName, Write)>,
-    /// The last fault, and when it ends.
+    /// The last fault and when it ends, until a commit succeeds after that time.
     pub(crate) fault: Option<(DiskFault, u64)>,
 }
 
 impl Disk {
-    pub(super) fn fault(&self, now: u64) -> Option<DiskFault> {
+    pub(crate) fn fault(&self, now: u64) -> Option<DiskFault> {
         let (fault, until) = self.fault?;
         (now < until).then_some(fault)
     }
@@ -141,6 +141,7 @@ impl Disk {
         if self.fault(now).is_some() && !self.is_idle() {
             return None;
         }
+        self.fault.take_if(|(_, until)| *until <= now);
         self.comparisons.append(&mut self.queued_comparisons);
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
