@@ -5,6 +5,7 @@
 mod ageing;
 mod display;
 mod generate;
+mod parse;
 
 use driftwood_sync::{DocumentName, Right};
 
@@ -61,7 +62,7 @@ pub(crate) enum Profile {
     Native,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeviceSetup {
     pub(crate) profile: Profile,
     /// The user who is signed in at first.
@@ -73,7 +74,7 @@ pub(crate) struct DeviceSetup {
     pub(crate) has_narrow_window: bool,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Setup {
     pub(crate) devices: Vec<DeviceSetup>,
     pub(crate) relays: usize,
@@ -107,7 +108,7 @@ pub(crate) enum Quota {
 }
 
 /// A user's action on a document.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Use {
     Open,
     Close,
@@ -138,7 +139,7 @@ pub(crate) enum DiskFault {
 }
 
 /// What happens to a device. Each number is a duration in milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeviceEvent {
     SwitchUser,
     Offline(u64),
@@ -153,7 +154,7 @@ pub(crate) enum DeviceEvent {
 }
 
 /// What happens to a relay. Each number is a duration in milliseconds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RelayEvent {
     PowerCut(u64),
     DiskFull(u64),
@@ -166,7 +167,7 @@ pub(crate) enum RelayEvent {
 }
 
 /// The life of a process without storage, which downloads a document, inserts a letter, and ends once that is saved.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Visit {
     /// Whether it writes before the download.
     pub(crate) is_hasty: bool,
@@ -176,7 +177,7 @@ pub(crate) struct Visit {
     pub(crate) lifetime_ms: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Op {
     /// A device, a document's index in the [`Notebook`], and the user's action.
     Note(usize, usize, Use),
@@ -192,7 +193,7 @@ pub(crate) enum Op {
     Hibernate,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
     /// The position in the generated story, which shrinking preserves.
     pub(crate) number: usize,
@@ -201,8 +202,8 @@ pub(crate) struct Step {
     pub(crate) pause_ms: u64,
 }
 
-/// The input of one run.
-#[derive(Clone, Debug)]
+/// The input of one run. `to_string` and `parse` convert it to and from text.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Story {
     pub(crate) seed: u64,
     pub(crate) setup: Setup,
@@ -213,6 +214,14 @@ impl Story {
     /// Returns the numbers of the steps.
     pub fn numbers(&self) -> Vec<usize> {
         self.steps.iter().map(|step| step.number).collect()
+    }
+
+    /// Returns the story, followed by copies with later seeds. They have the same steps, but other latencies and replica IDs.
+    pub fn timings(&self) -> impl Iterator<Item = Self> + '_ {
+        (self.seed..).map(|seed| Self {
+            seed,
+            ..self.clone()
+        })
     }
 
     /// Returns the story with only the steps that have these numbers.

@@ -10,6 +10,7 @@
 
 mod ageing;
 mod history;
+mod regressions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,6 +31,10 @@ fn number_of(name: &str) -> Option<u64> {
     )
 }
 
+fn prints_trace() -> bool {
+    number_of("DRIFTWOOD_TRACE") == Some(1)
+}
+
 fn story_of(seed: u64) -> Story {
     let story = Story::generate(seed);
     let Ok(steps) = env::var("DRIFTWOOD_STEPS") else {
@@ -46,6 +51,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     }
     let steps: Vec<_> = story.numbers().iter().map(usize::to_string).collect();
     println!("{story}\n{violation}");
+    println!("to keep this story, paste it into a test in simulation/tests/regressions/mod.rs");
     println!(
         "replay: DRIFTWOOD_SEED={seed} DRIFTWOOD_STORIES=1 DRIFTWOOD_STEPS={} DRIFTWOOD_TRACE=1 DRIFTWOOD_SHRINK=0 \
          cargo test -p driftwood-simulation --test stories -- --nocapture random_stories",
@@ -57,7 +63,6 @@ fn print_failure(seed: u64, violation: &Violation) {
 fn random_stories_keep_the_promises() {
     let first = number_of("DRIFTWOOD_SEED").unwrap_or(1);
     let count = number_of("DRIFTWOOD_STORIES").unwrap_or(100);
-    let prints_trace = number_of("DRIFTWOOD_TRACE") == Some(1);
     let (next, failures) = (AtomicU64::new(first), Mutex::new(BTreeMap::new()));
     // Each story runs on one thread. Every seed below a failing one has been started, so the lowest failure is reproducible.
     let search = || {
@@ -66,7 +71,7 @@ fn random_stories_keep_the_promises() {
             if seed >= first + count {
                 return;
             }
-            let result = run(&story_of(seed), prints_trace);
+            let result = run(&story_of(seed), prints_trace());
             if let Some(violation) = result.violations.first() {
                 failures.lock().unwrap().insert(seed, violation.clone());
             }
@@ -89,14 +94,19 @@ fn random_stories_keep_the_promises() {
 }
 
 #[test]
-fn stories_with_rare_combinations_of_faults_keep_the_promises() {
-    let seeds = [
-        7_491, 9_656, 10_613, 12_711, 21_306, 41_045, 42_682, 43_290, 44_330, 59_305, 63_920,
-        87_608,
-    ];
-    for seed in seeds {
-        let violations = run(&Story::generate(seed), false).violations;
-        assert!(violations.is_empty(), "seed {seed}: {}", violations[0]);
+fn printed_story_parses_to_the_same_story() {
+    for story in (1..=GATE_STORIES).map(Story::generate) {
+        let parsed: Story = story.to_string().parse().unwrap();
+        assert_eq!(parsed, story);
+    }
+}
+
+#[test]
+fn story_with_a_misspelt_line_does_not_parse() {
+    let text = Story::generate(1).to_string();
+    for word in ["tokens", "relay 0", "wait"] {
+        let misspelt = text.replacen(word, "typo", 1).parse::<Story>();
+        assert!(misspelt.unwrap_err().contains("typo"));
     }
 }
 

@@ -1,4 +1,4 @@
-//! Prints a story for a person who investigates a failure.
+//! Prints a story for a person who investigates a failure. The regression tests store stories in this format.
 
 use std::fmt::{Display, Formatter, Result};
 

@@ -1,0 +1,168 @@
+//! Short stories for rare bugs. Each one breaks a promise without the fix that its comment describes.
+//!
+//! To add one, paste the story that a failing seed prints. Its steps do not depend on the generator, and its seed only
+//! chooses the latencies and replica IDs. A change to the protocol shifts those, so each story runs with several seeds.
+//! Adjust the pauses until most seeds fail without the fix.
+
+use driftwood_simulation::{run, Story};
+
+/// The number of seeds with which each story runs.
+const TIMINGS: usize = 4;
+
+#[track_caller]
+fn check(text: &str) {
+    let story: Story = text.parse().unwrap();
+    for story in story.timings().take(TIMINGS) {
+        let violations = run(&story, super::prints_trace()).violations;
+        assert!(violations.is_empty(), "{story}\n{}", violations[0]);
+    }
+}
+
+/// A refusal can end without any message about it, so the core checks its refused documents again.
+#[test]
+fn quota_error_ends_when_another_device_uploads_the_same_changes() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, quota Bytes(3427)
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Native, ann, relay 0, narrow window
+        0. device 1 writes 1500 bytes in note 1; wait 500 ms
+        1. device 0 writes 1500 bytes in note 1; wait 500 ms
+        2. device 1 writes 1500 bytes in note 0; wait 2000 ms
+        3. device 0 is offline for 1000 ms; wait 0 ms
+        4. relay 0 is wiped; wait 5000 ms
+        5. device 0 discards note 0; wait 500 ms",
+    );
+}
+
+/// An edit clears a quota's refusal, but not a missing right. The last edit must come before the retry that the quota scheduled.
+#[test]
+fn local_edit_keeps_the_refusal_of_a_read_only_document() {
+    check(
+        "seed 1: a shared workspace, tokens for 40 s, quota Documents(1)
+        device 0: Browser, ann, relay 0
+        0. device 0 writes in note 0; wait 1000 ms
+        1. device 0 opens note 1; wait 0 ms
+        2. device 0 writes in note 1; wait 1000 ms
+        3. ann's right becomes Some(Read); wait 29000 ms
+        4. device 0 writes in note 1; wait 0 ms",
+    );
+}
+
+/// Abandoning an upload hides its refusal. The node does not retry without the right to write, so the core restores the error.
+#[test]
+fn missing_right_shows_again_when_a_discarded_document_changes() {
+    check(
+        "seed 1: a shared workspace, tokens for 40 s
+        device 0: Native, ann, relay 0, workspace
+        0. device 0 opens note 0; wait 0 ms
+        1. device 0 writes in note 0; wait 1000 ms
+        2. ann's right becomes Some(Read); wait 0 ms
+        3. relay 0 is wiped; wait 0 ms
+        4. device 0 discards note 0; wait 10000 ms
+        5. device 0 writes in note 0; wait 0 ms",
+    );
+}
+
+/// Once the relay has content from another device, the deletion is unsent again. The relay's full disk delays its acknowledgement.
+#[test]
+fn abandoned_deletion_returns_to_the_outbox_when_the_relay_gets_content() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, quota Documents(1)
+        device 0: Native, ann, relay 0
+        device 1: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 1000 ms
+        1. device 0 writes in note 1; wait 1000 ms
+        2. device 1 opens note 1; wait 1000 ms
+        3. device 1 writes in note 1; wait 1000 ms
+        4. device 1 discards note 1; wait 3000 ms
+        5. device 1 is offline for 10000 ms; wait 0 ms
+        6. the relays restart with quota None; wait 5000 ms
+        7. relay 0 has a full disk for 40000 ms; wait 40000 ms",
+    );
+}
+
+/// Until the discard is stored, the stored copy has content that no relay has, and must stay in `unsent()`.
+#[test]
+fn upload_is_not_abandoned_before_the_discard_is_stored() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, quota Documents(1)
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        0. device 0 writes in note 0; wait 1000 ms
+        1. device 0 writes in note 1; wait 5000 ms
+        2. device 0 has a full disk for 60000 ms; wait 0 ms
+        3. device 0 discards note 1; wait 200 ms
+        4. device 0 discards note 1; wait 200 ms",
+    );
+}
+
+/// Otherwise the file takes the last place in the quota, and blocks another document. This guards the simulated browser shell.
+#[test]
+fn discarding_a_closed_document_cancels_its_uploads() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, quota Documents(2)
+        device 0: Browser, bob, relay 0, workspace, narrow window
+        0. device 0 writes in note 2; wait 1000 ms
+        1. device 0 writes in note 0; wait 1000 ms
+        2. device 0 writes in note 1; wait 1000 ms
+        3. device 0 attaches a file to note 3; wait 1000 ms
+        4. device 0 discards note 3; wait 0 ms
+        5. device 0 discards note 2; wait 0 ms",
+    );
+}
+
+/// Only an acknowledgement takes such a copy out of `unsent()`, so the comparison opens it although the listing shows it.
+#[test]
+fn first_release_copy_that_the_relay_already_has_leaves_unsent() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        0. device 0 writes in note 0; wait 400 ms
+        1. device 0 writes offline with the first release in note 0; wait 0 ms
+        2. device 0 has a failing disk for 20000 ms; wait 1200 ms
+        3. device 0 loses power for 0 ms; wait 0 ms",
+    );
+}
+
+/// A comparison that lists the copies while storage fails misses this document, whose acknowledgements are stored later.
+#[test]
+fn document_opened_as_storage_recovers_distrusts_lost_acknowledgements() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        0. device 0 has a full disk for 10000 ms; wait 1000 ms
+        1. device 0 writes in note 1; wait 1000 ms
+        2. device 0 writes in note 0; wait 1000 ms
+        3. relay 0 is wiped; wait 9000 ms
+        4. device 0 writes in note 1; wait 0 ms
+        5. device 0 opens note 0; wait 0 ms",
+    );
+}
+
+/// A workspace skips a deleted document without a copy. It must catch up when the disk recovers and stores an outdated one.
+#[test]
+fn deleted_document_is_downloaded_once_it_has_a_local_copy() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        0. device 1 has a full disk for 60000 ms; wait 1000 ms
+        1. device 1 writes in note 0; wait 10000 ms
+        2. device 1 writes in note 1; wait 1000 ms
+        3. device 1 writes in note 1; wait 1000 ms
+        4. device 1 is offline for 20000 ms; wait 0 ms
+        5. device 0 deletes note 1; wait 0 ms",
+    );
+}
+
+/// The device still has the file stored as sent, but the relay has freed it in the meantime.
+#[test]
+fn freed_file_is_uploaded_again_when_its_reference_returns() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, expiry
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 attaches a file to note 0; wait 1000 ms
+        1. device 0 copies a reference to note 1; wait 1000 ms
+        2. device 0 removes a file from note 0; wait 60000 ms
+        3. device 0 copies a reference to note 0; wait 0 ms",
+    );
+}
