@@ -484,6 +484,7 @@ impl Settings {
             history_drop: flags.history_drop.or(file.history_drop),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),
+            test_no_peer_poll: flags.test_no_peer_poll,
             otel: flags.otel,
         };
         let store = self.store.or(file.store);

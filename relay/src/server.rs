@@ -200,7 +200,7 @@ impl Server {
             check_exposure(config, &listeners)?;
         }
 
-        let settings = node_settings(config, relay, token, sessions.is_some());
+        let settings = node_settings(config, options, relay, token, sessions.is_some());
         let (mut links, events) = Links::new(settings.limits.clone());
         links.on_close(move |link, kind, transport, ended| {
             traces.connection(link, kind, transport, ended);
@@ -480,16 +480,22 @@ fn log_fatal(store: &dyn Store, broken: StoreError) -> StoreError {
 
 fn node_settings(
     config: &Config,
+    options: &Options,
     relay: RelayId,
     token: Option<Vec<u8>>,
     guarded: bool,
 ) -> driftwood_sync::Config {
+    let mut limits = config.rates.limits();
+    if options.test_no_peer_poll {
+        // No test runs until the hourly reconciliation.
+        limits.audit_time = limits.survey_time;
+    }
     driftwood_sync::Config {
         token,
         guarded,
         secret: [random(), random()],
         relay,
-        limits: config.rates.limits(),
+        limits,
         agent: format!(
             "driftwood-relay/{}{BATCH_SUFFIX}{MULTIPLEX_SUFFIX}",
             env!("CARGO_PKG_VERSION")

@@ -261,6 +261,11 @@ pub struct Options {
     )]
     pub outbound_ca: Option<PathBuf>,
 
+    /// For tests, and not a stable flag: do not poll linked relays periodically, so that the poll cannot hide a missed exchange
+    #[arg(long, hide = true)]
+    #[serde(skip)]
+    pub(crate) test_no_peer_poll: bool,
+
     #[arg(skip)]
     #[serde(skip)]
     pub(crate) otel: OtelVariables,

@@ -1,7 +1,7 @@
 //! Three relay processes are killed, stopped and disconnected at random while clients write. After reconnecting, every
 //! relay must have every acknowledged change, although the writers have left.
 //!
-//! The `sync` crate's tests check on a simulated clock that this recovery does not wait for a timer.
+//! The relays do not poll each other, because the poll would repair within a minute whatever a reconnect has missed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::proxy::Proxy;
-use crate::support::{name, seed, soon, Guest, Program, Random};
+use crate::support::{name, seed, soon, until, Guest, Program, Random};
 
 /// Faults are injected until the relays have acknowledged at least this many changes.
 const CHANGES_MIN: u64 = 500;
@@ -32,6 +32,13 @@ const REST_TIME: Duration = Duration::from_secs(6);
 
 const DOCUMENTS: [&str; 3] = ["plans", "notes", "trip"];
 
+fn start_relay(data: &TempDir, listen: &str, peers: &[SocketAddr]) -> Program {
+    let peers: Vec<String> = peers.iter().map(|it| format!("--peer=ws://{it}")).collect();
+    let mut flags = vec!["--test-no-peer-poll"];
+    flags.extend(peers.iter().map(String::as_str));
+    Program::start_with(data.path(), listen, &flags)
+}
+
 struct Node {
     data: TempDir,
     peers: Vec<SocketAddr>,
@@ -44,7 +51,7 @@ struct Node {
 impl Node {
     fn start(peers: Vec<SocketAddr>) -> Self {
         let data = tempfile::tempdir().expect("temporary folder");
-        let program = Program::start(data.path(), "127.0.0.1:0", &peers);
+        let program = start_relay(&data, "127.0.0.1:0", &peers);
         Self {
             address: program.address,
             data,
@@ -66,7 +73,7 @@ impl Node {
 
     fn start_again(&mut self) {
         let listen = self.address.to_string();
-        self.program = Some(Program::start(self.data.path(), &listen, &self.peers));
+        self.program = Some(start_relay(&self.data, &listen, &self.peers));
         self.since = Instant::now();
     }
 }
@@ -188,6 +195,23 @@ impl Storm {
         acknowledged
     }
 
+    /// Cuts every link, and stores a change on each relay. Adds those changes to `acknowledged`.
+    async fn partition(&mut self, acknowledged: &mut BTreeMap<DocumentName, VersionVector>) {
+        for proxy in &self.proxies {
+            proxy.cut();
+        }
+        for ((node, document), replica) in self.nodes.iter().zip(DOCUMENTS).zip(200..) {
+            let mut guest = Guest::at(node.address, replica, document);
+            guest.write(document, "x");
+            until("a partitioned relay acknowledges", [&mut guest], |[it]| {
+                it.saved(document, Level::Relay)
+            })
+            .await;
+            let all = acknowledged.entry(name(document)).or_default();
+            all.merge(guest.version(document));
+        }
+    }
+
     /// Restores the links, and waits until all three relays have every acknowledged change.
     async fn heal(&mut self, acknowledged: &BTreeMap<DocumentName, VersionVector>) {
         let reader = |(at, node): (usize, &Node)| {
@@ -225,9 +249,12 @@ async fn storm(what: &str, links: &[(usize, usize)]) {
     println!("{what}: DRIFTWOOD_SEED={seed}");
     let mut storm = Storm::start(links).await;
     storm.rage(&mut Random::new(seed)).await;
-    let acknowledged = storm.quiet().await;
+    let mut acknowledged = storm.quiet().await;
     let changes = acknowledged.values().flat_map(VersionVector::iter);
     let changes: u64 = changes.map(|(_, seq)| seq).sum();
+    storm.heal(&acknowledged).await;
+    // The random faults can end with all links up. This round always needs a reconnect.
+    storm.partition(&mut acknowledged).await;
     storm.heal(&acknowledged).await;
     println!("{what}: {changes} acknowledged changes");
     assert!(
