@@ -64,8 +64,9 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
 
   /** @param {number} index */
   async function kill(index) {
-    await relays[index].process.stop();
+    const { process } = relays[index];
     relays[index].process = undefined;
+    await process.stop();
   }
 
   /** Whether a relay has exited, or is about to after a failed write. @param {import("../support.mjs").Relay} process */
@@ -76,6 +77,13 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
 
   /** @param {number} index */
   const isHealthy = (index) => relays[index].process !== undefined && !sharing(index).some((it) => relays[it].isDiskFull);
+
+  /** The faults that are in force for a relay's devices. @param {number} index @returns {import("./excuses.mjs").Fault[]} */
+  const faultsOf = (index) => [
+    ...(isHealthy(index) ? [] : ["disconnected"]),
+    ...(sharing(index).some((it) => relays[it].isDiskFull) ? ["relayDiskFull"] : []),
+    ...(relays[index].quota === "none" ? [] : ["quota"]),
+  ];
 
   /** @param {number} index @returns {Promise<Holdings>} */
   async function read(index, names = NOTES) {
@@ -95,7 +103,7 @@ export async function startRelays(t, { store, relays: count }, origin, server) {
   await Promise.all(all.map(start));
   return {
     ports: relays.map(({ port }) => ({ port })),
-    sharing, start, kill, isHealthy, read,
+    sharing, start, kill, isHealthy, faultsOf, read,
     logs: () => relays.map(({ process }, index) => `relay ${index}:\n${process?.log().split("\n").slice(-10).join("\n") ?? "stopped"}`),
     /** Restarts the relays with a quota. A relay that is stopped, or whose store fails, gets it with its next start. @param {string} limit */
     async setQuota(limit) {

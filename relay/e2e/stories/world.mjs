@@ -4,7 +4,7 @@ import { serveApp } from "../support.mjs";
 import { createDevice } from "./device.mjs";
 import { AGREE, fileContent, Ledger, LOST, STUCK, violation } from "./ledger.mjs";
 import { startRelays, tokenFor } from "./relays.mjs";
-import { describeStep, NOTES } from "./story.mjs";
+import { describeStep, NOTES, notesOf } from "./story.mjs";
 
 /** @typedef {import("./app.mjs").Reply} Reply */
 /** @typedef {import("./device.mjs").Device} Device */
@@ -14,18 +14,6 @@ import { describeStep, NOTES } from "./story.mjs";
 const STUCK_MS = Number(process.env.DRIFTWOOD_STUCK_SECONDS ?? 180) * 1000;
 /** How long a step waits for a command that a fault may block. The command then continues beside the next steps. */
 const PATIENCE_MS = 300;
-
-/** The errors that any story can cause, and those that need a certain step. Any other error fails the story. */
-const ORDINARY_ERRORS = ["CLOSED", "OFFLINE", "TRANSFER_FAILED", "UPLOAD_FAILED", "DOWNLOAD_FAILED"];
-const STORAGE_ERRORS = ["STORAGE_FULL", "STORAGE_FAILED", "STORAGE_UNAVAILABLE"];
-const ERRORS_AFTER = {
-  right: ["FORBIDDEN"],
-  quota: ["QUOTA_BYTES", "QUOTA_DOCUMENTS"],
-  expireToken: ["UNAUTHENTICATED", "TOKEN_FAILED"],
-  diskFull: STORAGE_ERRORS,
-  // On PostgreSQL, this step stops the database.
-  relayDiskFull: [...STORAGE_ERRORS, "UNAVAILABLE"],
-};
 
 /** Returns the result of a promise, or `undefined` if it takes longer. @template T @param {number} ms @param {Promise<T>} promise */
 const atMost = (ms, promise) => Promise.race([promise, sleep(ms, undefined, { ref: false })]);
@@ -39,7 +27,6 @@ export class World {
   /** @type {Awaited<ReturnType<typeof startRelays>>} */
   #relays;
   #rights = { ann: "write", bob: "write" };
-  #expectedErrors = new Set(ORDINARY_ERRORS);
   /** The violations that were found between checks. @type {string[]} */
   #violations = [];
 
@@ -56,15 +43,14 @@ export class World {
     this.trace.push(...this.#devices.map(({ account }) => `${account.label} uses relay ${account.relay}`));
 
     for (const step of story.steps) {
-      this.trace.push(`${++this.#ledger.now}. ${describeStep(story, step)}`);
-      for (const code of ERRORS_AFTER[step.op] ?? []) this.#expectedErrors.add(code);
+      this.trace.push(`${this.#nextStep()}. ${describeStep(story, step)}`);
       await this.#run(step);
       for (const { account, faults } of this.#devices) if (!faults.has("offline")) this.#ledger.markConnected(account.index);
       const device = this.#devices[step.device];
       if (device?.isRunning()) await this.#inspect(device);
       if (device) await this.#checkClaims(device.account.relay, { onlyNew: true });
     }
-    this.#ledger.now++;
+    this.#nextStep();
     await this.#finish();
   }
 
@@ -72,11 +58,31 @@ export class World {
     return this.#relays?.logs() ?? [];
   }
 
-  /** @param {import("./app.mjs").Failure} error @param {string} label */
-  #onError({ code, message }, label) {
-    const line = `      ${label} reports ${code}: ${message}`;
+  /** Begins a step, and returns its number. */
+  #nextStep() {
+    this.#ledger.now++;
+    for (const device of this.#devices) this.#excuseCurrentFaults(device);
+    return this.#ledger.now;
+  }
+
+  /** Excuses the errors of the faults that are in force for a device. @param {Device} device */
+  #excuseCurrentFaults({ account, faults, excuses }) {
+    const own = [...faults].map((fault) => (fault === "offline" ? "disconnected" : fault));
+    excuses.grant([...own, ...this.#relays.faultsOf(account.relay)], this.#ledger.now);
+  }
+
+  /** Excuses the errors of a fault that begins and ends within this step. @param {import("./excuses.mjs").Fault} fault @param {Device[]} devices */
+  #excuse(fault, devices) {
+    for (const { excuses } of devices) excuses.grant([fault], this.#ledger.now);
+  }
+
+  /** @param {import("./app.mjs").Failure} error @param {Device} device */
+  #onError(error, device) {
+    const { code, message } = error;
+    const line = `      ${device.account.label} reports ${code}: ${message}`;
     if (!this.trace.slice(-5).includes(line)) this.trace.push(line);
-    if (!this.#expectedErrors.has(code)) this.#violations.push(violation(code === "DOT_CONFLICT" ? AGREE : STUCK, `no fault explains that ${line.trim()}`));
+    this.#excuseCurrentFaults(device);
+    if (!device.excuses.explains(error)) this.#violations.push(violation(code === "DOT_CONFLICT" ? AGREE : STUCK, `no fault explains that ${line.trim()}`));
   }
 
   /** @param {Iterable<string>} violations */
@@ -93,26 +99,36 @@ export class World {
     return reply.value;
   }
 
+  /** Issues a token with the user's current right. @param {Device} device @param {string} user @param {number} [expiry] In Unix seconds. */
+  #tokenFor(device, user, expiry) {
+    const right = this.#rights[user];
+    // A client connects with a new token, and its first handshake can time out on a busy machine.
+    this.#excuse("disconnected", [device]);
+    device.faults[right === "write" ? "delete" : "add"]("reducedRight");
+    return tokenFor(user, right, expiry);
+  }
+
   /** @param {Device} device */
   #signIn(device, user = device.account.user) {
-    return this.#complete(device, "start", device.start(user, tokenFor(user, this.#rights[user])));
+    return this.#complete(device, "start", device.start(user, this.#tokenFor(device, user)));
   }
 
   /** @param {Device} device @param {string} user */
   async #switchUser(device, user) {
+    this.#excuse("closing", [device]);
     await this.#complete(device, "stop", device.request("stop"));
     await this.#signIn(device, user);
   }
 
-  /** @param {Device} device @param {number} [expiry] In Unix seconds. */
+  /** @param {Device} device @param {number} [expiry] */
   #giveToken(device, expiry) {
-    const { user } = device.account;
-    return this.#complete(device, "token", device.request("token", { token: tokenFor(user, this.#rights[user], expiry) }));
+    return this.#complete(device, "token", device.request("token", { token: this.#tokenFor(device, device.account.user, expiry) }));
   }
 
   /** Runs an action while no device can reach these relays. @param {number[]} relays @param {() => Promise<void>} action */
   async #isolate(relays, action) {
     const devices = this.#devices.filter(({ account, faults }) => relays.includes(account.relay) && !faults.has("offline"));
+    this.#excuse("disconnected", devices);
     for (const { link } of devices) link.cut();
     await action();
     for (const { link } of devices) link.reconnect();
@@ -126,6 +142,7 @@ export class World {
       case "write": case "attach": case "delete": case "discard": case "restore":
         return this.#change(device, step);
       case "open": case "close":
+        if (op === "close") this.#excuse("closing", [device]);
         return atMost(device.faults.has("diskFull") ? PATIENCE_MS : STUCK_MS, device.request(op, { name }));
       case "fetch": {
         const files = ledger.filesFor(device.account.user);
@@ -160,7 +177,9 @@ export class World {
         return Promise.all(affected.map((it) => this.#giveToken(it)));
       }
 
-      case "quota": return relays.setQuota(step.quota);
+      case "quota":
+        this.#excuse("disconnected", this.#devices);
+        return relays.setQuota(step.quota);
       case "killRelay": return relays.kill(relay);
       // The check comes before the devices can upload anything again.
       case "startRelay": return this.#isolate([relay], () => relays.start(relay).then(() => this.#checkClaims(relay)));
@@ -185,6 +204,7 @@ export class World {
     const seen = isDeletion ? (await this.#inspect(device))?.stored[step.name] : "";
     const action = this.#ledger.begin(device.account, step, seen);
     const { name, text, file } = action;
+    if (!text && !seen && device.account.profile === "rust") this.#excuse("absentNote", [device]);
     const request = device.request(text ? "write" : step.op, { name, text, file: file && fileContent(text, file.size) }).then((reply) => {
       Object.assign(action, { ended: this.#ledger.now, isSaved: !reply.error });
       return reply;
@@ -214,14 +234,23 @@ export class World {
   /** Checks a device's copies and records its claims. @param {Device} device @returns {Promise<import("./app.mjs").Report | undefined>} */
   async #inspect(device) {
     const { account } = device;
-    const writes = this.#ledger.savedWrites(account);
+    const [writes, wasIdle] = [this.#ledger.savedWrites(account), device.isIdle()];
     const request = device.request("report", { names: NOTES });
     // Even reading takes a lock, which can need a write.
     const report = device.faults.has("diskFull") ? (await atMost(PATIENCE_MS, request))?.value : await this.#complete(device, "report", request);
     if (!report) return undefined;
     this.#ledger.claimReport(account, report, writes);
     this.#require(this.#ledger.checkCopy(account, report, writes));
+    // A status can be stale, but an acknowledgement arrives after the errors of the faults that had ended before its write.
+    // A command that is still running can fail on any earlier fault.
+    if (report.isSynced && wasIdle && writes.length > 0) this.#withdrawExcuses(device, writes.at(-1).began);
     return report;
+  }
+
+  /** @param {Device} device @param {number} step The step of a write that the device's relay has acknowledged. */
+  #withdrawExcuses({ account, excuses }, step) {
+    const ended = excuses.withdrawBefore(step);
+    if (ended.length > 0) this.trace.push(`      ${account.label} has recovered from: ${ended.join(", ")}`);
   }
 
   /** Compares the claims about a relay with its holdings, and returns those. @param {number} relay */
@@ -253,6 +282,12 @@ export class World {
       await Promise.all(absent.map(({ index, user }) => this.#switchUser(this.#devices[index], user)));
       await this.#converge([]);
     }
+    this.trace.push("Every device writes once more, which ends its excuses.");
+    for (const device of this.#devices) {
+      this.#nextStep();
+      await this.#change(device, { op: "write", name: notesOf(device.account.user).at(-1) });
+    }
+    await this.#converge([]);
     this.trace.push("Every device fetches every file.");
     await Promise.all(this.#devices.map(async (device) => {
       for (const write of this.#ledger.filesFor(device.account.user)) await this.#complete(device, `fetching the file of ${write.text}`, this.#fetch(device, write));
