@@ -15,11 +15,15 @@ import {
 
 const KILL_ROUNDS = FULL_SCALE ? 200 : 20;
 const OUTAGE_MS = 10_000;
+/** A client pauses at this many unacknowledged changes. At a fixed rate, the backlog would grow without bound on a busy machine. */
+const UNACKNOWLEDGED_MAX = 3;
+/** The changes that each client writes during the outage, whatever its backlog. */
+const OUTAGE_CHANGES = 10;
 const DOCUMENTS = ["a", "b", "c", "d", "e", "f"];
 const key = signingKey();
 const AUTHENTICATION = ["--auth-key", key.file, "--auth-rule", "*:write"];
 
-/** Starts three relays behind a balancer, and 30 clients that each set a new key five times a second. @param {Test} t @param {string[]} flags */
+/** Starts three relays behind a balancer, and 30 clients that each set a new key up to five times a second. @param {Test} t @param {string[]} flags */
 async function startLoad(t, flags) {
   const relays = await readyRelays(t, 3, flags);
   const balancer = await startBalancer(t, relays);
@@ -27,10 +31,14 @@ async function startLoad(t, flags) {
     const [user, name] = [`user${index}`, DOCUMENTS[Math.floor(index / 5)]];
     return { ...(await client(t, balancer, name, key.token({ sub: user }))), user, name, written: 0, acknowledged: 0 };
   }));
-  const timers = writers.map((writer, index) => setInterval(() => {
+  /** @param {(typeof writers)[number]} writer */
+  function write(writer) {
     const count = ++writer.written;
     const acknowledge = () => (writer.acknowledged = Math.max(writer.acknowledged, count));
     writer.map.set(`${writer.user}:${count}`, count).saved("relay").then(acknowledge, (error) => writer.errors.push(error));
+  }
+  const timers = writers.map((writer, index) => setInterval(() => {
+    if (writer.written - writer.acknowledged < UNACKNOWLEDGED_MAX) write(writer);
   }, 185 + index));
   const stopWriting = () => timers.forEach(clearInterval);
   t.signal.addEventListener("abort", stopWriting);
@@ -84,7 +92,7 @@ async function startLoad(t, flags) {
   }
 
   await progress();
-  return { relays, balancer, writers, progress, assertNothingLost, survive, assertConvergence };
+  return { relays, balancer, writers, write, progress, assertNothingLost, survive, assertConvergence };
 }
 
 /** @param {Test} t @param {{ pooled: boolean, extraFlags: string[] }} options */
@@ -92,29 +100,30 @@ async function runFaults(t, { pooled, extraFlags }) {
   const { primary, standby, url } = await startPair(t, "sync");
   const pooler = pooled ? await startPgBouncer(t, primary) : undefined;
   const flags = [...(pooler ? [...storeFlags(databaseUrl([pooler.port])), "--bus-url", url] : storeFlags(url)), ...extraFlags];
-  const { relays, balancer, writers, progress, assertNothingLost, survive, assertConvergence } = await startLoad(t, flags);
+  const { relays, balancer, writers, write, progress, assertNothingLost, survive, assertConvergence } = await startLoad(t, flags);
+  const total = () => writers.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
   let phaseStart = Date.now();
   const report = (/** @type {string} */ phase) => {
-    const total = writers.reduce((sum, { acknowledged }) => sum + acknowledged, 0);
-    t.diagnostic(`${phase}: ${((Date.now() - phaseStart) / 1000).toFixed(1)} s, ${total} changes acknowledged so far`);
+    t.diagnostic(`${phase}: ${((Date.now() - phaseStart) / 1000).toFixed(1)} s, ${total()} changes acknowledged so far`);
     phaseStart = Date.now();
   };
 
   for (let round = 0; round < KILL_ROUNDS; round++) {
-    const [victim, second] = [round % relays.length, sleep(1000)];
+    const victim = round % relays.length;
     await balancer.holdDuring(async () => {
       await relays[victim].stop();
       relays[victim] = await readyRelay(t, flags);
       await assertNothingLost(relays[victim]);
     });
-    // On a slow machine the check can take the whole second. Clients need time to reconnect before the next kill.
-    await Promise.all([second, sleep(300)]);
+    const goal = total() + 2 * writers.length;
+    await until("the relays acknowledge further changes", () => total() >= goal);
   }
   await progress();
   report(`${KILL_ROUNDS} relays killed`);
 
   await survive(primary.crash, async () => {
     const written = writers.map((writer) => writer.written);
+    for (let count = 0; count < OUTAGE_CHANGES; count++) writers.forEach(write);
     await Promise.all([sleep(OUTAGE_MS), ...relays.map(async (relay) => {
       await responds(relay, "/readyz", 503);
       const responses = await Promise.all([relay.request("/healthz"), relay.read("unopened", key.admin), relay.write("unopened", 1, key.admin)]);
