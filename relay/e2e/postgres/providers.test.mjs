@@ -3,14 +3,15 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { certificate, scratch, until } from "../support.mjs";
+import { certificate, scratch, signingKey, until } from "../support.mjs";
 import {
-  client, databaseUrl, documentId, metric, needsPgBouncer, needsRecentPostgres, prints, readyRelay, refusesToStart, responds, startPgBouncer,
-  startServer, storeFlags, suite, within,
+  client, databaseUrl, documentId, metric, needsPgBouncer, needsRecentPostgres, prints, readyRelay, refusesToStart, responds, startBalancer,
+  startPgBouncer, startServer, storeFlags, suite, within,
 } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 
+const key = signingKey();
 const NEON = { fsync: "off", synchronous_standby_names: "walproposer", "neon.timeline_id": "0123456789abcdef0123456789abcdef" };
 
 /** A private CA, and a certificate from it. That of version 3 names 127.0.0.1. @param {1 | 3} version */
@@ -44,30 +45,29 @@ async function works(t, url, env) {
   return relay;
 }
 
-/** Creates a database whose owner may open `limit` connections. @param {import("./support.mjs").Server} server @param {number} limit */
-async function limitedDatabase(server, limit) {
-  const database = await server.createDatabase();
-  const user = `owner_${database.name}`;
-  await server.sql(`CREATE ROLE ${user} LOGIN PASSWORD 'secret' CONNECTION LIMIT ${limit}`, `ALTER DATABASE ${database.name} OWNER TO ${user}`);
-  const count = async (condition = "true") => Number(await server.sql(`SELECT count(*) FROM pg_stat_activity WHERE usename = '${user}' AND ${condition}`));
-  return {
-    flags: storeFlags(databaseUrl([server.port], database.name, `${user}:secret`)),
-    count,
-    /** Blocks every read of records until `action` ends. @param {() => Promise<unknown>} action */
-    async whileLocked(action) {
-      const lock = assert.rejects(database.sql("BEGIN", "LOCK driftwood.records", "SELECT pg_sleep(600)"));
-      const sleeper = `FROM pg_stat_activity WHERE datname = '${database.name}' AND wait_event = 'PgSleep'`;
-      await until("the table is locked", () => server.sql(`SELECT pid ${sleeper}`));
-      await action();
-      await server.sql(`SELECT pg_terminate_backend(pid) ${sleeper}`);
-      await lock;
-    },
-  };
+/**
+ * Creates a database whose owner may open `limit` connections, and counts those connections in a proxy.
+ * @param {Test} t @param {import("./support.mjs").Server} server @param {number} limit
+ */
+async function limitedDatabase(t, server, limit) {
+  const { name, whileLocked } = await server.createDatabase();
+  await server.sql(`CREATE ROLE ${name} LOGIN CONNECTION LIMIT ${limit}`, `ALTER DATABASE ${name} OWNER TO ${name}`);
+  const seen = { connectionsMax: 0, refusals: 0 };
+  const proxy = await startBalancer(t, [server], (bytes) => {
+    seen.connectionsMax = Math.max(seen.connectionsMax, proxy.connections());
+    if (bytes.includes("too many connections")) seen.refusals++;
+  });
+  const url = databaseUrl([Number(new URL(proxy.url).port)], name, name);
+  return { flags: [...storeFlags(url), "--auth-key", key.file, "--auth-rule", "*:write"], seen, connections: proxy.connections, whileLocked };
 }
 
-/** Starts requests that each need a connection, and returns their statuses. @param {import("./support.mjs").Relay} relay */
-const burst = (relay) => Promise.all(Array.from({ length: 12 }, async () => (await relay.request("/api/documents")).status));
-const ALL_SERVED = Array.from({ length: 12 }, () => 200);
+/**
+ * Starts requests that each need a connection, and returns their statuses. A relay runs four HTTP reads at once, two for each
+ * user. Further ones would wait for a turn instead of a connection.
+ * @param {import("./support.mjs").Relay} relay
+ */
+const burst = (relay) => Promise.all(["ada", "ada", "bob", "bob"].map(async (sub) => (await relay.request("/api/documents", key.token({ sub }))).status));
+const ALL_SERVED = [200, 200, 200, 200];
 
 await suite("providers", 4, (test) => {
   test("`fsync = off` is accepted with Neon's settings, while commits wait for its storage", async (t) => {
@@ -171,27 +171,21 @@ await suite("providers", 4, (test) => {
   });
 
   test("idle connections are closed, so that another relay can start", async (t, server) => {
-    const database = await limitedDatabase(server, 6);
+    const database = await limitedDatabase(t, server, 7);
     const relay = await readyRelay(t, database.flags);
-    const writers = [await client(t, relay, "a"), await client(t, relay, "b")];
-    for (const writer of writers) await writer.save("value", 1);
-    const requests = [];
-    await database.whileLocked(async () => {
-      for (const writer of writers) {
-        requests.push(writer.save("value", 2));
-        await until("the write waits", async () => (await database.count("wait_event_type = 'Lock'")) >= requests.length);
-      }
-      requests.push(burst(relay));
-      await until("the relay uses every connection", async () => (await database.count()) >= 6);
+    await relay.write("plan", 1, key.admin);
+    let statuses = Promise.resolve([]);
+    await database.whileLocked("records", async (waiting) => {
+      statuses = burst(relay);
+      await until("the relay uses every connection", async () => (await waiting()) >= 4);
       await refusesToStart(t, database.flags, /too many connections.*--database-connections/);
     });
-    await Promise.all(requests);
-    // The lock has aligned the polls of open documents with the relay's other periodic queries, and overlapping queries use two connections.
-    for (const writer of writers) await writer.doc.close();
-    await until("the idle connections are closed", async () => (await database.count()) === 3);
+    await statuses;
+    // An idle relay keeps a fourth connection while its periodic queries overlap.
+    await until("the idle connections are closed", () => database.connections() <= 4);
     // The first relay may need another connection for a moment.
     const second = await until("another relay starts", () => readyRelay(t, database.flags).catch(() => undefined));
-    assert.equal((await second.write("plan", 2)).status, 200);
+    assert.equal((await second.write("plan", 2, key.admin)).status, 200);
   });
 
   for (const { title, limit, flags } of [
@@ -199,17 +193,19 @@ await suite("providers", 4, (test) => {
     { title: "the server's connection limit", limit: 4, flags: [] },
   ]) {
     test(`requests queue at ${title}`, async (t, server) => {
-      const database = await limitedDatabase(server, limit);
+      const { seen, ...database } = await limitedDatabase(t, server, limit);
       const relay = await readyRelay(t, [...database.flags, ...flags]);
-      await relay.write("plan", 1);
+      await relay.write("plan", 1, key.admin);
       let statuses = Promise.resolve([]);
-      await database.whileLocked(async () => {
+      await database.whileLocked("records", async (waiting) => {
         statuses = burst(relay);
-        await until("the pool is busy", async () => (await database.count("wait_event_type = 'Lock'")) >= 2);
+        await until("the pool is busy", async () => (await waiting()) === 2);
+        const { refusals } = seen;
+        if (limit > 0) await until("the server refuses a further connection", () => seen.refusals > refusals);
       });
       assert.deepEqual(await statuses, ALL_SERVED);
       assert.equal(await metric(relay, "database_errors_total"), 0);
-      if (limit < 0) assert.equal(await database.count(), 4);
+      if (limit < 0) assert.equal(seen.connectionsMax, 4);
     });
   }
 

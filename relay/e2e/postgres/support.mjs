@@ -7,6 +7,7 @@ import { chownSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
 import { after, describe, it } from "node:test";
 import { isDeepStrictEqual, promisify } from "node:util";
 import { WebSocket } from "ws";
@@ -135,6 +136,26 @@ function database(port, name) {
     flags: storeFlags(url),
     /** The number of a document's rows in a table. @param {string} table @param {string} document */
     rows: async (table, document) => Number(await sql(`SELECT count(*) FROM driftwood.${table} WHERE id = ${documentId(document)}`)),
+    /**
+     * Locks a table until `action` ends. It gets a function that counts the statements that wait for the lock.
+     * One session does everything, because starting a process for each query can outlast those statements' time limits.
+     * @param {string} table @param {(waiting: () => Promise<number>) => Promise<void>} action
+     */
+    whileLocked: async (table, action) => {
+      const psql = spawn(join(binaries, "psql"), ["-XqAt", "-v", "ON_ERROR_STOP=1", url], { env: serverEnv, stdio: ["pipe", "pipe", "inherit"] });
+      const rows = createInterface(psql.stdout)[Symbol.asyncIterator]();
+      const waiting = async () => {
+        psql.stdin.write("SELECT count(*) FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid));\n");
+        return Number((await rows.next()).value);
+      };
+      try {
+        psql.stdin.write(`BEGIN; LOCK driftwood.${table};\n`);
+        await waiting();
+        await action(waiting);
+      } finally {
+        psql.stdin.end();
+      }
+    },
     /** Dumps the database, and returns a function that restores the dump over it. */
     async dump() {
       const file = join(serverFolder(), "dump");
@@ -150,7 +171,7 @@ function database(port, name) {
 }
 
 /**
- * Starts a new PostgreSQL server, or a standby of `primary`. The user `postgres` needs no password; other users do.
+ * Starts a new PostgreSQL server, or a standby of `primary`. Only `postgres`, and a user with the name of its database, need no password.
  * @param {Pick<Test, "after">} t
  * @param {{ settings?: Record<string, string>, files?: Record<string, string | Buffer>, primary?: { url: string }, recent?: boolean }} options
  */
@@ -159,7 +180,7 @@ export async function startServer(t, { settings = {}, files = {}, primary, recen
   const [folder, port] = [serverFolder(), await freePort()];
   if (primary) await postgresTool("pg_basebackup", ["-D", folder, "-d", primary.url, "--write-recovery-conf", "--checkpoint=fast", "--no-sync"], account);
   else await postgresTool("initdb", ["-D", folder, "-U", "postgres", "-A", "trust", "-E", "UTF8", "--no-sync"], account, programs);
-  const access = ["all postgres 127.0.0.1/32 trust", "replication postgres 127.0.0.1/32 trust", "all all 127.0.0.1/32 scram-sha-256"];
+  const access = ["all postgres 127.0.0.1/32 trust", "replication postgres 127.0.0.1/32 trust", "sameuser all 127.0.0.1/32 trust", "all all 127.0.0.1/32 scram-sha-256"];
   const contents = { "pg_hba.conf": access.map((rule) => `host ${rule}\n`).join(""), ...files };
   for (const [name, content] of Object.entries(contents)) writeServerFile(folder, name, content);
   const all = { port, listen_addresses: "127.0.0.1", unix_socket_directories: "", max_connections: 300, wal_retrieve_retry_interval: "200ms", ...settings };
@@ -278,6 +299,8 @@ export async function startBalancer(t, relays, onDownload = () => {}) {
   });
   return {
     url: `ws://127.0.0.1:${server.address().port}`,
+    /** The number of open connections. Each has two sockets. */
+    connections: () => sockets.size / 2,
     /** Keeps new connections waiting until `action` ends. @param {() => Promise<void>} action */
     async holdDuring(action) {
       const done = action();
