@@ -2,16 +2,18 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { installed, missing, program, root, scratch, until } from "./support.mjs";
 
 const skip = process.platform !== "linux" && "needs Linux";
 
-await test("as root, the entrypoint prepares a data folder only if there is one", { skip }, () => {
-  const [bin, data] = [scratch(), scratch()];
-  mkdirSync(bin);
+await test("as root, the entrypoint prepares a data folder only if there is one", { skip }, (t) => {
+  // Scratch files can be on a file system that forbids execution.
+  const [bin, data] = [mkdtempSync(join(tmpdir(), "driftwood-bin-")), scratch()];
+  t.after(() => rmSync(bin, { recursive: true }));
   // The test needs no root and changes no owner.
   for (const [name, script] of Object.entries({ id: "echo 0", chown: "echo chown", setpriv: 'echo "$@"' })) {
     writeFileSync(join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });

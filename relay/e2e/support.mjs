@@ -2,7 +2,7 @@
 import { execFile, execFileSync, spawn } from "node:child_process";
 import { constants, generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync, statfsSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { delimiter, extname, join, resolve } from "node:path";
@@ -19,7 +19,22 @@ const browsers = process.env.PATH.split(delimiter).flatMap((folder) => ["chromiu
 export const chromiumPath = process.env.CHROMIUM_PATH ?? browsers.find((path) => existsSync(path));
 export const EVERYTHING = [{ prefix: "", right: "admin" }];
 
-const folder = mkdtempSync(join(tmpdir(), "driftwood-e2e-"));
+export const FULL_SCALE = process.env.DRIFTWOOD_FULL_SCALE === "1";
+
+/** @param {string} path */
+function freeBytes(path) {
+  if (!existsSync(path)) return 0;
+  const { bavail, bsize } = statfsSync(path);
+  return bavail * bsize;
+}
+
+/**
+ * The parent of temporary folders. The tests kill processes but never the machine, so a file system in memory checks the same,
+ * without the waits for a disk. A run at full scale uses the disk, because its data is large.
+ */
+export const temporaryRoot = !FULL_SCALE && freeBytes("/dev/shm") >= 4 * 2 ** 30 ? "/dev/shm" : tmpdir();
+
+const folder = mkdtempSync(join(temporaryRoot, "driftwood-e2e-"));
 process.on("exit", () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 
 const inherited = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(AWS_|DRIFTWOOD_|OTEL_|PORT$)|_proxy$/i.test(name)));

@@ -12,7 +12,7 @@ import { after, describe, it } from "node:test";
 import { isDeepStrictEqual, promisify } from "node:util";
 import { WebSocket } from "ws";
 import { open } from "../../../wasm/dist/index.node.js";
-import { installed, missing, run, startRelay, until } from "../support.mjs";
+import { installed, missing, run, startRelay, temporaryRoot, until } from "../support.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
 /** @typedef {import("../support.mjs").Relay} Relay */
@@ -25,7 +25,7 @@ const binaries = process.env.DRIFTWOOD_POSTGRES_BIN ?? "";
 const postgres = installed("--version", join(binaries, "initdb"));
 const pgbouncer = installed("--version", process.env.DRIFTWOOD_PGBOUNCER ?? "pgbouncer");
 
-export const FULL_SCALE = process.env.DRIFTWOOD_FULL_SCALE === "1";
+export { FULL_SCALE } from "../support.mjs";
 export const needsPostgres = () => missing({ "PostgreSQL (or set DRIFTWOOD_POSTGRES_BIN to the folder of initdb)": postgres });
 export const needsPgBouncer = () => missing({ "PgBouncer (or set DRIFTWOOD_PGBOUNCER to its binary)": pgbouncer });
 const recentBinaries = process.env.DRIFTWOOD_RECENT_POSTGRES_BIN ?? binaries;
@@ -53,8 +53,8 @@ process.on("exit", () => {
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 
 /** A temporary folder that belongs to the servers' account. */
-function serverFolder() {
-  const folder = mkdtempSync(join(tmpdir(), "driftwood-pg-"));
+function serverFolder(parent = temporaryRoot) {
+  const folder = mkdtempSync(join(parent, "driftwood-pg-"));
   folders.push(folder);
   if (account) chownSync(folder, account.uid, account.gid);
   return folder;
@@ -252,7 +252,7 @@ export async function startPgBouncer(t, server) {
 
 /** Starts SeaweedFS with the bucket `files`, and returns the relay's environment for it. @param {Test} t */
 export async function startSeaweed(t) {
-  const folder = serverFolder();
+  const folder = serverFolder(tmpdir());
   const credentials = [{ accessKey: "test", secretKey: "test-secret" }];
   writeServerFile(folder, "s3.json", JSON.stringify({ identities: [{ name: "relay", actions: ["Admin"], credentials }] }));
   const args = [
