@@ -17,7 +17,17 @@ async function succeeds(...args) {
 /** @param {import("../support.mjs").Relay} relay */
 const revokeEve = async (relay) => assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user: "eve" })).status, 200);
 
-await suite("revocations", 3, (test) => {
+await suite("revocations", 4, (test) => {
+  // This test comes first, because it waits 30 seconds for the relay's audit.
+  test("a running relay saves the revocations that the database has lost", async (t, server) => {
+    const database = await server.createDatabase();
+    const [flags, eve] = [[...database.flags, ...AUTHENTICATION], key.token({ sub: "eve" })];
+    await revokeEve(await readyRelay(t, flags));
+    await database.sql("DELETE FROM driftwood.revocations");
+    await responds(await readyRelay(t, flags), "/api/documents", 401, eve);
+    await until("the row is back", async () => (await database.sql("SELECT count(*) FROM driftwood.revocations")) === "1");
+  });
+
   for (const kind of ["log", "redb", "postgres"]) {
     test(`backups and migrations of ${kind} carry revocations, owners and purges into every store`, async (t, server) => {
       /** @param {string} store */
@@ -56,15 +66,6 @@ await suite("revocations", 3, (test) => {
       }
     });
   }
-
-  test("a running relay saves the revocations that the database has lost", async (t, server) => {
-    const database = await server.createDatabase();
-    const [flags, eve] = [[...database.flags, ...AUTHENTICATION], key.token({ sub: "eve" })];
-    await revokeEve(await readyRelay(t, flags));
-    await database.sql("DELETE FROM driftwood.revocations");
-    await responds(await readyRelay(t, flags), "/api/documents", 401, eve);
-    await until("the row is back", async () => (await database.sql("SELECT count(*) FROM driftwood.revocations")) === "1");
-  });
 
   test("revoke ends a stalled request on another relay, also without the bus", async (t, server) => {
     const [database, otherBus] = [await server.createDatabase(), await server.createDatabase()];
