@@ -96,8 +96,8 @@ pub(crate) struct Server {
     pub(crate) process: Option<Process>,
     pub(crate) quota: Option<Quota>,
     setup: Setup,
-    /// `has_held` at the last restore or wipe.
-    pub(crate) held_before_loss: Versions,
+    /// `has_held` at the last restore or wipe, if there was one.
+    pub(crate) held_before_loss: Option<Versions>,
     pub(crate) down_until: u64,
     pub(crate) full_until: u64,
     /// The changes that are durable on this relay.
@@ -119,7 +119,7 @@ impl Server {
             process: None,
             quota: setup.quota,
             setup: setup.clone(),
-            held_before_loss: Versions::default(),
+            held_before_loss: None,
             down_until: 0,
             full_until: 0,
             holds: Versions::default(),
@@ -200,7 +200,7 @@ impl Server {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
         self.files.replace(self.files.backup.copy());
-        self.held_before_loss = self.has_held.clone();
+        self.held_before_loss = Some(self.has_held.clone());
     }
 
     pub(crate) fn wipe(&mut self) {
@@ -208,7 +208,7 @@ impl Server {
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
         self.files.replace(AttachmentFolder::default());
         self.id = RelayId(self.rng.next());
-        self.held_before_loss = self.has_held.clone();
+        self.held_before_loss = Some(self.has_held.clone());
     }
 
     /// Answers a request about an attachment, if the relay runs.

@@ -50,14 +50,14 @@ impl World {
         if self.servers.len() > 1 {
             return None;
         }
-        let lost = server.held_before_loss.of(name);
+        let lost = server.held_before_loss.as_ref().map(|it| it.of(name));
         let mut insertions = self.monitor.ledger.insertions(name, &version).into_iter();
         insertions.find_map(|(dot, user)| {
             let author = authors.of(dot);
-            // Another user may also upload a lost change. The relay cannot tell it from the later changes in the same delta.
-            let is_right = lost.contains(dot)
+            // Another user may also upload a lost change. The relay does not know which changes it has lost, so any may be unverified.
+            let is_right = lost.as_ref().is_some_and(|it| it.contains(dot))
                 || author.is_some_and(|it| {
-                    (it.verified || !lost.is_empty()) && Some(&*it.user) == user.map(User::name)
+                    (it.verified || lost.is_some()) && Some(&*it.user) == user.map(User::name)
                 });
             (!is_right).then(|| format!("{dot:?} by {user:?} is credited to {author:?}"))
         })
