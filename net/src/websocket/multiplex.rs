@@ -66,6 +66,10 @@ impl Sublinks {
             return Some((carrier, frame));
         };
         let number = u16::from_le_bytes([low, high]);
+        // Numbers start at 1, so this is not a late frame for a closed sublink.
+        if number == 0 {
+            return Some((carrier, frame));
+        }
         let (is_new, has_room, sublink) = {
             let state = self.state();
             let sublink = state.open.iter().find(|it| it.number == number);

@@ -166,6 +166,8 @@ async fn malformed_messages(scene: &Scene) {
     let some = [0xff, 0xff, 0xff, 0xff, 0x0f];
     let trailing = [&whole[..], &[0]].concat();
     let mut cases = vec![vec![], vec![0xff, 1, 2], trailing];
+    // `Attach`, `Carry` and `Detach` for sublink 0, which cannot exist.
+    cases.extend([vec![0x80, 0, 0], vec![0x81, 0, 0, 0x99], vec![0x82, 0, 0]]);
     for count in [&most[..], &half, &some] {
         for head in [
             &[0x02, 1][..],                           // the length of a name
