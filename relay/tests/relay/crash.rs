@@ -153,13 +153,24 @@ async fn crash(folder: &Path, rounds: usize, more: &[&str]) {
                 .map(|at| Writer::new(replica(at), set))
                 .collect();
         }
+        for writer in &mut writers {
+            writer.guest.dial(address);
+        }
+        // On a busy machine the relay could be killed before its first acknowledgement in every round.
+        if round == 0 {
+            let Writer {
+                guest, documents, ..
+            } = &mut writers[0];
+            guest.write(&documents[0], "first\n");
+            until("the first acknowledgement", [guest], |[guest]| {
+                guest.saved(&documents[0], Level::Relay)
+            })
+            .await;
+        }
         let stop = Arc::new(AtomicBool::new(false));
         let writing: Vec<_> = writers
             .drain(..)
-            .map(|mut writer| {
-                writer.guest.dial(address);
-                writer.write(Arc::clone(&stop))
-            })
+            .map(|writer| writer.write(Arc::clone(&stop)))
             .collect();
         // Marsaglia's xorshift.
         moments ^= moments << 13;
