@@ -19,7 +19,7 @@ use std::{env, thread};
 
 use driftwood_simulation::{run, shrink, shrink_while, Story, Tally, Violation};
 
-/// The number of stories that the gate runs.
+/// The number of stories that the gate runs. They must reach every rare event.
 const GATE_STORIES: u64 = 1_000;
 
 fn number_of(name: &str) -> Option<u64> {
@@ -59,11 +59,33 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 6] {
+    let Tally {
+        collections,
+        loans,
+        lean_downloads,
+        expiries,
+        freed_files,
+        recoveries,
+    } = *tally;
+    [
+        ("a collection of tombstones", collections > 0),
+        ("a loan of a replica ID", loans > 0),
+        ("a lean download", lean_downloads > 0),
+        ("an expiry", expiries > 0),
+        ("a freed file", freed_files > 0),
+        ("a recovery", recoveries > 0),
+    ]
+}
+
 #[test]
 fn random_stories_keep_the_promises() {
     let first = number_of("DRIFTWOOD_SEED").unwrap_or(1);
     let count = number_of("DRIFTWOOD_STORIES").unwrap_or(100);
     let (next, failures) = (AtomicU64::new(first), Mutex::new(BTreeMap::new()));
+    let unreached = Mutex::new(BTreeSet::from(
+        rare_events(&Tally::default()).map(|(event, _)| event),
+    ));
     // Each story runs on one thread. Every seed below a failing one has been started, so the lowest failure is reproducible.
     let search = || {
         while failures.lock().unwrap().is_empty() {
@@ -72,6 +94,9 @@ fn random_stories_keep_the_promises() {
                 return;
             }
             let result = run(&story_of(seed), prints_trace());
+            for (event, _) in rare_events(&result.tally).iter().filter(|it| it.1) {
+                unreached.lock().unwrap().remove(event);
+            }
             if let Some(violation) = result.violations.first() {
                 failures.lock().unwrap().insert(seed, violation.clone());
             }
@@ -86,6 +111,10 @@ fn random_stories_keep_the_promises() {
         println!("stories: FAILED after {}: {violation}", seed - first + 1);
         print_failure(seed, &violation);
         panic!("seed {seed} breaks a promise");
+    }
+    if first == 1 && count >= GATE_STORIES {
+        let unreached = unreached.into_inner().unwrap();
+        assert!(unreached.is_empty(), "no story reaches {unreached:?}");
     }
     println!(
         "stories: {count} passed, seeds {first} to {}",
@@ -120,44 +149,16 @@ fn same_seed_gives_the_same_messages_at_the_same_times() {
 }
 
 #[test]
-fn the_stories_of_the_gate_reach_every_rare_event() {
-    let mut missing = vec![0, 1, 2, 3, 4, 5];
-    for seed in 1..=GATE_STORIES {
-        let Tally {
-            collections,
-            loans,
-            lean_downloads,
-            expiries,
-            freed_files,
-            recoveries,
-        } = run(&Story::generate(seed), false).tally;
-        let counts = [
-            collections,
-            loans,
-            lean_downloads,
-            expiries,
-            freed_files,
-            recoveries,
-        ];
-        missing.retain(|&index| counts[index] == 0);
-        if missing.is_empty() {
-            return;
-        }
-    }
-    panic!("no story reaches the events with the indexes {missing:?}");
-}
-
-#[test]
 fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
-    // Dropping tombstones stands in for a violation: it is rare, and it takes several steps.
-    let collects = |story: &Story| run(story, false).tally.collections > 0;
-    let seed = (1..=GATE_STORIES).find(|&seed| collects(&Story::generate(seed)));
-    let seed = seed.expect("a story drops tombstones");
-    let story = shrink_while(&Story::generate(seed), collects);
+    // An expiry stands in for a violation: few stories have one, and it takes several steps.
+    let expires = |story: &Story| run(story, false).tally.expiries > 0;
+    let seed = (1..=GATE_STORIES).find(|&seed| expires(&Story::generate(seed)));
+    let seed = seed.expect("a story has an expiry");
+    let story = shrink_while(&Story::generate(seed), expires);
     let replay = |numbers: &[usize]| Story::generate(seed).only(numbers);
     let numbers = story.numbers();
     assert!((2..=12).contains(&numbers.len()), "{story}");
-    assert!(collects(&replay(&numbers)));
+    assert!(expires(&replay(&numbers)));
     assert_eq!(
         run(&replay(&numbers), false).digest,
         run(&story, false).digest
@@ -165,6 +166,6 @@ fn shrunk_story_is_minimal_and_replays_from_its_seed_and_step_numbers() {
     for left_out in &numbers {
         let mut fewer = numbers.clone();
         fewer.retain(|it| it != left_out);
-        assert!(!collects(&replay(&fewer)));
+        assert!(!expires(&replay(&fewer)));
     }
 }
