@@ -100,8 +100,8 @@ async function failures(name: string, create: () => Replica | Promise<Replica>, 
 test.each([[2, 1_000, 1], [3, 300, 2]])("concurrent commands of %i authors keep their intent", async (authors, seeds, anomaliesMax) => {
   const ours = await failures("Driftwood", driftwoodReplica, authors, seeds * SCALE);
   expect(ours.filter((failure) => !KNOWN_ANOMALIES.some((known) => known.test(failure)))).toEqual([]);
-  if (SCALE === 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
+  if (SCALE <= 1) expect(ours.length).toBeLessThanOrEqual(anomaliesMax);
   if (!RUNS_PEER) return;
   const theirs = await failures("y-prosemirror", yjsReplica, authors, seeds * SCALE);
   expect(ours.length).toBeLessThan(theirs.length);
-}, 1_200_000 * SCALE);
+}, 1_200_000 * Math.max(SCALE, 1));

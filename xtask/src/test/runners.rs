@@ -21,8 +21,16 @@ const SMOKE_TAG: &str = "@smoke";
 /// The end of the names of tests that count instructions with Valgrind. The `bounds` step runs them.
 const VALGRIND_SUFFIX: &str = "_needs_valgrind";
 
-/// The modules of `relay/tests/relay` that put a relay under heavy load. The `load` step runs them.
-const LOAD_TESTS: [&str; 3] = ["abuse::", "memory_cap::", "slow_reader::"];
+/// The name filters of the tests that keep a relay under heavy load. The `load` step runs them. `scale` is a module of
+/// `sync/tests/suite`, and the others are in `relay/tests/relay`.
+const LOAD_TESTS: [&str; 6] = [
+    "abuse::",
+    "crash::nothing_acknowledged",
+    "memory_cap::",
+    "slow_reader::",
+    "storm::",
+    "scale::",
+];
 
 const THREADS: &str = "RUST_TEST_THREADS";
 const EXTRA_THREADS: usize = 2;
@@ -102,7 +110,7 @@ pub(super) fn native(workspace: &Workspace) -> Result<()> {
 pub(super) fn load(workspace: &Workspace) -> Result<()> {
     let mut test = workspace.cargo("test", &native::CRATES);
     // The filters match none of xtask's tests. `native::binaries` explains why they are selected.
-    test.args(["--bin", "xtask", "--test", "relay", "--"]);
+    test.args(["--bin", "xtask", "--test", "relay", "--test", "suite", "--"]);
     process::run(test.args(LOAD_TESTS))
 }
 
@@ -207,9 +215,13 @@ fn end_to_end_tests(workspace: &Workspace) -> Command {
     )
 }
 
-/// The quick build of the module is too slow for the full scale, which the `vitest` step covers.
+/// Runs a tenth of the trials of concurrent editor commands. The `vitest` step runs all of them, and the full scale.
 pub(super) fn quick_vitest(workspace: &Workspace) -> Result<()> {
-    process::run(package_tests(workspace)?.env_remove(system::FULL_SCALE))
+    let mut test = package_tests(workspace)?;
+    process::run(
+        test.env("INTENT_SCALE", "0.1")
+            .env_remove(system::FULL_SCALE),
+    )
 }
 
 pub(super) fn vitest(workspace: &Workspace) -> Result<()> {

@@ -300,7 +300,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "load",
-        about: "a relay with hostile clients, stalled readers and a memory cap",
+        about: "relays under load, with hostile or stalled clients, crashes and a memory cap",
         run: runners::load,
         suites: Some(tally::cargo),
         ..STEP
