@@ -98,7 +98,7 @@ fn step(line: &str) -> Option<Step> {
 fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
     let [first, second, last] = [arguments.first(), arguments.get(1), arguments.last()]
         .map(|it| it.copied().unwrap_or_default());
-    let uses = [
+    let note_events = [
         Use::Open,
         Use::Close,
         Use::Write(0),
@@ -144,7 +144,7 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         Op::Hibernate,
     ]
     .into_iter()
-    .chain(uses.map(|it| Op::Note(first, last, it)))
+    .chain(note_events.map(|it| Op::Note(first, last, it)))
     .chain(device_events.map(|it| Op::Device(first, it)))
     .chain(relay_events.map(|it| Op::Relay(first, it)))
     .chain([None, Some(Right::Read), Some(Right::Write)].map(|it| Op::Right(user, it)))

@@ -299,14 +299,14 @@ fn download_omits_a_document_whose_access_ends_during_the_read() {
         let relay = &mut world.hosts[RELAY];
         let logs = vec![relay.durable_log(name(NOTE))];
         let outputs = relay.node.documents_read(world.now, link, logs);
-        let sent = outputs.filter_map(|output| match output {
+        let counts = outputs.filter_map(|output| match output {
             Output::Send { frame, .. } => match WorkspaceMessage::decode(&frame).unwrap()? {
                 WorkspaceMessage::Documents { documents, .. } => Some(documents.len()),
                 _ => None,
             },
             _ => None,
         });
-        assert_eq!(sent.collect::<Vec<_>>(), [expected], "{token}");
+        assert_eq!(counts.collect::<Vec<_>>(), [expected], "{token}");
     }
 }
 
