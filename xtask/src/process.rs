@@ -54,11 +54,11 @@ pub(crate) fn together<T: Send>(
     })
 }
 
-/// Lowers the priority of this process and its children, to about a tenth of a contended core.
+/// Lowers the priority of this process and its children, to about a twentieth of a contended core.
 pub(crate) fn give_way() {
     // A failure only leaves the priority unchanged.
     #[cfg(unix)]
-    let _ = rustix::process::nice(10);
+    let _ = rustix::process::nice(14);
 }
 
 /// Returns a command's trimmed stdout, or `None` if it fails.

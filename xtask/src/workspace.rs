@@ -7,6 +7,8 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+const INCREMENTAL: &str = "CARGO_INCREMENTAL";
+
 /// The repository's root and Cargo's output folder for binaries.
 #[derive(Clone)]
 pub(crate) struct Workspace {
@@ -64,6 +66,10 @@ impl Workspace {
             cfg!(windows).then(|| process::find_in(&path, program, process::WINDOWS_SUFFIXES));
         let mut command = Command::new(resolved.flatten().unwrap_or_else(|| program.into()));
         command.current_dir(&self.root).env("PATH", path);
+        // Incremental compilation would add a fifth to the first build.
+        if env::var_os(INCREMENTAL).is_none() {
+            command.env(INCREMENTAL, "0");
+        }
         // `cargo run` sets these variables to describe xtask. Some build scripts watch them, so passing them on would cause rebuilds.
         for (name, _) in env::vars_os() {
             let name = name.to_string_lossy();

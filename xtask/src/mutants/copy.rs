@@ -56,7 +56,7 @@ impl Copy {
         command
             .current_dir(&self.root)
             .env("CARGO_TARGET_DIR", &self.target)
-            // CI turns incremental builds off, but consecutive mutants differ in only a few lines.
+            // xtask turns incremental builds off, but consecutive mutants differ in only a few lines.
             .env("CARGO_INCREMENTAL", "1")
             .stdin(Stdio::null())
             .output()

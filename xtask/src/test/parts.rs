@@ -14,7 +14,11 @@ const GROUPS: &[(&str, &[&str], u64)] = &[
         1,
     ),
     ("package-lints", &["size", "types", "lint", "manual"], 1),
-    ("native", &["native", "load", "conditional"], 1),
+    (
+        "native",
+        &["native", "engine-unit", "load", "conditional"],
+        1,
+    ),
     ("engine", &["wasm", "wasm32", "wasm32-unit", "bounds"], 1),
     ("vitest", &["quick-vitest", "smoke", "vitest"], 1),
     ("e2e", &["e2e"], 2),

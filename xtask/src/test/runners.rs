@@ -32,6 +32,16 @@ const LOAD_TESTS: [&str; 6] = [
     "scale::",
 ];
 
+/// These two selections cover all native test binaries except that of the engine's unit tests.
+const INTEGRATION_TESTS: &[&str] = &["--test", "*", "--bins"];
+const UNIT_TESTS: &[&str] = &[
+    "--lib",
+    "--exclude",
+    "driftwood-crdt",
+    "--features",
+    "driftwood-crdt/default",
+];
+
 const THREADS: &str = "RUST_TEST_THREADS";
 const EXTRA_THREADS: usize = 2;
 
@@ -85,9 +95,13 @@ pub(super) fn documentation(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// Property tests get a fixed seed, so that a change does not fail on an unrelated rare case. Plain `cargo test` picks a new seed.
 fn cargo_test(workspace: &Workspace) -> Command {
-    let mut test = workspace.cargo("test", &native::CRATES);
+    cargo_test_of(workspace, &native::CRATES)
+}
+
+/// Property tests get a fixed seed, so that a change does not fail on an unrelated rare case. Plain `cargo test` picks a new seed.
+fn cargo_test_of(workspace: &Workspace, packages: &[&str]) -> Command {
+    let mut test = workspace.cargo("test", packages);
     if env::var_os(CASES_FROM).is_none() {
         test.env(CASES_FROM, "1");
     }
@@ -99,12 +113,22 @@ fn cargo_test(workspace: &Workspace) -> Command {
     test
 }
 
-/// Runs the native tests, except those of the `load`, `conditional` and `bounds` steps, which must not count as skipped here.
+/// Runs the native tests, except those of the steps `engine-unit`, `load`, `conditional` and `bounds`, which must not count
+/// as skipped here.
 pub(super) fn native(workspace: &Workspace) -> Result<()> {
     let suffixes = prerequisites::suffixes(workspace).into_iter();
     let suffixes = suffixes.map(|(suffix, _)| suffix).chain([VALGRIND_SUFFIX]);
     let filters = suffixes.chain(LOAD_TESTS).flat_map(|it| ["--skip", it]);
-    process::run(cargo_test(workspace).arg("--").args(filters))
+    let filters: Vec<_> = filters.collect();
+    let results = [INTEGRATION_TESTS, UNIT_TESTS, &["--doc"]]
+        .map(|targets| process::run(cargo_test(workspace).args(targets).arg("--").args(&filters)));
+    results.into_iter().collect()
+}
+
+/// The engine's unit tests have their own step because they need a second optimised build of the engine.
+pub(super) fn engine_unit(workspace: &Workspace) -> Result<()> {
+    let packages = ["--package", "driftwood-crdt", "--features", "serde"];
+    process::run(cargo_test_of(workspace, &packages).arg("--lib"))
 }
 
 pub(super) fn load(workspace: &Workspace) -> Result<()> {
@@ -119,7 +143,7 @@ pub(super) fn conditional(workspace: &Workspace) -> Result<()> {
     prerequisites::install_seaweedfs(workspace)?;
     let databases = prerequisites::databases(workspace, &[POSTGRES, PGBOUNCER])?;
     let suffixes = prerequisites::suffixes(workspace);
-    let run = |met: bool| {
+    let run = |met: bool, targets: &[&str]| {
         let matching = suffixes.iter().filter(|(_, is_met)| *is_met == met);
         let filters: Vec<_> = matching.map(|(suffix, _)| suffix).collect();
         // Without a filter, every test would run.
@@ -129,10 +153,11 @@ pub(super) fn conditional(workspace: &Workspace) -> Result<()> {
         let mut test = cargo_test(workspace);
         test.envs(prerequisites::seaweedfs(workspace).map(|weed| ("DRIFTWOOD_WEED", weed)));
         test.envs(databases.iter().cloned());
-        test.args(["--tests", "--"]).args(filters);
+        test.args(targets).arg("--").args(filters);
         process::run(test.args(met.then_some("--include-ignored")))
     };
-    run(false).and(run(true))
+    let results = [INTEGRATION_TESTS, UNIT_TESTS].map(|it| run(false, it).and(run(true, it)));
+    results.into_iter().collect()
 }
 
 /// Runs the memory and instruction limit tests. The instruction tests need Valgrind; outside CI they are skipped if it
@@ -143,7 +168,7 @@ pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
     }
     let mut test = schedules::release_test(workspace, "bounds", true);
     let mut corpus = cargo_test(workspace);
-    corpus.args(["--tests", "--", VALGRIND_SUFFIX]);
+    corpus.args(INTEGRATION_TESTS).args(["--", VALGRIND_SUFFIX]);
     if process::find("valgrind").is_some() {
         test.args(["--", "--include-ignored", "--skip", "write_seeds"]);
         corpus.arg("--include-ignored");
@@ -252,8 +277,9 @@ pub(super) fn postgres(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn stories(workspace: &Workspace) -> Result<()> {
-    // The Rust device is an example. Selecting only that would build it as a test, so this repeats the `native` step's build.
-    process::run(cargo_test(workspace).arg("--no-run"))?;
+    // The Rust device is an example. The test profile lets it reuse the `native` step's build.
+    let mut build = workspace.cargo("build", &native::CRATES);
+    process::run(build.args(["--profile", "test", "--example", "story-device"]))?;
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
     let shard = Shard::current()?;
     if system::is_full_scale() && shard != Shard::WHOLE {

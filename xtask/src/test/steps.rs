@@ -164,6 +164,13 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "engine-unit",
+        about: "unit tests of the engine's internals",
+        run: runners::engine_unit,
+        suites: Some(tally::cargo),
+        ..STEP
+    },
+    Step {
         name: "schedules",
         about: "10,000 random schedules against the engine",
         run: schedules::check,
