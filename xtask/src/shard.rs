@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use std::ops::Range;
 use std::{env, fmt};
 
-/// The environment variable that selects a shard, such as `2/4`.
+/// The environment variable that tells a step's process its shard, such as `2/4`.
 pub(crate) const VARIABLE: &str = "DRIFTWOOD_SHARD";
 
 /// One of several equal shares of a step's work.

@@ -8,11 +8,13 @@ mod runners;
 mod steps;
 mod turns;
 
+use crate::shard::Shard;
 use crate::workspace::Workspace;
 use crate::{process, shard, system};
 use anyhow::{ensure, Result};
 use report::Report;
 use std::env;
+use std::ops::RangeInclusive;
 use std::process::Command;
 use steps::{Step, Tier, STEPS};
 
@@ -26,8 +28,8 @@ pub(crate) struct Args {
     /// Run every step, at full scale; takes hours
     #[arg(long)]
     full: bool,
-    /// Omit the tests of the quick tier, because they have just run
-    #[arg(long, requires = "gate")]
+    /// Run the gate without the tests of the quick tier
+    #[arg(long, conflicts_with_all = ["full", "part"])]
     skip_quick: bool,
     /// Run one part of the full tier
     #[arg(long, value_name = "PART", conflicts_with_all = ["only", "gate"])]
@@ -38,8 +40,8 @@ pub(crate) struct Args {
     /// Run this step without its dependencies or a summary
     #[arg(long, value_name = "STEP", conflicts_with_all = ["only", "part"])]
     just: Option<String>,
-    /// List all steps and their tiers without running them
-    #[arg(long)]
+    /// List the selected steps and their tiers without running them [default: all steps]
+    #[arg(long, conflicts_with = "just")]
     list: bool,
     /// Print the names of the full tier's parts as a JSON array
     #[arg(long)]
@@ -48,22 +50,25 @@ pub(crate) struct Args {
 
 impl Args {
     fn tier(&self) -> Tier {
-        match (self.full, self.gate) {
+        match (self.full, self.gate || self.skip_quick) {
             (true, _) => Tier::Full,
             (false, true) => Tier::Gate,
             (false, false) => Tier::Quick,
         }
     }
+
+    fn tiers(&self) -> RangeInclusive<Tier> {
+        let lowest = if self.skip_quick {
+            Tier::Gate
+        } else {
+            Tier::Quick
+        };
+        lowest..=self.tier()
+    }
 }
 
 /// Runs the steps and prints a summary. Fails if a step failed.
 pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
-    if args.list {
-        for step in STEPS {
-            println!("{:<14} {:<6} {}", step.name, step.tier.name(), step.about);
-        }
-        return Ok(());
-    }
     if args.list_parts {
         let names = parts::all().map(|part| part.name);
         println!("{}", names.collect::<serde_json::Value>());
@@ -75,20 +80,29 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
     if let Some(name) = &args.just {
         return just(workspace, plan::named(name)?);
     }
-    let (steps, tier) = if let Some(name) = &args.part {
-        let part = parts::named(name)?;
-        env::set_var(shard::VARIABLE, part.shard.to_string());
-        (plan::of_steps(part.steps)?, None)
-    } else if args.only.is_empty() {
-        let lowest = if args.skip_quick {
-            Tier::Gate
-        } else {
-            Tier::Quick
-        };
-        (plan::of_tiers(&(lowest..=args.tier())), Some(args.tier()))
-    } else {
-        (plan::of_steps(&args.only)?, None)
+    let part = args.part.as_deref().map(parts::named).transpose()?;
+    let (steps, tier) = match &part {
+        Some(part) => (plan::of_steps(part.steps)?, None),
+        None if args.only.is_empty() => (plan::of_tiers(&args.tiers()), Some(args.tier())),
+        None => (plan::of_steps(&args.only)?, None),
     };
+    if args.list {
+        let is_default = tier == Some(Tier::Quick);
+        for step in if is_default {
+            STEPS.iter().collect()
+        } else {
+            steps
+        } {
+            println!("{:<14} {:<6} {}", step.name, step.tier.name(), step.about);
+        }
+        return Ok(());
+    }
+    // Always set the variable, so that an inherited value cannot shrink a run.
+    let shard = part.map_or(Shard::WHOLE, |part| part.shard);
+    env::set_var(shard::VARIABLE, shard.to_string());
+    if shard != Shard::WHOLE {
+        println!("This part runs share {shard} of its step's work.");
+    }
     let mut report = Report::start(steps.len());
     let workspace = workspace.clone();
     let perform = move |step: &Step, line: &mut dyn FnMut(String)| apart(&workspace, step, line);

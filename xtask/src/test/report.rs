@@ -165,7 +165,9 @@ impl Report {
         let (label, minutes) = ("total", seconds / 60.0);
         lines.push(format!("{label:<14} {seconds:>7.1} s  ({minutes:.1} min)"));
         lines.extend(tier.into_iter().flat_map(left_out));
-        lines.push(format!("\n{total}"));
+        if total != Tally::default() {
+            lines.push(format!("\n{total}"));
+        }
         lines.join("\n")
     }
 }

@@ -21,15 +21,16 @@ const SMOKE_TAG: &str = "@smoke";
 /// The end of the names of tests that count instructions with Valgrind. The `bounds` step runs them.
 const VALGRIND_SUFFIX: &str = "_needs_valgrind";
 
-/// The name filters of the tests that keep a relay under heavy load. The `load` step runs them. `scale` is a module of
-/// `sync/tests/suite`, and the others are in `relay/tests/relay`.
-const LOAD_TESTS: [&str; 6] = [
+/// The name filters of the slow tests that put a relay or a client under heavy load. The `load` step runs them.
+const LOAD_TESTS: [&str; 8] = [
     "abuse::",
+    "checkpoints::a_replica_at_any_past_version",
     "crash::nothing_acknowledged",
     "memory_cap::",
+    "scale::",
     "slow_reader::",
     "storm::",
-    "scale::",
+    "tui::notes_still_sync_beyond",
 ];
 
 /// These two selections cover all native test binaries except that of the engine's unit tests.
@@ -132,10 +133,13 @@ pub(super) fn engine_unit(workspace: &Workspace) -> Result<()> {
 }
 
 pub(super) fn load(workspace: &Workspace) -> Result<()> {
-    let mut test = workspace.cargo("test", &native::CRATES);
-    // The filters match none of xtask's tests. `native::binaries` explains why they are selected.
-    test.args(["--bin", "xtask", "--test", "relay", "--test", "suite", "--"]);
-    process::run(test.args(LOAD_TESTS))
+    let results = [INTEGRATION_TESTS, UNIT_TESTS].map(|targets| {
+        // These tests are busy throughout, so they get no extra threads.
+        let mut test = workspace.cargo("test", &native::CRATES);
+        test.args(targets).args(["--no-fail-fast", "--"]);
+        process::run(test.args(LOAD_TESTS))
+    });
+    results.into_iter().collect()
 }
 
 /// Runs the tests whose prerequisite is met, and reports the others as skipped. It reuses the binaries of the `native` step.

@@ -172,14 +172,14 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "schedules",
-        about: "10,000 random schedules against the engine",
+        about: "random schedules against the engine: 10,000, or 100,000 at full scale",
         run: schedules::check,
         suites: Some(schedules::suites),
         ..STEP
     },
     Step {
         name: "simulation",
-        about: "1,000 random stories of devices and relays with faults",
+        about: "random stories of devices and relays with faults: 1,000, or 100,000 at full scale",
         run: simulation::check,
         suites: Some(tally::cargo),
         ..STEP
