@@ -19,8 +19,5 @@ pub(crate) const CRATES: [&str; 7] = [
 /// `cargo build` would recompile their dependencies, whose features differ without dev-dependencies.
 pub(crate) fn binaries(workspace: &Workspace) -> Result<()> {
     let mut cargo = workspace.cargo("test", &CRATES);
-    // Also select xtask's tests. xtask links `proc-macro2`, which changes how Cargo builds every procedural macro, so
-    // omitting xtask would recompile every crate that uses such a macro.
-    cargo.args(["--bin", "xtask"]);
     process::run(cargo.args(["--test", "relay", "--test", "cli", "--no-run"]))
 }

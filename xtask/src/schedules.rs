@@ -40,9 +40,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
         (command(workspace, true), SCHEDULES_AT_FULL_SCALE)
     } else {
         let mut cargo = workspace.cargo("test", &native::CRATES);
-        // The filter matches none of xtask's tests. `native::binaries` explains why they are selected.
-        cargo.args(["--bin", "xtask", "--test", "schedules"]);
-        cargo.arg("random_schedules_match_the_model");
+        cargo.args(["--test", "schedules", "random_schedules_match_the_model"]);
         (with_defaults(cargo), SCHEDULES)
     };
     process::run(cargo.env("DRIFTWOOD_SCHEDULES", count.to_string()))

@@ -18,9 +18,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
         let mut cargo = release_command(workspace, true, seeds.end - seeds.start);
         return process::run(cargo.env("DRIFTWOOD_SEED", (1 + seeds.start).to_string()));
     }
-    let mut cargo = workspace.cargo("test", &native::CRATES);
-    // The filter matches none of xtask's tests. `native::binaries` explains why they are selected.
-    cargo.args(["--bin", "xtask"]);
+    let cargo = workspace.cargo("test", &native::CRATES);
     process::run(&mut with_stories(cargo, STORIES))
 }
 

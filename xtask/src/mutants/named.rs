@@ -71,7 +71,7 @@ fn members(workspace: &Workspace) -> Result<Vec<String>> {
 fn make_copy(workspace: &Workspace, members: &[String]) -> Result<Copy> {
     let folders: Vec<_> = members.iter().map(String::as_str).chain(INCLUDED).collect();
     let copy = Copy::make(workspace, "workspace", &folders)?;
-    // xtask stays in the build for the reason that `native::binaries` gives. Only its dependencies matter for that.
+    // The selection of packages includes xtask, but no test needs its program.
     let empty = "//! An empty program.\nfn main() {}\n";
     fs::write(copy.root.join("xtask/src/main.rs"), empty)?;
     Ok(copy)
