@@ -124,7 +124,7 @@ fn apart(workspace: &Workspace, step: &Step, line: &mut dyn FnMut(String)) -> bo
 }
 
 fn just(workspace: &Workspace, step: &Step) -> Result<()> {
-    if step.ahead {
+    if step.ahead && !step.has_timeouts {
         process::give_way();
     }
     (step.run)(workspace)

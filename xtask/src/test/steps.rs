@@ -38,8 +38,10 @@ pub(super) struct Step {
     pub(super) about: &'static str,
     /// The steps that must pass before this one runs.
     pub(super) needs: &'static [&'static str],
-    /// Whether the step starts early, in the background at low priority. Set it only for steps without time limits.
+    /// Whether the step starts early, in the background.
     pub(super) ahead: bool,
+    /// Whether a slow run can fail. Other background steps get a low priority.
+    pub(super) has_timeouts: bool,
     /// The lowest tier that runs this step.
     pub(super) tier: Tier,
     pub(super) run: fn(&Workspace) -> Result<()>,
@@ -55,6 +57,7 @@ pub(super) const STEP: Step = Step {
     about: "",
     needs: &[],
     ahead: false,
+    has_timeouts: false,
     tier: Tier::Gate,
     run: |_| Ok(()),
     suites: None,
@@ -69,18 +72,18 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "binaries",
+        about: "build the relay and the CLI",
+        tier: Tier::Quick,
+        run: native::binaries,
+        ..STEP
+    },
+    Step {
         name: "native",
         about: "unit, property, integration and doc tests of the native crates",
         tier: Tier::Quick,
         run: runners::native,
         suites: Some(tally::cargo),
-        ..STEP
-    },
-    Step {
-        name: "binaries",
-        about: "build the relay and the CLI",
-        tier: Tier::Quick,
-        run: native::binaries,
         ..STEP
     },
     Step {
@@ -105,18 +108,20 @@ pub(super) static STEPS: &[Step] = &[
         about: "tests of the npm package, including real editors in Chromium",
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
+        ahead: true,
+        has_timeouts: true,
         run: runners::quick_vitest,
         suites: Some(tally::vitest),
-        ..STEP
     },
     Step {
         name: "smoke",
         about: "a few end-to-end tests in Chromium: tabs, relays, offline edits and reloads",
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
+        ahead: true,
+        has_timeouts: true,
         run: runners::smoke,
         suites: Some(tally::playwright),
-        ..STEP
     },
     Step {
         name: "runner",

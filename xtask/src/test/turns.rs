@@ -53,12 +53,13 @@ pub(super) fn take(
         } else {
             run.step(step, &mut |line| audience.line(line))
         };
-        good.get_or_init(|| audience.end(step, end));
+        let is_good = audience.end(step, end);
+        good.get_or_init(|| is_good);
     }
 }
 
 struct Run<P> {
-    /// Each step and whether it passed. The flag is set once the step's result has been reported.
+    /// Each step and whether it passed. The flag is set when a background step ends, and when another step is reported.
     steps: Vec<(&'static Step, OnceLock<bool>)>,
     perform: P,
 }
@@ -67,8 +68,9 @@ impl<P: Fn(&Step, &mut dyn FnMut(String)) -> bool> Run<P> {
     fn ahead(&self, sender: &Sender<Held>) {
         // Sending fails only if the main thread is exiting.
         let hold = |what| drop(sender.send(what));
-        for (step, _) in self.steps.iter().filter(|(step, _)| step.ahead) {
+        for (step, good) in self.steps.iter().filter(|(step, _)| step.ahead) {
             let end = self.step(step, &mut |line| hold(Held::Line(line)));
+            good.get_or_init(|| matches!(end, End::Ran { ok: true, .. }));
             hold(Held::End(end));
         }
     }
@@ -122,7 +124,11 @@ mod tests {
 
     #[test]
     fn background_step_runs_early_but_prints_in_order() {
-        static STEPS: [Step; 2] = [step("first", &[], false), step("early", &[], true)];
+        static STEPS: [Step; 3] = [
+            step("first", &[], false),
+            step("build", &[], true),
+            step("early", &["build"], true),
+        ];
         let (done, wait) = mpsc::channel();
         let wait = Mutex::new(wait);
         let mut shown = Vec::new();
@@ -130,10 +136,13 @@ mod tests {
             let patience = Duration::from_secs(60);
             let ok = step.ahead || wait.lock().unwrap().recv_timeout(patience).is_ok();
             line(step.name.to_uppercase());
-            ok && done.send(()).is_ok()
+            ok && (step.name != "early" || done.send(()).is_ok())
         };
         take(&STEPS.each_ref(), perform, &mut shown);
-        assert_eq!(shown.join(" "), "first: FIRST true. early: EARLY true.");
+        assert_eq!(
+            shown.join(" "),
+            "first: FIRST true. build: BUILD true. early: EARLY true."
+        );
     }
 
     #[test]
