@@ -29,6 +29,7 @@ mod size;
 mod system;
 mod tally;
 mod test;
+mod versions;
 mod wasm;
 mod workspace;
 

@@ -19,7 +19,7 @@ const STORIES: u64 = 5_000;
 /// The options of `cargo xtask mutants`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Mutants to run, by file name [default: all]
+    /// Mutants to run, by file name without `.toml` [default: all]
     names: Vec<String>,
     /// Number of schedules after which a mutant counts as not caught
     #[arg(long, default_value_t = SCHEDULES)]

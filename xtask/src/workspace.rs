@@ -17,9 +17,12 @@ pub(crate) struct Workspace {
 }
 
 impl Workspace {
-    /// Finds the repository that this xtask binary was built from.
+    /// Finds the repository in which Cargo runs xtask, or else the one that it was built from. They differ in a copied checkout.
     pub(crate) fn locate() -> Result<Self> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+        let running = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
+        let root = running
+            .filter(|folder| folder.ends_with("xtask"))
+            .unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into())
             .parent()
             .context("xtask is not inside a workspace")?
             .to_owned();

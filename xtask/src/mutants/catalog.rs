@@ -56,7 +56,10 @@ pub(super) fn load(workspace: &Workspace, names: &[String]) -> Result<Vec<Mutant
     mutants.sort_by(|a, b| (&a.subject, &a.name).cmp(&(&b.subject, &b.name)));
     for name in names {
         let known = mutants.iter().any(|mutant| mutant.name == *name);
-        ensure!(known, "mutants/{name}.toml does not exist");
+        ensure!(
+            known,
+            "there is no mutant `{name}`; `--list` prints the names"
+        );
     }
     mutants.retain(|mutant| names.is_empty() || names.contains(&mutant.name));
     Ok(mutants)

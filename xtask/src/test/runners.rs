@@ -168,7 +168,9 @@ pub(super) fn conditional(workspace: &Workspace) -> Result<()> {
 /// cannot be installed.
 pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
     if process::find("valgrind").is_none() {
-        system::try_install(workspace, &["valgrind"])?;
+        if let Err(error) = system::try_install(workspace, &["valgrind"]) {
+            println!("Valgrind could not be installed: {error:#}");
+        }
     }
     let mut test = schedules::release_test(workspace, "bounds", true);
     let mut corpus = cargo_test(workspace);
@@ -181,6 +183,19 @@ pub(super) fn bounds(workspace: &Workspace) -> Result<()> {
         println!("The instruction limits will be skipped; install valgrind to check them.");
     }
     process::run(&mut test).and(process::run(&mut corpus))
+}
+
+/// Checks the formatting of each Cargo workspace.
+pub(super) fn fmt(workspace: &Workspace) -> Result<()> {
+    let results = [".", "bench", "fuzz"].map(|folder| {
+        let mut cargo = workspace.command("cargo");
+        process::run(
+            cargo
+                .args(["fmt", "--all", "--check"])
+                .current_dir(workspace.path(folder)),
+        )
+    });
+    results.into_iter().collect()
 }
 
 pub(super) fn types(workspace: &Workspace) -> Result<()> {

@@ -133,12 +133,13 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "fmt",
         about: "Rust formatting",
-        run: |workspace| process::run(workspace.command("cargo").args(["fmt", "--all", "--check"])),
+        run: runners::fmt,
         ..STEP
     },
     Step {
         name: "hygiene",
-        about: "layers, absolute paths, debug leftovers, lock files, mutant patterns",
+        about:
+            "layers, absolute paths, debug leftovers, versions, the npm lock file, mutant patterns",
         run: |workspace| hygiene::check(workspace).and_then(|()| mutants::check_aims(workspace)),
         ..STEP
     },
