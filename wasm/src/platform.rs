@@ -4,6 +4,7 @@ pub(crate) mod convert;
 pub(crate) mod error;
 pub(crate) mod fields;
 pub(crate) mod host;
+pub(crate) mod local_storage;
 pub(crate) mod locks;
 pub(crate) mod memory;
 pub(crate) mod shared_buffer;

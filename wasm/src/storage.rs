@@ -14,4 +14,5 @@ pub(crate) mod outbox_entry;
 pub(crate) mod record;
 pub(crate) mod removal;
 pub(crate) mod replica_pool;
+pub(crate) mod stash;
 pub(crate) mod store;

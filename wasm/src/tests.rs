@@ -10,6 +10,7 @@ mod journal;
 mod page;
 mod replica_pool;
 mod rich;
+mod stash;
 mod storage_failures;
 mod tabs;
 

@@ -197,6 +197,8 @@ export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "
   readonly listed: boolean;
   /** The number of documents to download. */
   readonly pending: number;
+  /** Whether this device may have stored documents that cannot be read yet. */
+  readonly unreadable: boolean;
 }
 
 export interface RawOutcome {

@@ -262,7 +262,10 @@ export class DocumentFace implements Doc {
   }
 
   #storageNews(code: StorageReport["code"], message: string): void {
-    queueMicrotask(() => this.#events.storage.call(Object.freeze({ code, message })));
+    queueMicrotask(() => {
+      if (code === "STORAGE_CLEARED") this.#session.attachments?.cleared();
+      this.#events.storage.call(Object.freeze({ code, message }));
+    });
     this.#statusMoved();
   }
 

@@ -213,7 +213,8 @@ export interface Status {
 /**
  * News about the storage on this device. Codes: `STORAGE_UNAVAILABLE` (no IndexedDB here, or it does not answer: the
  * document works in memory), `STORAGE_FULL` (quota), `STORAGE_FAILED` (anything else; both are retried),
- * `STORAGE_RECOVERED` (what had failed is saved now), `STORE_CORRUPT` (a damaged record was left out).
+ * `STORAGE_RECOVERED` (what had failed is saved now), `STORE_CORRUPT` (a damaged record was left out),
+ * `STORAGE_CLEARED` (the browser has deleted the site's storage; open documents are stored again).
  */
 export interface StorageReport {
   readonly code:
@@ -221,6 +222,7 @@ export interface StorageReport {
     | "STORAGE_FULL"
     | "STORAGE_FAILED"
     | "STORAGE_RECOVERED"
+    | "STORAGE_CLEARED"
     | "STORE_CORRUPT";
   readonly message: string;
 }

@@ -94,6 +94,8 @@ export class PageStatusStore {
     // A change is unsaved from the moment it is made, before the status says so.
     doc.on("change", ({ origin }) => look(origin === "local"));
     doc.on("storage", (report) => {
+      // The workspace reports this as an error, which stays visible after the recovery.
+      if (report.code === "STORAGE_CLEARED") return;
       entry.storage = report.code === "STORAGE_RECOVERED" ? null : report;
       this.update();
     });

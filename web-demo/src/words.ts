@@ -88,6 +88,11 @@ export function storageTrouble(report: StorageReport): Trouble {
 /** Says what a relay refused. */
 export function relayTrouble(error: unknown): Trouble {
   switch (codeOf(error)) {
+    case "STORAGE_CLEARED":
+      return {
+        title: "The browser has deleted the notes on this device",
+        advice: "The open note is stored again. Other notes and pictures return only if a relay has them.",
+      };
     case "UNAUTHENTICATED":
       return {
         title: "The relay asks for a login",

@@ -75,12 +75,7 @@ impl RawClient {
 
     fn store(&self) -> Result<Rc<Store>, Failure> {
         let store = self.running().and_then(|client| client.storage.store());
-        let store =
-            store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))?;
-        if store.database().is_none() {
-            store.reopen();
-        }
-        Ok(store)
+        store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))
     }
 }
 
@@ -113,7 +108,7 @@ impl RawClient {
     /// As [`Self::read`].
     #[wasm_bindgen(js_name = syncedDocuments)]
     pub fn synced_documents(&self) -> Result<Promise, Failure> {
-        let database = self.store()?.connection()?;
+        let database = self.store()?.database();
         let client = self.running();
         Ok(host::promise(async move {
             let names = Array::new();
@@ -167,11 +162,11 @@ impl RawClient {
     pub fn update(&self, prefixes: &Array, change: Function) -> Result<Promise, Failure> {
         let (store, mut ranges) = (self.store()?, ranges(prefixes)?);
         ranges.push(store.unapplied_removals()?);
-        let queued = store.connection()?.update(&ranges, move |rows| {
+        let queued = store.database().update(&ranges, move |rows| {
             let changed = change.call1(&JsValue::UNDEFINED, &rows_to_js(&rows));
             let changed = changed.map(|rows| rows_from_js(&rows)).unwrap_or_default();
             changed.into_iter().map(operation).collect()
-        })?;
+        });
         Ok(host::promise(async move {
             queued.complete().await.map(JsValue::from)
         }))

@@ -13,11 +13,13 @@ use crate::runtime::retained;
 use crate::setup::{Owner, Setup};
 use crate::storage::database::{has_backend, Database};
 use crate::storage::removal::Removal;
-use crate::storage::{comparison, first_release, layout};
+use crate::storage::{comparison, first_release, layout, stash};
 
 /// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last.
 async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
     let database = Database::open(&setup.database()).await?;
+    // After a failure, the changes stay in the stash.
+    let _ = stash::replay(&database, &setup.database()).await;
     let user = match setup.owner() {
         None => layout::last_user(&database.read(&[layout::users_range()?]).await?, &[]),
         user => user,
@@ -49,9 +51,10 @@ pub fn list_stored(setup: JsValue) -> Promise {
 pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
     host::promise(async move {
         let (name, setup) = (document_name(&name)?, Setup::read(&setup)?);
-        // Closed documents that are kept in memory are dropped first, so that this works even if IndexedDB is unavailable.
+        // Copies outside the database are dropped first, so that this works even if IndexedDB is unavailable.
         let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
         retained::remove(&setup.database(), &in_memory);
+        stash::remove(&setup.database(), &in_memory);
         destroy(&name, &setup).await?;
         Ok(JsValue::UNDEFINED)
     })
@@ -64,6 +67,7 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
         let setup = Setup::read(&setup)?;
         let name = setup.database();
         let removal = Removal::everything();
+        stash::remove(&name, &removal);
         if has_backend(&setup) {
             removal.execute(&Database::open(&name).await?, None).await?;
         }
@@ -97,6 +101,11 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         let is_visible =
             |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
         entries.extend(retained::unsent_in(&setup.database(), &is_visible));
+        for changes in stash::documents(&setup.database()) {
+            if !changes.outbox.is_empty() && is_visible(changes.owner.as_deref()) {
+                unsent.push(changes.name.as_str().to_owned());
+            }
+        }
         let mut open: Vec<_> = clients().iter().flat_map(|it| it.documents.all()).collect();
         open.retain(|it| it.has_unsent() && is_visible(it.owner.borrow().as_deref()));
         let names = entries

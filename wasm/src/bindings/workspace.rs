@@ -25,6 +25,7 @@ struct Status {
     listed: bool,
     pending: u32,
     persistent: bool,
+    unreadable: bool,
 }
 
 /// The result of a workspace's uploads and downloads, for JavaScript; see `RawOutcome` in `ts/core.d.ts`.
@@ -254,6 +255,7 @@ impl RawWorkspace {
             listed: listing.listed,
             pending: listing.pending as u32,
             persistent: self.0.store().is_some(),
+            unreadable: self.0.is_unreadable(),
         })
     }
 

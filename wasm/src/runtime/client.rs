@@ -20,6 +20,7 @@ pub(crate) mod opening;
 pub(crate) mod page_lifecycle;
 pub(crate) mod recovery;
 pub(crate) mod siblings;
+pub(crate) mod stashing;
 pub(crate) mod storage;
 
 use std::cell::RefCell;
@@ -38,6 +39,7 @@ use crate::runtime::client::lifetime::Lifetime;
 use crate::runtime::client::links::Links;
 use crate::runtime::client::recovery::Recovery;
 use crate::runtime::client::siblings::Siblings;
+use crate::runtime::client::stashing::Stashed;
 use crate::runtime::client::storage::Storage;
 use crate::runtime::workspace::{self, Workspaces};
 use crate::setup::Setup;
@@ -52,6 +54,7 @@ pub(crate) struct Client {
     pub(crate) storage: Storage,
     pub(crate) links: Links,
     pub(crate) siblings: Siblings,
+    stashed: Stashed,
     inbox: Inbox,
     token_provider: TokenProvider,
     pub(crate) activity: Activity,
@@ -83,6 +86,7 @@ impl Client {
                 storage: Storage::new(Recovery::new(timer(recovery::recover))),
                 links: Links::new(&setup, me),
                 siblings: Siblings::default(),
+                stashed: Stashed::default(),
                 inbox: Inbox::new(timer(inbox::turn)),
                 token_provider: TokenProvider::default(),
                 activity: Activity::default(),

@@ -512,20 +512,34 @@ impl Document {
         let Some(&replica) = self.ids.borrow().used().get(index) else {
             return false;
         };
-        self.progress().saved(level).get(replica) >= seq
+        let saved = self.progress().saved(level).get(replica);
+        seq <= if self.is_in_doubt(level) { 0 } else { saved }
     }
 
     /// Whether a version is saved at a level.
     pub(crate) fn is_version_saved(&self, level: Level, version: &VersionVector) -> bool {
-        self.progress().saved(level).includes(version)
+        version.is_empty()
+            || !self.is_in_doubt(level) && self.progress().saved(level).includes(version)
     }
 
     /// How many changes of the document are not saved at a level.
     pub(crate) fn unsaved(&self, level: Level) -> u64 {
-        self.doc
-            .borrow()
-            .version()
-            .ahead_of(self.progress().saved(level))
+        let doc = self.doc.borrow();
+        if self.is_in_doubt(level) {
+            return doc.version().ahead_of(&VersionVector::new());
+        }
+        doc.version().ahead_of(self.progress().saved(level))
+    }
+
+    /// Whether nothing counts as saved at a level, because the browser may have deleted the stored copy.
+    fn is_in_doubt(&self, level: Level) -> bool {
+        level == Level::Local
+            && self.last_progress.borrow().is_none()
+            && self
+                .client
+                .storage
+                .store()
+                .is_some_and(|it| !it.is_intact())
     }
 }
 

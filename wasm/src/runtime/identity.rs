@@ -6,13 +6,13 @@ use driftwood_client_core::identity::{salted, Identity, Opening, PreviousIds, Tr
 use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_sync::DocumentName;
 
-use crate::platform::host;
+use crate::platform::{host, local_storage};
 use crate::runtime::client::storage::Storage;
 use crate::runtime::client::{durability, Client};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
 use crate::storage::loading::{Loaded, Metadata};
-use crate::storage::replica_pool::{self, random_id, Lease};
+use crate::storage::replica_pool::{random_id, Lease};
 use crate::util::sorted_map::SortedMap;
 
 thread_local! {
@@ -106,7 +106,7 @@ pub(crate) fn open(
         metadata.acks.is_none() || client.storage.lease().as_ref().is_none_or(Lease::is_unique);
     let trust = if is_unique || client.setup.borrow().relays.is_empty() {
         Trust::Always
-    } else if replica_pool::has_local_storage() {
+    } else if local_storage::exists() {
         Trust::WithManyIds
     } else {
         Trust::Never

@@ -125,6 +125,16 @@ pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.is_for(setup))
 }
 
+/// The name, owner and state of each document of [`unsent_for`].
+pub(crate) fn unsent_states(setup: &Setup) -> Vec<(DocumentName, Owner, Rc<[u8]>)> {
+    RETAINED.with_borrow(|all| {
+        let unsent = all.iter().filter(|it| it.is_unsent && it.is_for(setup));
+        unsent
+            .map(|it| (it.name.clone(), it.owner.clone(), it.state.clone()))
+            .collect()
+    })
+}
+
 /// The closed documents of a database that are kept in memory with unsent changes. `is_visible` filters them by owner.
 pub(crate) fn unsent_in(
     database: &str,

@@ -23,10 +23,10 @@ use crate::runtime::client::storage::Storage;
 use crate::runtime::client::Client;
 use crate::runtime::document::events::Event;
 use crate::setup::Owner;
-use crate::storage::layout;
 use crate::storage::listing::{self, Listing};
 use crate::storage::removal::Removal;
 use crate::storage::store::Store;
+use crate::storage::{indexeddb, layout};
 use crate::util::sorted_map::SortedMap;
 
 /// How long the names of written documents are collected before other tabs are notified.
@@ -117,6 +117,14 @@ impl Workspace {
             .storage
             .store()
             .filter(|_| self.persistent.get() && !self.is_evicted.get())
+    }
+
+    /// Whether this device may have stored documents that the workspace cannot read yet.
+    pub(crate) fn is_unreadable(&self) -> bool {
+        let storage = &self.client.storage;
+        let failure = storage.open_failure();
+        !self.persistent.get()
+            && (storage.store().is_some() || failure.is_some_and(|it| !indexeddb::is_denial(&it)))
     }
 
     /// Connects to the store if there is one. Returns whether a listing from an earlier visit was loaded.

@@ -8,7 +8,7 @@ use wasm_bindgen_futures::JsFuture;
 use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
-use crate::storage::database::{Operation, Rows};
+use crate::storage::database::{Change, Operation, Rows};
 
 thread_local! {
     /// The function that opens an adapter's database. It takes a database name and returns a promise of a [`Bridge`].
@@ -76,11 +76,7 @@ impl Adapter {
             .into()
     }
 
-    pub(crate) fn update(
-        &self,
-        ranges: &[IdbKeyRange],
-        change: Box<dyn FnOnce(Rows) -> Vec<Operation>>,
-    ) -> JsFuture {
+    pub(crate) fn update(&self, ranges: &[IdbKeyRange], change: Change) -> JsFuture {
         let change = Closure::once_into_js(move |rows: JsValue| -> JsValue {
             operations_to_js(&change(rows_from_js(&rows))).into()
         });

@@ -2,6 +2,8 @@
 //!
 //! On both backends, transactions run in the order in which they were queued, across all connections of a thread.
 
+use std::rc::Rc;
+
 use js_sys::{Array, Object, Reflect};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
@@ -11,10 +13,10 @@ use crate::platform::error::Failure;
 use crate::platform::locks::{self, LockResult};
 use crate::setup::{Setup, ADAPTER_PREFIX};
 use crate::storage::adapter::{self, Adapter};
-use crate::storage::indexeddb::{self, IndexedDb, Transaction};
+use crate::storage::indexeddb::{self, IndexedDb, Transaction, Update};
 
-/// The error code of a write that was aborted because another tab had deleted stored copies; see [`super::removal`]. Apps never
-/// see it.
+/// The error code of a write that was aborted and must be repeated: another tab had deleted stored copies (see
+/// [`super::removal`]), or the page was hidden (see [`indexeddb::page_cache`]). Apps never see it.
 pub(crate) const FENCED: &str = "FENCED";
 
 /// A key and its new value. `None` deletes the key, which may then be a range.
@@ -23,15 +25,28 @@ pub(crate) type Operation = (JsValue, Option<JsValue>);
 /// Keys and their values.
 pub(crate) type Rows = Vec<(JsValue, JsValue)>;
 
+/// Derives operations from the rows that a transaction has read. It runs again if the transaction is repeated.
+pub(crate) type Change = Rc<dyn Fn(Rows) -> Vec<Operation>>;
+
+/// What the browser has taken away.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Loss {
+    /// The connection. Whether the data is intact shows after reconnecting.
+    Connection,
+    /// The whole database.
+    Data,
+}
+
 /// A connection to the database of a namespace.
 pub(crate) enum Database {
-    IndexedDb(IndexedDb),
+    IndexedDb(Rc<IndexedDb>),
     Adapter(Adapter),
 }
 
 /// A queued transaction. It runs whether or not it is awaited.
 pub(crate) enum Queued {
     IndexedDb(Transaction),
+    Update(Update),
     Adapter(JsFuture),
 }
 
@@ -45,6 +60,7 @@ impl Queued {
     pub(crate) async fn complete_with_extra_time(self, extra_ms: f64) -> Result<bool, Failure> {
         match self {
             Self::IndexedDb(transaction) => transaction.complete(extra_ms).await,
+            Self::Update(update) => update.complete().await,
             Self::Adapter(call) => Ok(adapter::settle(call).await? != JsValue::FALSE),
         }
     }
@@ -72,6 +88,21 @@ impl Database {
         match self {
             Self::IndexedDb(database) => database.is_open(),
             Self::Adapter(_) => true,
+        }
+    }
+
+    /// Replaces a closed connection, with a timeout that is `extra_ms` longer. Reads and updates do this by themselves.
+    pub(crate) async fn reconnect(&self, extra_ms: f64) -> Result<(), Failure> {
+        match self {
+            Self::IndexedDb(database) => database.reconnect(extra_ms).await,
+            Self::Adapter(_) => Ok(()),
+        }
+    }
+
+    /// Sets the function that hears of losses. It may be called from within another method.
+    pub(crate) fn observe(&self, observer: Box<dyn Fn(Loss)>) {
+        if let Self::IndexedDb(database) = self {
+            database.observe(observer);
         }
     }
 
@@ -122,13 +153,13 @@ impl Database {
     pub(crate) fn update(
         &self,
         ranges: &[IdbKeyRange],
-        change: impl FnOnce(Rows) -> Vec<Operation> + 'static,
-    ) -> Result<Queued, Failure> {
-        let change = Box::new(change);
-        Ok(match self {
-            Self::IndexedDb(database) => Queued::IndexedDb(database.update(ranges, change)?),
+        change: impl Fn(Rows) -> Vec<Operation> + 'static,
+    ) -> Queued {
+        let change: Change = Rc::new(change);
+        match self {
+            Self::IndexedDb(database) => Queued::Update(database.update(ranges, change)),
             Self::Adapter(adapter) => Queued::Adapter(adapter.update(ranges, change)),
-        })
+        }
     }
 
     /// The rows of each range, in key order.
@@ -144,13 +175,11 @@ impl Database {
 
     /// As [`Self::read`], without the values.
     pub(crate) async fn keys(&self, range: &IdbKeyRange) -> Result<Vec<JsValue>, Failure> {
-        match self {
-            Self::IndexedDb(database) => database.keys(range).await,
-            Self::Adapter(adapter) => {
-                let rows = adapter.read(std::slice::from_ref(range), false).await?;
-                Ok(rows.into_iter().map(|(key, _)| key).collect())
-            }
-        }
+        let rows = match self {
+            Self::IndexedDb(database) => database.keys(range).await?,
+            Self::Adapter(adapter) => adapter.read(std::slice::from_ref(range), false).await?,
+        };
+        Ok(rows.into_iter().map(|(key, _)| key).collect())
     }
 }
 

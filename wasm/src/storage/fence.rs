@@ -12,7 +12,7 @@ use wasm_bindgen::JsValue;
 use web_sys::{IdbObjectStore, IdbRequest, IdbTransaction};
 
 use crate::platform::host;
-use crate::storage::indexeddb::commit;
+use crate::storage::indexeddb::page_cache::commit;
 
 thread_local! {
     static IS_CHROMIUM: bool = host::member(&host::global("navigator"), "userAgentData").is_object();

@@ -23,7 +23,8 @@
 //!
 //! In layout 2 the first part of a document's keys names its owner, as in `"rec@ada"`. A guest's keys have no suffix, so
 //! layout 1 reads as guest data. The IndexedDB schema version stays 1, because an open tab could block an upgrade.
-//! Earlier releases neither read nor write the optional keys. `ts/preview.ts` reads some keys without this module.
+//! Earlier releases neither read nor write the optional keys, and ignore the empty object store whose
+//! random name identifies the database. `ts/preview.ts` reads some keys without this module.
 
 use std::rc::Rc;
 
@@ -277,7 +278,7 @@ pub(crate) fn adopt(
         name,
     )?);
     let revision = Key::Revision(name.clone()).to_js(Some(&user));
-    database.update(&read, move |rows| {
+    Ok(database.update(&read, move |rows| {
         let (guest, kept): (Vec<_>, Vec<_>) = rows
             .into_iter()
             .partition(|(key, _)| ALL_SECTIONS.contains(&&*part(key, 0)));
@@ -304,10 +305,13 @@ pub(crate) fn adopt(
             // document.
             let mut marker = String::from(if has_revision { "" } else { FIRST_RELEASE });
             marker.push_str(&host::random_u64().to_string());
-            operations.push((revision, Some(Uint8Array::from(marker.as_bytes()).into())));
+            operations.push((
+                revision.clone(),
+                Some(Uint8Array::from(marker.as_bytes()).into()),
+            ));
         }
         operations
-    })
+    }))
 }
 
 pub(crate) fn listing_key(owner: Option<&str>, prefix: &str, relays: &[String]) -> JsValue {

@@ -26,7 +26,7 @@ pub(crate) fn encode<'a>(entries: impl Iterator<Item = &'a WorkspaceEntry>) -> V
 /// Reads a workspace's stored list of documents, unless it is missing or damaged. No document is marked as having a local copy,
 /// because that copy may have been deleted since.
 pub(crate) async fn read(store: &Store, key: &JsValue) -> Result<Option<Listing>, Failure> {
-    let rows = store.connection()?.read(&[between(key, key)?]).await?;
+    let rows = store.database().read(&[between(key, key)?]).await?;
     Ok(rows
         .first()
         .and_then(|(_, value)| decode(&bytes_of(value)?)))

@@ -144,6 +144,8 @@ fn load_records(
         }
     }
 
+    let is_in_snapshot = |(_, _, delta): &(_, _, Delta)| doc.version().includes(delta.to());
+    let has_late_delta = deltas.iter().any(is_in_snapshot);
     let lacks_tombstones = merge_all(&mut doc, &deltas);
     for (key, size, delta) in &deltas {
         if doc.version().includes(delta.to()) {
@@ -153,11 +155,12 @@ fn load_records(
         }
     }
     doc.keep_tombstones(false);
-    // If there are several snapshots, an older one may still contain content that was erased.
+    // If there are several snapshots, an older one may still contain content that was erased. So may a delta that was
+    // stored after the snapshot which contains it.
     let snapshots = records
         .iter()
         .filter(|(key, _)| key.starts_with(record::SNAPSHOT));
-    let has_erased = doc.has_erasures() && snapshots.count() > 1
+    let has_erased = doc.has_erasures() && (has_late_delta || snapshots.count() > 1)
         || deltas.iter().any(|(_, _, delta)| delta.erases());
     Ok(Loaded {
         doc,

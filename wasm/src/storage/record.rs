@@ -39,6 +39,8 @@ pub(crate) enum Kind {
     Listing = 7,
     /// The state of a comparison with a relay.
     Comparison = 8,
+    /// The unstored changes of a closed page.
+    Stash = 9,
 }
 
 /// Why a record cannot be used.
@@ -80,6 +82,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
         6 => Kind::Tombstones,
         7 => Kind::Listing,
         8 => Kind::Comparison,
+        9 => Kind::Stash,
         _ => return Err(Unreadable::Damaged),
     };
     Ok((kind, &record[HEADER..]))

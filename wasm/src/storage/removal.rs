@@ -101,12 +101,13 @@ impl Removal {
         }
     }
 
-    async fn append(&self, database: &Database, mut with: Vec<Operation>) -> Result<(), Failure> {
+    async fn append(&self, database: &Database, with: Vec<Operation>) -> Result<(), Failure> {
         let entry = convert::serialize(self);
         let queued = database.update(&[range_from(0)?], move |log| {
-            with.push((key(log.len()), Some(entry)));
-            with
-        })?;
+            let mut operations = with.clone();
+            operations.push((key(log.len()), Some(entry.clone())));
+            operations
+        });
         queued.complete().await.map(drop)
     }
 }

@@ -9,19 +9,14 @@ use js_sys::{Array, Uint8Array};
 use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
-use crate::platform::host;
 use crate::platform::locks::{Lock, LockResult};
+use crate::platform::{host, local_storage};
 use crate::setup::Setup;
 use crate::storage::database::{prefix, Database};
 use crate::storage::record::{self, Kind};
 
-#[wasm_bindgen]
-extern "C" {
-    #[wasm_bindgen(catch, js_namespace = localStorage, js_name = getItem)]
-    fn get_item(key: &str) -> Result<Option<String>, JsValue>;
-    #[wasm_bindgen(catch, js_namespace = localStorage, js_name = setItem)]
-    fn set_item(key: &str, value: &str) -> Result<(), JsValue>;
-}
+/// The prefix of the `localStorage` keys that mark IDs as retired. The value is empty, unless the ID only awaits a replay.
+const RETIRED: &str = "driftwood-retired:";
 
 /// The right to write under a replica ID, until this is dropped.
 #[derive(Debug)]
@@ -78,6 +73,7 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
 /// # Errors
 /// When the pool cannot be written.
 pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<(), Failure> {
+    database.reconnect(0.0).await?;
     database
         .write(&[(key(database, replica), None)], &[])?
         .complete()
@@ -92,15 +88,29 @@ pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<()
 ///
 /// An adapter's pool is trusted without that check, so its IDs can only be retired through the adapter.
 pub(crate) fn retire_without_database(setup: &Setup, replica: ReplicaId) -> bool {
-    setup.adapter.is_none() && (!has_local_storage() || set_item(&retired_key(replica), "").is_ok())
+    setup.adapter.is_none()
+        && (!local_storage::exists() || local_storage::set(&retired_key(replica), ""))
 }
 
-pub(crate) fn has_local_storage() -> bool {
-    host::global("localStorage").is_object()
+/// Keeps IDs from being leased until [`end_replay`]; see [`crate::storage::stash`].
+pub(crate) fn retire_until_replay(database: &str, replicas: &[ReplicaId]) {
+    for key in replicas.iter().map(|&replica| retired_key(replica)) {
+        if local_storage::get(&key).is_none() {
+            local_storage::set(&key, &host::fingerprint(&[database]));
+        }
+    }
+}
+
+pub(crate) fn end_replay(database: &str) {
+    for (key, value) in local_storage::entries(RETIRED) {
+        if value == host::fingerprint(&[database]) {
+            local_storage::remove(&key);
+        }
+    }
 }
 
 fn retired_key(replica: ReplicaId) -> String {
-    format!("driftwood-retired:{replica}")
+    format!("{RETIRED}{replica}")
 }
 
 /// The key prefix of the pool. It includes the database's epoch, which changes when the data is copied or restored, so a copy
@@ -108,7 +118,7 @@ fn retired_key(replica: ReplicaId) -> String {
 fn section(database: &Database) -> String {
     match database.epoch() {
         Some(epoch) => format!("id:{epoch}"),
-        None if has_local_storage() => "id".into(),
+        None if local_storage::exists() => "id".into(),
         None => "worker-id".into(),
     }
 }
@@ -126,7 +136,7 @@ pub(crate) async fn ids(database: &Database) -> Result<Vec<ReplicaId>, Failure> 
         .map(ReplicaId::new)
         .filter(|&id| {
             matches!(database, Database::Adapter(_))
-                || !matches!(get_item(&retired_key(id)), Ok(Some(_)))
+                || local_storage::get(&retired_key(id)).is_none()
         })
         .collect())
 }

@@ -17,7 +17,7 @@ use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::setup::Owner;
 use crate::storage::copy_reads::CopyReads;
-use crate::storage::database::{between, Database, Operation, Rows, FENCED};
+use crate::storage::database::{between, Database, Loss, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
 use crate::storage::loading::Records;
@@ -37,6 +37,10 @@ pub(crate) enum StoreEvent {
     Failed(Failure),
     /// The failed writes have now succeeded.
     Recovered,
+    /// The connection was lost, so nothing counts as stored until [`Store::is_intact`].
+    Disconnected,
+    /// The browser has deleted the database. `Emptied` follows, and then `Recovered`.
+    Cleared(Failure),
     /// Stored documents may be missing, because the browser cleared the database or a user adopted a guest copy.
     /// Everything must be written again.
     Emptied,
@@ -105,8 +109,11 @@ impl Batch {
 
 /// Queues and retries the writes to a database, and reconnects if the database is closed or cleared.
 pub(crate) struct Store {
-    name: String,
-    database: RefCell<Option<Rc<Database>>>,
+    database: Rc<Database>,
+    /// Whether the connection was lost, and the documents have not been queued again yet.
+    is_stale: Cell<bool>,
+    /// The number of records that must be written before the open documents are whole again.
+    whole_at: Cell<u64>,
     next: RefCell<Batch>,
     /// Copies of the batches whose transactions have not been told to commit yet. A closing page writes them again; see
     /// [`Fence::delays_commit`].
@@ -136,16 +143,18 @@ pub(crate) struct Store {
 
 impl Store {
     /// A store that writes to `database` and reports to `emit`.
-    pub(crate) fn new(
-        name: &str,
-        database: Database,
-        emit: impl Fn(StoreEvent) + 'static,
-    ) -> Rc<Self> {
+    pub(crate) fn new(database: Database, emit: impl Fn(StoreEvent) + 'static) -> Rc<Self> {
         Rc::new_cyclic(|weak: &std::rc::Weak<Self>| {
-            let weak = weak.clone();
+            let (weak, observer) = (weak.clone(), weak.clone());
+            database.observe(Box::new(move |loss| {
+                if let Some(store) = observer.upgrade() {
+                    store.on_loss(loss);
+                }
+            }));
             Self {
-                name: name.to_owned(),
-                database: RefCell::new(Some(Rc::new(database))),
+                database: Rc::new(database),
+                is_stale: Cell::new(false),
+                whole_at: Cell::new(0),
                 next: RefCell::default(),
                 uncommitted: RefCell::default(),
                 is_page_closing: Cell::new(false),
@@ -169,13 +178,27 @@ impl Store {
         })
     }
 
-    /// The connection, unless it was lost.
-    pub(crate) fn database(&self) -> Option<Rc<Database>> {
-        self.database
-            .borrow()
-            .as_ref()
-            .filter(|database| database.is_open())
-            .cloned()
+    pub(crate) fn database(&self) -> Rc<Database> {
+        self.database.clone()
+    }
+
+    /// Whether the database is known to hold what this store has reported as durable.
+    pub(crate) fn is_intact(&self) -> bool {
+        !self.is_stale.get() && self.has_written(self.whole_at.get())
+    }
+
+    fn on_loss(self: Rc<Self>, loss: Loss) {
+        self.is_stale.set(true);
+        if loss == Loss::Data {
+            self.whole_at.set(u64::MAX);
+            self.removals.take();
+            (self.emit)(StoreEvent::Cleared(cleared()));
+        }
+        // A lost connection can be reported in the middle of a write.
+        host::spawn(async move {
+            (self.emit)(StoreEvent::Disconnected);
+            self.commit();
+        });
     }
 
     /// Queues a record. [`Self::commit`] starts writing it.
@@ -224,7 +247,12 @@ impl Store {
     }
 
     pub(crate) fn fence(&self) -> JsValue {
-        removal::key(self.removals.borrow().len())
+        removal::key(self.removals_seen())
+    }
+
+    /// The number of entries of the removal log that this store has applied.
+    pub(crate) fn removals_seen(&self) -> usize {
+        self.removals.borrow().len()
     }
 
     /// Records that the queued records contain the whole document, so they do not depend on any stored record.
@@ -260,7 +288,7 @@ impl Store {
             }
         }
         let queued = self
-            .connection()?
+            .database
             .write_fenced(&operations, &[], Some(&self.fence()))?;
         queued.complete().await.map(drop)
     }
@@ -272,8 +300,9 @@ impl Store {
         operations: &[Operation],
         fence: &JsValue,
     ) -> Result<(), Failure> {
-        let database = self.connection().inspect_err(|_| self.reopen())?;
-        let result = database
+        self.database.reconnect(0.0).await?;
+        let result = self
+            .database
             .write_fenced(operations, &[], Some(fence))?
             .complete()
             .await;
@@ -353,13 +382,13 @@ impl Store {
 
     fn start(self: &Rc<Self>) {
         // After a failure, continue even with an empty queue: the failure may have been in connecting, which must be retried.
-        if self.next.borrow().is_empty() && self.last_failure.borrow().is_none() {
+        let has_work = !self.next.borrow().is_empty() || self.last_failure.borrow().is_some();
+        if self.is_stale.get() || has_work && !self.database.is_open() {
+            return self.reopen();
+        }
+        if !has_work {
             return;
         }
-        let Some(database) = self.database() else {
-            self.reopen();
-            return;
-        };
         let mut batch = self.next.take();
         batch.count = self.queued.get();
         batch.removals_seen = self.removals.borrow().len();
@@ -371,21 +400,32 @@ impl Store {
             .collect();
         let failures = self.failures.get();
         let fence = (!self.is_page_closing.get() || !Fence::delays_commit()).then(|| self.fence());
-        match database.write_fenced(&operations, &batch.required(), fence.as_ref()) {
+        match self
+            .database
+            .write_fenced(&operations, &batch.required(), fence.as_ref())
+        {
             Ok(queued) => {
-                if fence.is_some() && Fence::delays_commit() {
+                let is_listed = fence.is_some() && Fence::delays_commit();
+                if is_listed {
                     self.uncommitted.borrow_mut().push(batch.clone());
                 }
                 self.running.set(self.running.get() + 1);
                 let store = self.clone();
                 host::spawn(async move {
                     let result = queued.complete_with_extra_time(extra_ms).await;
-                    store
-                        .uncommitted
-                        .borrow_mut()
-                        .retain(|other| other.count != batch.count);
+                    let mut uncommitted = store.uncommitted.take();
+                    let listed = uncommitted.len();
+                    uncommitted.retain(|other| other.count != batch.count);
+                    let was_repeated = is_listed && uncommitted.len() == listed;
+                    store.uncommitted.replace(uncommitted);
                     store.running.set(store.running.get() - 1);
-                    store.finish(batch, failures, result);
+                    match result {
+                        // Queuing it once more would overwrite the newer values that were written with it.
+                        Err(failure) if was_repeated && failure.code == FENCED => {
+                            store.retry_after_removals()
+                        }
+                        result => store.finish(batch, failures, result),
+                    }
                 });
             }
             Err(failure) => self.finish(batch, failures, Err(failure)),
@@ -460,7 +500,7 @@ impl Store {
     }
 
     /// Reconnects to the database, and asks the client to store every document again, because the database may have been cleared.
-    pub(crate) fn reopen(self: &Rc<Self>) {
+    fn reopen(self: &Rc<Self>) {
         if self.running.get() > 0 {
             // Transactions on the old connection are still running. When they finish, the next write calls this method again.
             return;
@@ -471,13 +511,18 @@ impl Store {
             let opened = store.reconnect().await;
             store.running.set(store.running.get() - 1);
             match opened {
-                Ok((database, log)) => {
-                    *store.database.borrow_mut() = Some(Rc::new(database));
+                Ok(log) => {
+                    store.is_stale.set(false);
                     // If the browser has cleared the database, its log of deleted copies is shorter than the part that was
                     // applied.
                     store.removals.borrow_mut().truncate(log.len());
                     store.apply_removals(&log);
                     (store.emit)(StoreEvent::Emptied);
+                    if store.whole_at.get() == u64::MAX {
+                        store.whole_at.set(store.queued());
+                        // The next write then reports `Recovered`, even if it is empty.
+                        store.last_failure.replace(Some(cleared()));
+                    }
                     store.start();
                 }
                 Err(failure) => store.fail(failure),
@@ -485,15 +530,10 @@ impl Store {
         });
     }
 
-    async fn reconnect(&self) -> Result<(Database, Rows), Failure> {
-        let database = Database::open_with_extra_time(&self.name, self.delay_ms.get()).await?;
-        let log = database.read(&[removal::range_from(0)?]).await?;
-        Ok((database, log))
-    }
-
-    pub(crate) fn connection(&self) -> Result<Rc<Database>, Failure> {
-        self.database()
-            .ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "the IndexedDB connection was lost"))
+    /// Reconnects, and reads the removal log.
+    async fn reconnect(&self) -> Result<Rows, Failure> {
+        self.database.reconnect(self.delay_ms.get()).await?;
+        self.database.read(&[removal::range_from(0)?]).await
     }
 
     /// The key range of the removal log's entries that this store has not applied.
@@ -504,7 +544,7 @@ impl Store {
     /// Reads some key ranges, and applies the new entries of the removal log as of the same transaction.
     pub(crate) async fn read_rows(&self, mut ranges: Vec<IdbKeyRange>) -> Result<Rows, Failure> {
         ranges.push(self.unapplied_removals()?);
-        let rows = self.connection()?.read(&ranges).await?;
+        let rows = self.database.read(&ranges).await?;
         self.apply_removals(&rows);
         Ok(rows)
     }
@@ -546,7 +586,7 @@ impl Store {
         owner: Option<&str>,
     ) -> Result<Option<Vec<u8>>, Failure> {
         let key = key.to_js(owner);
-        let found = self.connection()?.read(&[between(&key, &key)?]).await?;
+        let found = self.database.read(&[between(&key, &key)?]).await?;
         Ok(found.first().and_then(|(_, value)| bytes_of(value)))
     }
 
@@ -569,6 +609,11 @@ impl Store {
         let copy = self.read_copy(name, self.owner(name)).await?;
         Ok((copy.metadata, copy.records))
     }
+}
+
+fn cleared() -> Failure {
+    let message = "the browser has deleted this site's storage; open documents are stored again, but closed documents and attachments that no relay has are lost";
+    Failure::new("STORAGE_CLEARED", message)
 }
 
 fn operation(key: &Key, owner: Option<&str>, bytes: Option<&[u8]>) -> Operation {

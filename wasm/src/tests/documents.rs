@@ -390,28 +390,23 @@ async fn externally_deleted_records_are_stored_again_with_the_next_change() {
 
 #[wasm_bindgen_test]
 async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
-    let name = unique("doc");
-    let document = open_plain(&name).await;
+    let (name, heard) = (unique("doc"), Heard::default());
+    let document = open(&name, setup(&[]), &heard)
+        .await
+        .expect("opening succeeds");
     write(&document, "kept");
     stored(&document).await;
+    let full = FullDisk::new();
     let factory: web_sys::IdbFactory = crate::platform::host::global("indexedDB").unchecked_into();
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    let store = document
-        .client
-        .storage
-        .store()
-        .expect("the client has a store");
-    until("the database connection is closed", || {
-        store.database().is_none()
-    })
-    .await;
-    sleep(50.0).await;
-    write(&document, "still ");
-    stored(&document).await;
+    until("storing it again fails", || heard.has(3, "STORAGE_FULL")).await;
+    assert!(heard.has(3, "STORAGE_CLEARED"));
+    assert!(!document.status().saved.local);
+    drop(full);
     close(&document).await;
     let again = open_plain(&name).await;
-    assert_eq!(body(&again), "still kept");
+    assert_eq!(body(&again), "kept");
     close(&again).await;
 }

@@ -11,7 +11,7 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use super::{sleep, unique, until};
 use crate::platform::host;
 use crate::storage::database::{prefix, Database};
-use crate::storage::indexeddb::while_busy;
+use crate::storage::indexeddb::timeout::while_busy;
 use crate::storage::layout::Key;
 use crate::storage::store::{Store, StoreEvent};
 
@@ -131,7 +131,7 @@ async fn opening_a_database_with_a_newer_schema_fails() {
 async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
     let told = Rc::new(RefCell::new(Vec::new()));
     let database = Database::open(name).await.expect("opening succeeds");
-    let store = Store::new(name, database, {
+    let store = Store::new(database, {
         let told = told.clone();
         move |news| {
             told.borrow_mut().push(match news {
@@ -146,6 +146,8 @@ async fn new_store(name: &str) -> (Rc<Store>, Rc<RefCell<Vec<String>>>) {
                 StoreEvent::Failed(failure) => format!("failed {}", failure.code),
                 StoreEvent::Recovered => "recovered".to_owned(),
                 StoreEvent::Removed(_) => "removed".to_owned(),
+                StoreEvent::Disconnected => return,
+                StoreEvent::Cleared(_) => "cleared".to_owned(),
                 StoreEvent::Emptied => "emptied".to_owned(),
             });
         }
@@ -197,15 +199,21 @@ async fn the_store_reconnects_and_reports_a_deleted_database_as_emptied() {
     store.commit();
     until("the write succeeds", || store.is_idle()).await;
     delete_database(&name);
-    until("the database connection is closed", || {
-        store.database().is_none()
-    })
-    .await;
-    sleep(20.0).await;
+    until("the loss is noticed", || told.borrow().len() == 5).await;
     put(&store, &document, 2);
     store.commit();
     until("the write succeeds", || store.is_idle()).await;
-    assert_eq!(*told.borrow(), ["flushed 1", "emptied", "flushed 2"]);
+    assert_eq!(
+        *told.borrow(),
+        [
+            "flushed 1",
+            "cleared",
+            "emptied",
+            "recovered",
+            "flushed 0",
+            "flushed 2"
+        ]
+    );
     assert_eq!(
         store
             .read(&document)
@@ -229,7 +237,7 @@ async fn documents_are_listed_and_destroyed() {
     }
     store.commit();
     until("the write succeeds", || store.is_idle()).await;
-    let database = store.database().expect("the connection is open");
+    let database = store.database();
     let names = crate::storage::layout::list(&database, None)
         .await
         .expect("the documents can be listed");

@@ -167,20 +167,15 @@ async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_
 
 #[wasm_bindgen_test]
 async fn a_document_opened_after_the_connection_was_lost_is_stored() {
-    let first = open_plain(&unique("doc")).await;
+    let heard = Heard::default();
+    let first = open(&unique("doc"), setup(&[]), &heard)
+        .await
+        .expect("opening succeeds");
     let factory: web_sys::IdbFactory = host::global("indexedDB").unchecked_into();
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    let store = first
-        .client
-        .storage
-        .store()
-        .expect("the client has a store");
-    until("the database connection is closed", || {
-        store.database().is_none()
-    })
-    .await;
+    until("the loss is noticed", || heard.has(3, "STORAGE_CLEARED")).await;
     let second = open_plain(&unique("doc")).await;
     assert!(second.persistent.get());
     write(&second, "a");

@@ -156,6 +156,11 @@ export class DocumentAttachments {
     await this.#tracker.refresh();
   }
 
+  /** The browser has deleted the database. */
+  cleared(): void {
+    this.#tracker.cleared();
+  }
+
   /** Ends downloads and `attach` calls. Uploads continue. */
   async close(): Promise<void> {
     const { observers, table, client } = this.#uploader;

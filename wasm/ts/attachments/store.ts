@@ -34,6 +34,8 @@ export interface StoredFile {
   readonly isWanted?: boolean;
   /** Whether a partial file was wanted, and the relay was asked to copy it. That request is repeated if the relay lacks the file. */
   readonly wasWanted?: boolean;
+  /** Whether a wanted file was unsent when the browser deleted its content. */
+  readonly isLost?: boolean;
   /** Whether the document refers to the file, or did so earlier. */
   readonly reference?: "present" | "removed" | undefined;
 }
@@ -74,6 +76,10 @@ export function isCopyRecord(file: StoredFile): boolean {
   return file.wasWanted === true && file.received === 0;
 }
 
+export function lostError(sha256: string): DriftwoodError {
+  return new DriftwoodError("ATTACHMENT_MISSING", `the browser deleted attachment ${sha256} before it was uploaded; attach the file again, or remove its reference`);
+}
+
 /** Lists an owner's files that match. */
 export async function readFiles(table: Table, owner: Owner, matches: (file: StoredFile) => boolean): Promise<(FileId & { document: string })[]> {
   const rows = (await table.read([[section(FILES, owner)]])).filter(([, file]) => matches(file as StoredFile));
@@ -110,8 +116,9 @@ export class AttachmentStore {
         if (received !== offset || this.isClosed()) return [];
         received += bytes.length;
         return [
-          [this.#key(FILES, sha256), { ...file, size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
+          // The part comes first. If WebKit refuses a Blob after another write, the transaction often never ends.
           [this.#key(PARTS, sha256, offset / PART_BYTES), asBlob ? new Blob([bytes]) : bytes],
+          [this.#key(FILES, sha256), { ...file, size, received, state: "partial", hasDownloads: isDownload || file?.hasDownloads === true } satisfies StoredFile],
         ];
       });
     } catch (error) {
@@ -186,6 +193,14 @@ export class AttachmentStore {
       const wanted: StoredFile = { size, received: 0, state: "partial", ...(file?.size === size && file), isWanted: true, reference: "present" };
       return [[this.#key(FILES, sha256), wanted], ...this.#entry(sha256, destination)];
     });
+  }
+
+  /** Records unsent files as wanted after the browser has deleted them, unless another tab has stored them again. */
+  markLost(files: readonly [string, StoredFile][], destination: Destination): Promise<void> {
+    return this.table.update([this.#key(FILES)], (rows) => files.flatMap(([sha256, { size, reference }]): Row[] => {
+      const lost: StoredFile = { size, received: 0, state: "partial", isWanted: true, isLost: true, reference };
+      return filesIn(rows).has(sha256) ? [] : [[this.#key(FILES, sha256), lost], ...this.#entry(sha256, destination)];
+    }));
   }
 
   /** Completes wanted files with the content that other documents of the same owner have. */

@@ -5,7 +5,7 @@ import { guarded } from "../load.js";
 import type { Host } from "./document.js";
 import { type RemoteStatus, retryRule } from "./http.js";
 import type { Link } from "./link.js";
-import { type AttachmentStore, type Destination, type FileId, isComplete, isUnsent, type StoredFile } from "./store.js";
+import { type AttachmentStore, type Destination, type FileId, isComplete, isUnsent, lostError, type StoredFile } from "./store.js";
 import { destinationOf, type Uploader, type UploadObserver } from "./uploader.js";
 
 const NOTHING_PENDING: Summary = [0, 0, 0, 0];
@@ -84,6 +84,13 @@ export class SaveTracker implements UploadObserver {
 
   setReference(sha256: string, isPresent: boolean): void {
     void this.#write((destination) => this.store.setReference(sha256, isPresent ? "present" : "removed", destination));
+  }
+
+  /** Reports the unsent files that the browser has deleted. They stay unsent until they are attached again or no longer referenced. */
+  cleared(): void {
+    const lost = [...this.#files].filter(([, file]) => isUnsent(file) && file.reference !== "removed");
+    void this.#write((destination) => this.store.markLost(lost, destination));
+    for (const [sha256] of lost) this.warn(lostError(sha256));
   }
 
   /** Resolves when the references that were reviewed so far are stored. */

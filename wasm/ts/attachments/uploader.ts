@@ -7,7 +7,7 @@ import { parseToken } from "../login.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
-import { AttachmentStore, type Destination, isComplete, isUnsent, readFiles, readOutbox } from "./store.js";
+import { AttachmentStore, type Destination, isComplete, isUnsent, lostError, readFiles, readOutbox } from "./store.js";
 import { DatabaseTable, type Owner, type Table } from "./table.js";
 
 const DEFAULT_MAX_BYTES = 2 ** 30;
@@ -312,6 +312,7 @@ export class Uploader {
     let status = await relay.begin(id, file.isWanted === true);
     if (file.isWanted) {
       if (!status.stored) await store.copyFromOthers([id]);
+      if (!status.stored && (await store.file(sha256))?.isLost) throw lostError(sha256);
       if (await store.abandon(sha256, (now) => now?.state !== "local")) return status.stored ? undefined : this.#warnMissing(upload);
     }
     const limits = (this.#limits ??= await relay.limits());
@@ -320,8 +321,10 @@ export class Uploader {
       this.update((queue) => queue.progressed(upload, start));
       this.observers.get(store.document)?.progressed();
       const bytes = await store.read(sha256, start, end);
-      const wasCancelled = (await store.file(sha256))?.state !== "local";
-      if (wasCancelled) return;
+      const now = await store.file(sha256);
+      if (now?.isLost) throw lostError(sha256);
+      // The upload was cancelled.
+      if (now?.state !== "local") return;
       if (bytes.length !== end - start) throw store.damaged(sha256);
       status = await relay.send(id, start, bytes);
       if (!status.stored && !(status.offset > start)) throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");

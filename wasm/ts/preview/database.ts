@@ -23,7 +23,12 @@ export async function begin(namespace: string | undefined): Promise<IDBObjectSto
   const database = await result(request);
   try {
     // A read-write transaction queues behind the earlier writes of all tabs, including the last one of a closing page.
-    return database.transaction("records", "readwrite").objectStore("records");
+    const transaction = database.transaction("records", "readwrite");
+    // In WebKit's back/forward cache it would stay open, and block every tab.
+    const listening = new AbortController();
+    globalThis.addEventListener?.("pagehide", () => { try { transaction.abort(); } catch { /* It is committing. */ } }, listening);
+    transaction.oncomplete = transaction.onabort = () => listening.abort();
+    return transaction.objectStore("records");
   } finally {
     database.close();
   }

@@ -28,6 +28,10 @@ const IDLE_INTERVAL_MS = 5_000;
 /** How long a tab waits for a leader that stores nothing. */
 const TAKEOVER_MS = 10_000;
 
+export function unreadableError(): DriftwoodError {
+  return new DriftwoodError("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later");
+}
+
 interface Waiter {
   readonly resolve: () => void;
   readonly reject: (error: DriftwoodError) => void;
@@ -69,7 +73,9 @@ export class Synchronizer implements WorkspaceSink {
   #isStoringListing = false;
   #hasWork = false;
   #needsScan = false;
-  #isLoaded = false;
+  #hasListing = false;
+  /** Whether the stored documents have been listed once. */
+  #hasScanned = false;
   #updateDueMs = 0;
   #statusDueMs = 0;
   #retryDueMs = 0;
@@ -95,7 +101,7 @@ export class Synchronizer implements WorkspaceSink {
     await nextTask();
     this.checkOpen();
     this.raw.emitEntries(true);
-    this.#listingDueMs = this.#isLoaded ? Infinity : 0;
+    this.#listingDueMs = this.#hasListing ? Infinity : 0;
     this.#isRunning = true;
     this.#previews = new Previews(this.raw, this.prefix, this.#index, {
       committed: (name) => this.catalog.listEarly(name),
@@ -257,12 +263,13 @@ export class Synchronizer implements WorkspaceSink {
 
   async #scan(index: LocalIndex): Promise<void> {
     this.#needsScan = false;
-    if (!this.expectsMemory && await this.raw.attach().catch((error: unknown) => this.error(error))) this.#isLoaded = true;
+    if (!this.expectsMemory && await this.raw.attach().catch((error: unknown) => this.error(error))) this.#hasListing = true;
     const { unsent } = await this.#readOutbox();
-    const { state, persistent } = this.raw.status();
+    const { state, persistent, unreadable } = this.raw.status();
     // Without a relay, these are documents that were closed before storage became available.
     if (state === "local" && persistent) for (const name of unsent) await this.raw.run(name, "store");
     await index.scan();
+    this.#hasScanned ||= !unreadable;
   }
 
   async #update(index: LocalIndex): Promise<void> {
@@ -325,22 +332,23 @@ export class Synchronizer implements WorkspaceSink {
     const done = Math.max(previous.done, previous.total - pending);
     if (pending === 0 || done > previous.done) this.#takeoverAlarm.cancel();
     if (pending > 0 && !leader) this.#takeoverAlarm.within(TAKEOVER_MS);
-    this.#isLoaded ||= raw.listed || isLocal;
+    this.#hasListing ||= raw.listed || isLocal;
     if (isIdle && raw.listed && this.#waiters.size > 0 && this.#listingDueMs < Infinity) {
       // After synced(), a reload must find the whole list.
       this.#listingDueMs = 0;
       this.wake();
     } else if ((isIdle && !this.#isWorking) || failure !== undefined) this.#settle(failure);
     this.#emit({
-      state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#isLoaded,
+      state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#hasListing && this.#hasScanned,
       documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
       refused: outcome.refusals.map(([name, { code, message }]) => ({ name, code, message })).sort((a, b) => (a.name < b.name ? -1 : 1)),
     });
   }
 
   /** The reason why the workspace cannot finish syncing. */
-  #failure({ state, refusal }: RawWorkspaceStatus, { refused, refusals, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
+  #failure({ state, refusal, unreadable }: RawWorkspaceStatus, { refused, refusals, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
     if (refusal !== undefined) return new DriftwoodError(refusal.code, refusal.message);
+    if (isIdle && unreadable) return unreadableError();
     if (!isIdle || state === "local") return undefined;
     if (refused !== undefined) {
       const reason = refusals.find(([name]) => name === refused)?.[1];
@@ -394,7 +402,7 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #close(): Promise<void> {
-    const hasNewListing = this.#isRunning && this.#isLoaded && this.status.state !== "local" && this.#listingDueMs < Infinity;
+    const hasNewListing = this.#isRunning && this.#hasListing && this.status.state !== "local" && this.#listingDueMs < Infinity;
     this.#stop(new DriftwoodError("CLOSED", "the workspace was closed"));
     if (hasNewListing) await this.#storeListing();
     this.raw.close();

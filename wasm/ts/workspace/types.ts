@@ -31,7 +31,7 @@ export interface WorkspaceChange {
 export interface WorkspaceStatus extends Pick<Status, "state" | "refusal" | "persistent"> {
   /** Whether the list, the kept documents and the summaries are current, and all changes and attachments are uploaded. */
   readonly synced: boolean;
-  /** Whether the list has been complete, now or on an earlier visit. If false, an empty list may still be loading. */
+  /** Whether the list has been complete, now or on an earlier visit, and storage could be read. If false, an empty list may still be loading. */
   readonly loaded: boolean;
   /** The number of listed documents. */
   readonly documents: number;

@@ -14,7 +14,7 @@ import { warmUpStorage } from "../storage/warm-up.js";
 import type { Doc, OpenOptions } from "../types.js";
 import type { IndexOptions } from "./local-index.js";
 import { summarizers } from "./summarizers.js";
-import { Synchronizer } from "./synchronizer.js";
+import { Synchronizer, unreadableError } from "./synchronizer.js";
 import type { Workspace, WorkspaceOptions } from "./types.js";
 import { update, type UpdateHost } from "./update.js";
 
@@ -97,6 +97,8 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
         // The relay can grant more on an open document than its listing shows.
         if (isMissing() || raw.isReadOnly(name)) await guardedAsync(() => raw.run(name, "download"));
         if (raw.isReadOnly(name)) throw new DriftwoodError("FORBIDDEN", `this user has no write access to "${name}"`);
+        const { persistent, unreadable } = raw.status();
+        if ((persistent || unreadable) && !document.status.persistent && !document.status.loaded) throw unreadableError();
         if (isMissing() && !document.status.synced) throw new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and no relay is connected`);
         return document;
       } catch (error) {
@@ -120,7 +122,10 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     async read(name) {
       check(name);
       await fetchIfDeleted(name);
-      return (await guardedAsync(() => raw.inspect(name, true)))?.[5] as Partial<S> | undefined;
+      const { unreadable } = raw.status();
+      const copy = await guardedAsync(() => raw.inspect(name, true));
+      if (copy === undefined && unreadable) throw unreadableError();
+      return copy?.[5] as Partial<S> | undefined;
     },
     async open<D, P>(name: string, options?: OpenOptions<P>) {
       check(name);

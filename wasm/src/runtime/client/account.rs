@@ -305,7 +305,7 @@ pub(crate) async fn read_copy(
     if !guest.exists() {
         return Ok((copy, None));
     }
-    let adoption = layout::adopt(&*store.connection()?, name, user)?;
+    let adoption = layout::adopt(&store.database(), name, user)?;
     if let Err(failure) = adoption.complete().await {
         copy.records.extend(guest.records);
         return Ok((copy, Some(failure)));
@@ -338,11 +338,8 @@ pub(crate) fn reconcile(document: &Rc<Document>, owner: Owner) {
     };
     document.owner.replace(Some(user.clone()));
     let Some(store) = store else { return };
-    if let Some(database) = store.database() {
-        // If moving the guest copy fails, the next `open` moves it. The snapshot below stores its content for the user either
-        // way.
-        let _ = layout::adopt(&database, &document.name, user.clone());
-    }
+    // If moving the guest copy fails, the next `open` moves it. The snapshot below stores its content for the user either way.
+    let _ = layout::adopt(&store.database(), &document.name, user.clone());
     store.set_owner(&document.name, Some(user));
     document.restart_ids();
     document.put_snapshot();

@@ -55,7 +55,7 @@ async fn read_stored(
     let Some(store) = client.storage.store() else {
         return Ok(());
     };
-    let (database, setup) = (store.connection()?, client.setup.borrow().clone());
+    let (database, setup) = (store.database(), client.setup.borrow().clone());
     let (owner, connection) = (setup.owner(), setup.destination());
     match request {
         Request::State => {

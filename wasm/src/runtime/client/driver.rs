@@ -7,6 +7,7 @@ use driftwood_client_core::{Command, Core};
 use driftwood_sync::{Config, DocumentName, Input, Node, NodeId, Role, Time};
 
 use crate::platform::host::{self, Timer};
+use crate::runtime::client::stashing;
 use crate::runtime::client::{
     commands, durability, early_changes, lifetime, page_lifecycle, Client,
 };
@@ -141,6 +142,9 @@ pub(crate) fn pump(client: &Client) {
         } else {
             store.commit();
         }
+    }
+    if client.lifetime.is_suspended() && !client.lifetime.has_ended() {
+        stashing::save(client);
     }
     client.driver.set_timer(client.lifetime.has_ended());
     status::publish_connectivity(client);

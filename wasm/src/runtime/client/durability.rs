@@ -10,13 +10,15 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::client::siblings::Siblings;
 use crate::runtime::client::storage::Storage;
-use crate::runtime::client::{account, documents, driver, eviction, page_lifecycle, Client};
+use crate::runtime::client::{
+    account, documents, driver, eviction, page_lifecycle, stashing, Client,
+};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::workspace;
-use crate::storage::loading;
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::{Store, StoreEvent};
+use crate::storage::{loading, stash};
 
 /// Runs [`merge_stored`] in the background.
 pub(crate) fn spawn_merge_stored(document: Rc<Document>) {
@@ -29,6 +31,11 @@ pub(crate) async fn merge_stored(document: &Document) -> bool {
     let Some(store) = client.storage.store().filter(|_| document.persistent.get()) else {
         return false;
     };
+    // Stashed changes belong to the stored copy, and may hold content that is about to be erased.
+    let database = client.setup.borrow().database();
+    if stash::replay(&store.database(), &database).await.is_err() {
+        return false;
+    }
     let owner = document.owner.borrow().clone();
     let Ok(copy) = store.read_copy(&document.name, owner).await else {
         return false;
@@ -105,7 +112,14 @@ pub(crate) fn on_store_event(client: &Client, news: StoreEvent) {
             }
         }
         StoreEvent::Removed(removal) => eviction::apply_removal(client, &removal, true),
+        StoreEvent::Disconnected => emit_status(client),
+        StoreEvent::Cleared(cleared) => {
+            documents::emit_all(&client.documents, &client.workspaces, &|| {
+                Event::Storage(cleared.clone())
+            });
+        }
         StoreEvent::Recovered => {
+            stashing::take_over(client, Vec::new());
             client.update(Core::storage_recovered);
             let recovered = Failure::new(
                 "STORAGE_RECOVERED",
@@ -128,10 +142,15 @@ pub(crate) fn on_store_event(client: &Client, news: StoreEvent) {
             for document in &documents {
                 document.put_journal();
             }
+            emit_status(client);
         }
     }
     client.activity.wake();
     page_lifecycle::settle_suspension(&client.lifetime, &client.storage);
+}
+
+fn emit_status(client: &Client) {
+    documents::emit_all(&client.documents, &client.workspaces, &|| Event::Status);
 }
 
 /// Handles a version that the store has made durable.

@@ -19,6 +19,7 @@ use driftwood_sync::DocumentName;
 
 use crate::net::tabs::{Challenge, EarlyChange};
 use crate::platform::host;
+use crate::platform::local_storage;
 use crate::platform::locks::{self, SharedLock};
 use crate::runtime::client::links::{Endpoint, Links};
 use crate::runtime::client::siblings::Siblings;
@@ -96,7 +97,7 @@ impl Guards {
 
 /// Whether all tabs on the channel lease from the same pool. Workers and adapters have their own pools.
 fn shares_pool(setup: &RefCell<Setup>) -> bool {
-    setup.borrow().adapter.is_none() && replica_pool::has_local_storage()
+    setup.borrow().adapter.is_none() && local_storage::exists()
 }
 
 /// Broadcasts a local delta that is about to be stored.

@@ -16,6 +16,7 @@ use crate::runtime::retained;
 use crate::runtime::status::{self, State};
 use crate::setup::Setup;
 use crate::storage::removal::Removal;
+use crate::storage::stash;
 
 /// Closes a document although the app still holds it, and reports why.
 pub(crate) fn evict(document: &Document, reason: Failure) {
@@ -122,7 +123,7 @@ pub(crate) async fn discard_unsent(document: &Rc<Document>) -> Result<(), Failur
     let store = client.storage.store().filter(|_| document.persistent.get());
     if let Some(store) = &store {
         let copy = Some((&document.name, owner.as_deref()));
-        removal.execute(&*store.connection()?, copy).await?;
+        removal.execute(&store.database(), copy).await?;
     }
     let database = client.setup.borrow().database();
     announce(&database, &removal);
@@ -180,6 +181,7 @@ fn reset(document: &Rc<Document>) {
 /// Tells every client of a database, in this tab and in others, that stored copies were deleted.
 pub(crate) fn announce(database: &str, removal: &Removal) {
     retained::remove(database, removal);
+    stash::remove(database, removal);
     tabs::broadcast(database, &Notice::Removed(removal.clone()));
     for client in lifetime::clients_of(database) {
         removal_announced(&client, removal);

@@ -1,6 +1,5 @@
 //! Opens and closes documents.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
 use driftwood_client_core::{Goal, LocalCopy};
@@ -9,15 +8,12 @@ use driftwood_sync::{DocumentName, Level};
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::account::{self, account_changed};
-use crate::runtime::client::activity::Activity;
 use crate::runtime::client::{background, driver, durability, recovery, Client};
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::Document;
 use crate::runtime::{identity, retained};
-use crate::setup::Setup;
 use crate::storage::layout::StoredCopy;
 use crate::storage::loading::{self, Metadata};
-use crate::storage::store::Store;
 
 /// How long `close` waits for a stalled upload of a document that is not stored.
 const CLOSE_UPLOAD_MS: f64 = 5_000.0;
@@ -120,34 +116,13 @@ async fn find_copy(
                 client.storage.open_failure(),
             ));
         };
-        let read = read(&client.setup, &client.activity, &store, name).await;
+        let read = account::read_copy(&client.setup, &store, name).await;
         if owner == client.setup.borrow().owner() {
             let unavailable = |cause: Failure| Failure::new("STORAGE_UNAVAILABLE", cause.message);
             return Ok(read.unwrap_or_else(|cause| (empty, Some(unavailable(cause)))));
         }
         if owner.is_some() {
             return Err(account_changed());
-        }
-    }
-}
-
-/// Like [`account::read_copy`], but reconnects to the database once if the connection was lost.
-pub(crate) async fn read(
-    setup: &RefCell<Setup>,
-    activity: &Activity,
-    store: &Rc<Store>,
-    name: &DocumentName,
-) -> Result<(StoredCopy, Option<Failure>), Failure> {
-    let mut failures = None;
-    loop {
-        let read = account::read_copy(setup, store, name).await;
-        if read.is_ok() || failures.is_some() || store.database().is_some() {
-            return read;
-        }
-        let failures = *failures.insert(store.try_again());
-        while store.database().is_none() && store.failure_since(failures).is_none() {
-            store.reopen();
-            activity.next().await;
         }
     }
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 
 use driftwood_client_core::identity::salted;
 use driftwood_sync::{DocumentName, Level};
+use wasm_bindgen::JsValue;
 
 use crate::net::socket::Socket;
 use crate::net::tabs;
@@ -17,7 +18,7 @@ use crate::runtime::client::documents::{self, Documents};
 use crate::runtime::client::lifetime::Lifetime;
 use crate::runtime::client::links::{self, Endpoint};
 use crate::runtime::client::storage::Storage;
-use crate::runtime::client::{durability, siblings, Client};
+use crate::runtime::client::{durability, siblings, stashing, Client};
 use crate::runtime::identity;
 use crate::setup::Setup;
 use crate::storage::loading::{self, Metadata};
@@ -25,21 +26,22 @@ use crate::storage::replica_pool;
 
 /// Registers the listeners for page lifecycle and network events. Dropping them removes them.
 pub(crate) fn watch_page(client: &Client) -> Vec<Listener> {
-    let listen = |event, handle: fn(&Client, bool)| {
+    let listen = |event, handle: fn(&Client, &JsValue)| {
         let weak = client.lifetime.weak();
         Listener::global(event, move |event| {
             if let Some(client) = weak.upgrade() {
-                handle(&client, host::member(&event, "persisted").is_truthy());
+                handle(&client, &event);
             }
         })
     };
     let listeners = [
         listen("pagehide", |client, _| suspend(client)),
-        listen("pageshow", |client, persisted| {
-            if persisted {
+        listen("pageshow", |client, event| {
+            if host::member(event, "persisted").is_truthy() {
                 resume(client);
             }
         }),
+        listen("storage", stashing::on_storage_event),
         listen("offline", |client, _| {
             client
                 .links
@@ -70,6 +72,7 @@ pub(crate) fn suspend(client: &Client) {
         store.commit_now();
     }
     client.lifetime.set_suspended(true);
+    stashing::save(client);
     identity::return_ids(client);
     links::disconnect_relays(client);
     for document in client.documents.all() {
@@ -114,6 +117,7 @@ pub(crate) fn resume(client: &Client) {
         // Retry failed writes now: space may have been freed, and the next scheduled retry may be far off.
         store.commit_now();
     }
+    stashing::resume(client);
     siblings::rejoin(client);
     // The page still has its replica ID if it resumed before its changes were stored. Otherwise it must lease one again.
     if client.storage.lease().is_none() {
@@ -126,13 +130,10 @@ async fn renew_lease(client: &Client) {
     let Some(store) = client.storage.store() else {
         return;
     };
-    let Some(database) = store.database() else {
-        return;
-    };
     let documents = client.documents.all();
     let wanted = documents.first();
     let wanted = wanted.map(|document| document.salted(document.replica()));
-    let lease = replica_pool::lease(&database, wanted).await;
+    let lease = replica_pool::lease(&store.database(), wanted).await;
     let mut loads = Vec::new();
     for document in documents
         .iter()

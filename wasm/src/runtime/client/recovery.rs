@@ -11,7 +11,7 @@ use driftwood_client_core::{Core, LocalCopy};
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::lifetime::Lifetime;
-use crate::runtime::client::opening::{self, corrupt};
+use crate::runtime::client::opening::corrupt;
 use crate::runtime::client::storage::{self, Storage};
 use crate::runtime::client::{account, documents, durability, Client};
 use crate::runtime::document::events::Event;
@@ -103,8 +103,7 @@ pub(crate) async fn attach_storage(document: &Rc<Document>) -> Result<(), Failur
     }
     let user = client.setup.borrow().owner();
     let store = storage::connect(client, 0.0).await?;
-    let (copy, failure) =
-        opening::read(&client.setup, &client.activity, &store, &document.name).await?;
+    let (copy, failure) = account::read_copy(&client.setup, &store, &document.name).await?;
     failure.map_or(Ok(()), Err)?;
     let journal = Key::Journal(document.name.clone());
     let journal = store.get_of(&journal, copy.owner.as_deref()).await?;

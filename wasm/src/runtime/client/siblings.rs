@@ -105,13 +105,16 @@ fn tab_event(client: &Client, event: tabs::Event) {
         }
         tabs::Event::Confirmed(challenge) => client.siblings.guards.confirm(challenge),
         tabs::Event::Notice(notice) => on_notice(client, notice),
-        tabs::Event::Stored(name) => {
-            client.workspaces.on_written(&name);
-            let name = DocumentName::new(&name).ok();
-            if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
-                durability::spawn_merge_stored(document);
-            }
-        }
+        tabs::Event::Stored(name) => on_stored(client, &name),
+    }
+}
+
+/// Rereads a document that a closing tab has stored without sending its changes.
+pub(super) fn on_stored(client: &Client, name: &str) {
+    client.workspaces.on_written(name);
+    let name = DocumentName::new(name).ok();
+    if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
+        durability::spawn_merge_stored(document);
     }
 }
 

@@ -7,7 +7,7 @@ use driftwood_crdt::ReplicaId;
 
 use crate::platform::error::Failure;
 use crate::runtime::client::recovery::Recovery;
-use crate::runtime::client::{durability, Client};
+use crate::runtime::client::{durability, stashing, Client};
 use crate::storage::database::Database;
 use crate::storage::replica_pool::Lease;
 use crate::storage::store::Store;
@@ -36,9 +36,9 @@ impl Storage {
         self.store.borrow().clone()
     }
 
-    /// The store's database, while it is connected.
+    /// The store's database.
     pub(super) fn database(&self) -> Option<Rc<Database>> {
-        self.store()?.database()
+        Some(self.store()?.database())
     }
 
     /// Drops the store, after the client has shut down.
@@ -100,16 +100,18 @@ pub(crate) async fn connect(client: &Client, extra_ms: f64) -> Result<Rc<Store>,
     let name = client.setup.borrow().database();
     let database = Database::open_with_extra_time(&name, extra_ms).await?;
     let weak = client.lifetime.weak();
-    let store = Store::new(&name, database, move |news| {
+    let store = Store::new(database, move |news| {
         if let Some(client) = weak.upgrade() {
             durability::on_store_event(&client, news);
         }
     });
     client.storage.open_failure.take();
-    Ok(client
+    let store = client
         .storage
         .store
         .borrow_mut()
         .get_or_insert(store)
-        .clone())
+        .clone();
+    stashing::take_over(client, Vec::new());
+    Ok(store)
 }

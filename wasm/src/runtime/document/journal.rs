@@ -32,7 +32,7 @@ impl Document {
             }
             let owner = store.owner(&self.name);
             let ranges = layout::journal_ranges(owner.as_deref(), &self.name)?;
-            let rows = store.connection()?.read(&ranges).await?;
+            let rows = store.database().read(&ranges).await?;
             (stored, records) = layout::journal_and_records(owner, &rows);
         }
         if self.has_journal() {
@@ -57,7 +57,7 @@ impl Document {
             let store = store.filter(|_| !self.has_journal())?;
             let key = Key::Journal(self.name.clone()).to_js(store.owner(&self.name).as_deref());
             let range = between(&key, &key).ok()?;
-            store.connection().ok()?.keys(&range).await.ok()?.pop()
+            store.database().keys(&range).await.ok()?.pop()
         };
         read.await.is_some()
     }
@@ -70,12 +70,12 @@ impl Document {
         let owner = store.owner(&self.name);
         let key = Key::Journal(self.name.clone()).to_js(owner.as_deref());
         let ranges = layout::journal_ranges(owner.as_deref(), &self.name).ok()?;
-        let update = store.connection().ok()?.update(&ranges, move |rows| {
-            let (stored, records) = layout::journal_and_records(owner, &rows);
+        let update = store.database().update(&ranges, move |rows| {
+            let (stored, records) = layout::journal_and_records(owner.clone(), &rows);
             let bytes = stored.and_then(|stored| extended(&stored, &records));
-            Vec::from_iter(bytes.map(|it| (key, Some(Uint8Array::from(&*it).into()))))
+            Vec::from_iter(bytes.map(|it| (key.clone(), Some(Uint8Array::from(&*it).into()))))
         });
-        update.ok()
+        Some(update)
     }
 
     /// Continues a stored journal with the deltas among the document's `records`, or starts a new one.

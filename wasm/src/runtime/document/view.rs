@@ -29,9 +29,9 @@ impl Document {
         let key = Key::View(self.name.clone()).to_js(self.owner.borrow().as_deref());
         let row = Array::of2(&stored.revision.as_str().into(), value);
         let row = (!value.is_undefined()).then(|| row.into());
-        let database = store.connection();
-        let queued =
-            database.and_then(|it| it.write_fenced(&[(key, row)], &[], Some(&store.fence())));
+        let queued = store
+            .database()
+            .write_fenced(&[(key, row)], &[], Some(&store.fence()));
         if let Ok(queued) = queued {
             host::spawn(async move { _ = queued.complete().await });
         }

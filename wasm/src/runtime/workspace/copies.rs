@@ -10,7 +10,8 @@ use wasm_bindgen::JsValue;
 use super::{Workspace, Workspaces};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::opening::{self, corrupt};
+use crate::runtime::client::account;
+use crate::runtime::client::opening::corrupt;
 use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
@@ -35,11 +36,7 @@ impl Workspace {
     async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
         let client = &self.client;
         Ok(match self.store() {
-            Some(store) => {
-                opening::read(&client.setup, &client.activity, &store, name)
-                    .await?
-                    .0
-            }
+            Some(store) => account::read_copy(&client.setup, &store, name).await?.0,
             None => client.workspaces.memory_copy(name, None),
         })
     }
@@ -49,7 +46,7 @@ impl Workspace {
         let user = self.user.borrow().clone();
         let names = Array::new();
         if let Some(store) = self.store() {
-            for name in layout::list(&*store.connection()?, user.as_deref()).await? {
+            for name in layout::list(&store.database(), user.as_deref()).await? {
                 names.push(&name.into());
             }
         }
@@ -69,7 +66,7 @@ impl Workspace {
             return Ok(Rows::new());
         };
         let ranges = layout::index_ranges(self.user.borrow().as_deref(), &self.prefix, bounds)?;
-        store.connection()?.read(&ranges).await
+        store.database().read(&ranges).await
     }
 
     /// Describes the local copy of a document, if there is one; see `CopyInfo` in `ts/core.d.ts`.

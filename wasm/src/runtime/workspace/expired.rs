@@ -56,7 +56,7 @@ impl Workspace {
         let (user, names) = (self.user.borrow().clone(), Array::new());
         self.client.storage.commit_before_reading();
         if let Some(store) = self.store() {
-            for name in layout::expired(&*store.connection()?, user.as_deref()).await? {
+            for name in layout::expired(&store.database(), user.as_deref()).await? {
                 names.push(&name.into());
             }
         }

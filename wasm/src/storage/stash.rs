@@ -1,0 +1,259 @@
+//! The stash: the changes that IndexedDB had not stored at `pagehide`, kept in `localStorage` until a tab replays them.
+//!
+//! WebKit drops the transactions of a page that unloads, and any browser's IndexedDB may be failing at that moment. Each
+//! client writes one entry, which is a [`record`] with one byte per character.
+//!
+//! The replica IDs of stashed changes are retired until the database has no entry left. A tab that leased such an ID could
+//! otherwise reuse the dots of changes that it has not read.
+
+use std::future::Future;
+
+use driftwood_client_core::Acks;
+use driftwood_crdt::codec::{Reader, Writer};
+use driftwood_crdt::{Delta, ReplicaId};
+use driftwood_sync::DocumentName;
+use js_sys::Uint8Array;
+
+use crate::platform::error::Failure;
+use crate::platform::{host, local_storage};
+use crate::setup::Owner;
+use crate::storage::database::{between, Database, Operation, Rows};
+use crate::storage::layout::{bytes_of, part, Key};
+use crate::storage::loading::Metadata;
+use crate::storage::record::{self, Kind, Unreadable};
+use crate::storage::removal::{self, Removal};
+use crate::storage::{indexeddb, replica_pool};
+
+const PREFIX: &str = "driftwood-stash:";
+/// The limit for all entries of a site. Browsers give `localStorage` about 5 MiB, which the app needs too.
+const BYTES_MAX: usize = 1 << 20;
+/// The [`Changes::removals_seen`] of a document that was never read from the database.
+pub(crate) const ALL_REMOVALS: u64 = u64::MAX;
+
+/// The unstored changes of one document.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Changes {
+    pub(crate) name: DocumentName,
+    pub(crate) owner: Owner,
+    /// How much of the removal log the tab had applied. A later removal of the document covers these changes.
+    pub(crate) removals_seen: u64,
+    /// The revision marker of the tab's last write. If the database has it, that write has committed after all.
+    pub(crate) revision: Vec<u8>,
+    /// The encoded outbox entry. It is empty without a relay.
+    pub(crate) outbox: Vec<u8>,
+    pub(crate) delta: Vec<u8>,
+}
+
+impl Changes {
+    fn write(&self, out: &mut Writer) {
+        out.str(self.name.as_str());
+        out.str(self.owner.as_deref().unwrap_or_default());
+        out.u64_le(self.removals_seen);
+        for field in [&self.revision, &self.outbox, &self.delta] {
+            out.bytes(field);
+        }
+    }
+
+    fn read(input: &mut Reader<'_>) -> Option<Self> {
+        let (name, owner) = (input.str().ok()?, input.str().ok()?);
+        Some(Self {
+            name: DocumentName::new(name).ok()?,
+            owner: (!owner.is_empty()).then(|| owner.into()),
+            removals_seen: input.u64_le().ok()?,
+            revision: input.bytes().ok()?.to_vec(),
+            outbox: input.bytes().ok()?.to_vec(),
+            delta: input.bytes().ok()?.to_vec(),
+        })
+    }
+
+    /// The keys of the metadata and of the revision marker.
+    fn keys(&self) -> [wasm_bindgen::JsValue; 2] {
+        [Key::Document, Key::Revision]
+            .map(|key| key(self.name.clone()).to_js(self.owner.as_deref()))
+    }
+
+    /// Appends the operations that store the changes. `rows` holds the removal log and the rows of [`Self::keys`].
+    fn store(&self, rows: &Rows, operations: &mut Vec<Operation>) -> Option<()> {
+        let (name, owner) = (|| self.name.clone(), self.owner.as_deref());
+        let [metadata, revision] = self.keys().map(|key| {
+            let is_same =
+                |other| part(other, 0) == part(&key, 0) && part(other, 1) == part(&key, 1);
+            bytes_of(&rows.iter().find(|(other, _)| is_same(other))?.1)
+        });
+        let is_removed = rows
+            .iter()
+            .filter_map(Removal::from_row)
+            .any(|(index, removal)| {
+                index as u64 >= self.removals_seen && removal.covers(&self.name, owner)
+            });
+        if is_removed || revision.as_ref() == Some(&self.revision) {
+            return None;
+        }
+        let delta = Delta::decode(&self.delta).ok()?;
+        let key = record::key(Kind::Delta, delta.from(), delta.to(), &self.delta);
+        let mut put = |key: Key, bytes: Option<&[u8]>| {
+            operations.push((
+                key.to_js(owner),
+                bytes.map(|it| Uint8Array::from(it).into()),
+            ));
+        };
+        put(Key::View(name()), None);
+        put(Key::Revision(name()), Some(key.as_bytes()));
+        let record = record::encode(Kind::Delta, &self.delta);
+        put(Key::Record(name(), key.into()), Some(&record));
+        if !self.outbox.is_empty() {
+            let key = host::random_u64().to_string().into();
+            put(Key::Outbox(name(), key), Some(&self.outbox));
+        }
+        if metadata.is_none() {
+            let metadata = Metadata::encode(&Acks::default(), host::random_u64());
+            put(Key::Document(name()), Some(&metadata));
+        }
+        Some(())
+    }
+}
+
+/// The prefix of a database's keys. A namespace can contain any character, so its name is hashed.
+pub(crate) fn key_prefix(database: &str) -> String {
+    format!("{PREFIX}{}:", host::fingerprint(&[database]))
+}
+
+fn encode(documents: &[Changes]) -> String {
+    let mut out = Writer::new();
+    for changes in documents {
+        changes.write(&mut out);
+    }
+    let record = record::encode(Kind::Stash, &out.into_vec());
+    record.into_iter().map(char::from).collect()
+}
+
+/// Decodes an entry. A damaged one has no documents, and one of a later release gives `None`.
+pub(crate) fn decode(value: &str) -> Option<Vec<Changes>> {
+    let bytes: Vec<u8> = value.chars().map(|it| it as u8).collect();
+    let payload = match record::decode(&bytes) {
+        Ok((Kind::Stash, payload)) => payload,
+        Err(Unreadable::TooNew) => return None,
+        _ => {
+            host::warn("driftwood-sync: the last edits of a closed page are damaged in localStorage, and were skipped");
+            &[]
+        }
+    };
+    let mut input = Reader::new(payload);
+    Some(std::iter::from_fn(|| Changes::read(&mut input)).collect())
+}
+
+fn entries(database: &str) -> Vec<(String, String)> {
+    // Node warns about any use of its `localStorage`.
+    if indexeddb::exists() {
+        local_storage::entries(&key_prefix(database))
+    } else {
+        Vec::new()
+    }
+}
+
+/// The stashed changes of a database.
+pub(crate) fn documents(database: &str) -> Vec<Changes> {
+    let entries = entries(database).into_iter();
+    entries
+        .filter_map(|(_, value)| decode(&value))
+        .flatten()
+        .collect()
+}
+
+/// Writes an entry in place of the one at `previous`, and returns its key. A document that does not fit is left out, with a warning.
+pub(crate) fn write(
+    database: &str,
+    previous: &str,
+    documents: &[Changes],
+    replicas: &[ReplicaId],
+) -> String {
+    let mut used = 0;
+    for (key, value) in local_storage::entries(PREFIX) {
+        used += if key == previous {
+            0
+        } else {
+            value.chars().count()
+        };
+    }
+    // The key is new, so that a tab which is replaying the previous entry does not remove this one.
+    let key = key_prefix(database) + &host::random_u64().to_string();
+    let mut kept = Vec::new();
+    let mut left_out = None;
+    for changes in documents {
+        let size = encode(std::slice::from_ref(changes)).chars().count();
+        if used + size <= BYTES_MAX {
+            used += size;
+            kept.push(changes.clone());
+        } else {
+            left_out = Some(changes);
+        }
+    }
+    if kept.is_empty() || local_storage::set(&key, &encode(&kept)) {
+        local_storage::remove(previous);
+    } else {
+        left_out = kept.first();
+    }
+    if let Some(Changes { name, .. }) = left_out {
+        host::warn(&format!(
+            "driftwood-sync: the page is closing, and the unsaved edits of \"{name}\" do not fit into localStorage; wait for saved(\"local\") before leaving"
+        ));
+    }
+    replica_pool::retire_until_replay(database, replicas);
+    release_ids(database);
+    key
+}
+
+/// Queues a transaction that stores the stashed changes. The future waits for it, and then removes their entries.
+pub(crate) fn replay(database: &Database, name: &str) -> impl Future<Output = Result<(), Failure>> {
+    let (mut keys, mut documents) = (Vec::new(), Vec::new());
+    for (key, value) in entries(name) {
+        if let Some(changes) = decode(&value) {
+            keys.push(key);
+            documents.extend(changes);
+        }
+    }
+    let queued = (!documents.is_empty()).then(|| {
+        let mut ranges = vec![removal::range_from(0)?];
+        for key in documents.iter().flat_map(Changes::keys) {
+            ranges.push(between(&key, &key)?);
+        }
+        Ok::<_, Failure>(database.update(&ranges, move |rows| {
+            let mut operations = Vec::new();
+            for changes in &documents {
+                changes.store(&rows, &mut operations);
+            }
+            operations
+        }))
+    });
+    let name = name.to_owned();
+    async move {
+        if let Some(queued) = queued {
+            queued?.complete().await?;
+        }
+        for key in keys {
+            local_storage::remove(&key);
+        }
+        release_ids(&name);
+        Ok(())
+    }
+}
+
+/// Removes the stashed changes of deleted copies.
+pub(crate) fn remove(database: &str, removal: &Removal) {
+    for (key, value) in entries(database) {
+        let Some(mut documents) = decode(&value).or(removal.is_wipe().then(Vec::new)) else {
+            continue;
+        };
+        documents.retain(|it| !removal.covers(&it.name, it.owner.as_deref()));
+        if documents.is_empty() || !local_storage::set(&key, &encode(&documents)) {
+            local_storage::remove(&key);
+        }
+    }
+    release_ids(database);
+}
+
+fn release_ids(database: &str) {
+    if indexeddb::exists() && entries(database).is_empty() {
+        replica_pool::end_replay(database);
+    }
+}

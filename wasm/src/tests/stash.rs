@@ -1,0 +1,141 @@
+use driftwood_crdt::Doc;
+use wasm_bindgen_test::wasm_bindgen_test;
+
+use super::*;
+use crate::platform::local_storage;
+use crate::storage::removal::Removal;
+use crate::storage::replica_pool::{self, random_id};
+use crate::storage::stash::{self, Changes, ALL_REMOVALS};
+
+/// Returns the changes of a new document with this text.
+fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
+    let mut doc = Doc::new(random_id());
+    let mut edit = doc.edit(1);
+    edit.text("body")
+        .insert(0, text)
+        .expect("the edit is valid");
+    Changes {
+        name: DocumentName::new(name).expect("the name is valid"),
+        owner: owner.map(Rc::from),
+        removals_seen: ALL_REMOVALS,
+        revision: Vec::new(),
+        outbox: Vec::new(),
+        delta: edit.commit().encode(),
+    }
+}
+
+fn stashed(database: &str) -> Vec<String> {
+    let documents = stash::documents(database).into_iter();
+    documents.map(|it| it.name.as_str().to_owned()).collect()
+}
+
+async fn text_of(name: &str) -> String {
+    let document = open_plain(name).await;
+    let text = body(&document);
+    close(&document).await;
+    text
+}
+
+#[wasm_bindgen_test]
+async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before_the_replay() {
+    let name = unique("doc");
+    let document = open_plain(&name).await;
+    let id = document
+        .client
+        .storage
+        .leased_id()
+        .expect("there is a lease");
+    write(&document, "a");
+    stored(&document).await;
+    let (database, full) = (database().await, FullDisk::new());
+    write(&document, "b");
+    page_lifecycle::suspend(&document.client);
+    assert_eq!(stashed(DATABASE), [&*name]);
+    assert!(stash::replay(&database, DATABASE).await.is_err());
+    let pool = || async {
+        replica_pool::ids(&database)
+            .await
+            .expect("the pool is readable")
+    };
+    assert!(!pool().await.contains(&id));
+    drop(full);
+    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
+    assert!(stashed(DATABASE).is_empty());
+    assert!(pool().await.contains(&id));
+    page_lifecycle::resume(&document.client);
+    close(&document).await;
+    assert_eq!(text_of(&name).await, "ba");
+}
+
+#[wasm_bindgen_test]
+async fn a_replay_stores_changes_for_their_owner_only() {
+    let (guest, private) = (unique("doc"), unique("doc"));
+    let documents = [
+        changes(&guest, None, "open"),
+        changes(&private, Some("u1"), "secret"),
+    ];
+    stash::write(DATABASE, "", &documents, &[]);
+    let database = database().await;
+    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
+    assert_eq!(text_of(&guest).await, "open");
+    assert_eq!(text_of(&private).await, "");
+    let names = crate::storage::layout::list(&database, Some("u1")).await;
+    assert!(names
+        .expect("the documents can be listed")
+        .contains(&private));
+}
+
+#[wasm_bindgen_test]
+async fn a_replay_skips_a_document_that_was_destroyed_later() {
+    let (name, database) = (unique("doc"), database().await);
+    let unaware = Changes {
+        removals_seen: 0,
+        ..changes(&name, None, "gone")
+    };
+    let removal = Removal::of(&unaware.name, None, false);
+    let executed = removal
+        .execute(&database, Some((&unaware.name, None)))
+        .await;
+    assert_eq!(executed, Ok(()));
+    stash::write(DATABASE, "", &[unaware], &[]);
+    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
+    assert!(stashed(DATABASE).is_empty());
+    assert!(records(&name).await.is_empty());
+}
+
+#[wasm_bindgen_test]
+fn the_stash_is_bounded_and_removals_reach_it() {
+    let database = unique("db");
+    let sized = |name, bytes| Changes {
+        delta: vec![0xff; bytes],
+        ..changes(name, None, "x")
+    };
+    stash::write(&database, "", &[sized("a", 600_000), sized("b", 10)], &[]);
+    stash::write(&database, "", &[sized("c", 600_000), sized("d", 10)], &[]);
+    let destroyed = DocumentName::new("b").expect("the name is valid");
+    stash::remove(&database, &Removal::of(&destroyed, None, false));
+    let mut names = stashed(&database);
+    names.sort();
+    assert_eq!(names, ["a", "d"]);
+    stash::remove(&database, &Removal::everything());
+    assert!(local_storage::entries(&stash::key_prefix(&database)).is_empty());
+}
+
+#[wasm_bindgen_test]
+fn every_truncated_or_changed_entry_is_skipped() {
+    let database = unique("db");
+    let key = stash::write(&database, "", &[changes("a", None, "text")], &[]);
+    let value: Vec<char> = local_storage::get(&key)
+        .expect("it was written")
+        .chars()
+        .collect();
+    local_storage::remove(&key);
+    for index in 0..value.len() {
+        let mut changed = value.clone();
+        changed[index] = char::from(changed[index] as u8 ^ 1);
+        for damaged in [&value[..index], &changed] {
+            let decoded = stash::decode(&String::from_iter(damaged));
+            assert!(decoded.is_some_and(|documents| documents.is_empty()));
+        }
+    }
+}
