@@ -144,7 +144,9 @@ impl Transaction {
         }
         if host::member(&event, "type") == "abort" {
             // A closing connection aborts its transactions before its `close` event. Beginning another one finds that out.
-            let _ = self.connection.begin();
+            if self.connection.db.transaction_with_str(STORE).is_err() {
+                self.connection.lose();
+            }
             return Err(self.raw.error().map_or_else(
                 || Failure::new("STORAGE_FAILED", "the transaction was aborted"),
                 |error| failure(&error),
