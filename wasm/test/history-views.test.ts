@@ -75,6 +75,19 @@ describe("ProseMirror", () => {
     expect((await compare(start, edit)).html).toBe(expected);
   });
 
+  test.each<[string, Node, Edit, unknown[]]>([
+    ["typing at the start of a line", page(p("ab")), (tr) => tr.insert(1, schema.text("x")), []],
+    ["a split", page(h1("abcd"), p("e")), (tr) => tr.split(3), []],
+    ["a join", page(p("ab"), p("cd")), (tr) => tr.join(4), []],
+    ["a deleted block", page(p("a"), h1("gone"), p("b")), page(p("a"), p("b")), []],
+    ["a changed block type", page(p("ab")), (tr) => tr.setBlockType(1, 1, schema.nodes.heading, { level: 2 }), [["block", {}, { type: "heading", attrs: { level: 2 } }]]],
+    ["a block that becomes code", page(p("ab")), (tr) => tr.setBlockType(1, 1, schema.nodes.code_block), [["block", {}, { type: "code_block" }]]],
+    ["a changed picture", page(p("a", img({ src: "a.png" }))), (tr) => tr.setNodeAttribute(2, "alt", "Map"), [["embed", null, { attrs: { alt: "Map" } }]]],
+  ])("the diff of %s has no internal marks", async (_, start, edit, expected) => {
+    const formats = (await compare(start, edit)).options.changes.filter((change) => change.kind === "format");
+    expect(formats.map(({ name, removed, value }) => [name, removed, value])).toEqual(expected);
+  });
+
   test("after random edits of text and structure, the view holds the newer page and every deleted letter", async () => {
     const start = page(h1("abc def"), p("ghi ", strong("jkl")), ul(li(p("mno"), ul(li(p("pqr")))), li(p("stu"))), hr(), p(), blockquote(p("vw"), p("xyz")), pre("a\nb"), p("end"));
     const letters = (text: string): string => (text.match(/\w/g) ?? []).sort().join("");

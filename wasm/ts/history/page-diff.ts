@@ -76,7 +76,9 @@ export function decoratePage(page: Page, changes: readonly TextVersionChange[], 
     const { start } = change;
 
     if (change.kind === "format") {
-      const parts = lines.parts(start, change.end).filter((part) => part.to > part.from && isVisibleFormat(change.name, part.line, oldLines?.page));
+      // The change of a block is reported for its terminator.
+      const whole = ({ line, ...part }: Part): Part => ({ ...part, line, from: line.pos + 1, to: line.pos + line.node.nodeSize - 1 });
+      const parts = lines.parts(start, change.end).map((part) => (change.name === BLOCK ? whole(part) : part)).filter((part) => part.to > part.from && isVisibleFormat(change.name, part.line, oldLines?.page));
       // One edit may change several marks of the same range.
       return parts.filter(({ from, to }) => !formatted.has(`${from} ${to}`) && formatted.add(`${from} ${to}`)).map(inline);
     }
@@ -109,10 +111,10 @@ export function decoratePage(page: Page, changes: readonly TextVersionChange[], 
   });
 }
 
-/** Whether a changed mark changes the display. Structural marks are also written by splits, joins and deletions. */
+/** Whether a changed mark changes the display. Splits and joins change descriptors too, and an older relay reports every structural mark. */
 function isVisibleFormat(name: string, line: Block, old: Page | undefined): boolean {
-  if (name === BLOCK || name === START || name === VERBATIM || name.startsWith(DELETED)) return false;
-  if (!parseRegisterName(name)) return true;
+  if (name === START || name === VERBATIM || name.startsWith(DELETED)) return false;
+  if (name !== BLOCK && !parseRegisterName(name)) return true;
   const before = old?.byId.get(line.id);
   if (before === undefined) return false;
   const [was, is] = [pathOf(before), pathOf(line)];

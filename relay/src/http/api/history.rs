@@ -2,6 +2,7 @@
 
 mod json;
 mod mesh;
+mod page_marks;
 mod rejection;
 
 use std::sync::Arc;

@@ -15,6 +15,7 @@ use serde::ser::SerializeMap;
 use serde::{Serialize, Serializer};
 use serde_json::{json, Value as Json};
 
+use super::page_marks::PageMarks;
 use super::{Problem, Rejection};
 
 const DIFF_BYTES_MAX: usize = 64 << 20;
@@ -284,8 +285,11 @@ pub(super) fn diff(
         charge,
         refusal: None,
     };
-    let mut separator = None;
-    let flow = comparison.for_each(unit, &mut |change| {
+    let (mut separator, mut marks) = (None, PageMarks::default());
+    let flow = comparison.for_each(unit, &mut |mut change| {
+        if !marks.show(&mut change) {
+            return ControlFlow::Continue(());
+        }
         out.text.extend(separator.replace(b','));
         match serde_json::to_writer(
             &mut out,
