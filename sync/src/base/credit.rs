@@ -22,7 +22,8 @@ pub(crate) enum Basis {
     Nobody,
     /// The user is the likely author, but the changes may have come from somebody else.
     Unsure,
-    /// The user uploaded the changes under a replica ID that has no owner, as for a closed tab.
+    /// The user uploaded the changes under a replica ID that has no owner. They may be the work of a closed tab, or another user's
+    /// work that a relay has lost. They are verified only once the user has declared that ID.
     Uploaded,
     /// The user owns the replica ID, or made the changes over HTTP.
     Declared,
@@ -86,7 +87,7 @@ pub struct Authorship {
     pub last: u64,
     /// The user.
     pub user: Arc<str>,
-    /// Whether the changes were uploaded with this user's token, and no relay disagrees.
+    /// Whether the changes were uploaded with this user's token, the user has declared their replica ID, and no relay disagrees.
     pub verified: bool,
 }
 
@@ -203,6 +204,7 @@ fn resolve(credits: &[Credit], last: u64) -> Vec<Authorship> {
     let sources: Vec<Vec<&Credit>> = sources.collect();
     let named = || credits.iter().filter(|it| it.basis != Basis::Nobody);
     let has_one_user = named().zip(named().skip(1)).all(|(a, b)| a.user == b.user);
+    let is_declared = named().any(|it| it.basis == Basis::Declared);
     let mut starts: Vec<u64> = credits
         .iter()
         .map(|it| it.first)
@@ -225,7 +227,7 @@ fn resolve(credits: &[Credit], last: u64) -> Vec<Authorship> {
             Basis::Declared => claims
                 .iter()
                 .all(|it| it.basis != Basis::Declared || it.user == best.user),
-            Basis::Uploaded => has_one_user,
+            Basis::Uploaded => has_one_user && is_declared,
             Basis::Unsure | Basis::Nobody => false,
         };
         let user = Arc::clone(&best.user);
@@ -302,6 +304,14 @@ mod tests {
         assert_eq!(
             ranges(&[(0, 3, Declared, "ann"), (0, 6, Nobody, "")]),
             ["3-5 ann true"]
+        );
+    }
+
+    #[test]
+    fn an_upload_under_an_id_that_nobody_has_declared_is_unverified() {
+        assert_eq!(
+            ranges(&[(0, 1, Basis::Uploaded, "bob")]),
+            ["1-10 bob false"]
         );
     }
 

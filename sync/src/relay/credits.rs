@@ -5,7 +5,6 @@ use std::sync::Arc;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
 use crate::base::credit::{Basis, Credit};
-use crate::base::deletion;
 use crate::base::hash::siphash;
 use crate::base::ids::{DocumentKey, LinkId};
 use crate::relay::recovery::RECOVERY_PERIOD;
@@ -54,9 +53,7 @@ pub(crate) fn assign(
             (None, _) => (Basis::Nobody, &nobody),
             (Some(user), Some(owner)) if owner != user => (Basis::Unsure, owner),
             (Some(user), Some(_)) => (Basis::Declared, user),
-            (Some(user), None) if origin.is_none() || deletion::is_shared_id(replica) => {
-                (Basis::Declared, user)
-            }
+            (Some(user), None) if origin.is_none() => (Basis::Declared, user),
             (Some(user), None) if is_refilling => (Basis::Unsure, user),
             (Some(user), None) => (Basis::Uploaded, user),
         };
@@ -67,13 +64,15 @@ pub(crate) fn assign(
         } else {
             (Basis::Nobody, &nobody)
         };
+        let first = document.version.get(replica) + 1;
         let is_unchanged = match latest {
             None => basis == Basis::Nobody,
-            Some((_, false)) => false,
-            Some((it, true)) if basis == Basis::Nobody && it.basis == Basis::Declared => {
+            // A restored backup can have the credit of changes that it lacks.
+            Some((it, is_stored)) if !is_stored || it.first > first => false,
+            Some((it, _)) if basis == Basis::Nobody && it.basis == Basis::Declared => {
                 (ALTERNATIONS_MAX..SERIAL_MAX).contains(&serial)
             }
-            Some((it, true)) => (it.basis, &it.user) == (basis, user),
+            Some((it, _)) => (it.basis, &it.user) == (basis, user),
         };
         if is_unchanged {
             continue;
@@ -82,7 +81,7 @@ pub(crate) fn assign(
             replica,
             source: 0,
             serial,
-            first: document.version.get(replica) + 1,
+            first,
             basis,
             user: Arc::clone(user),
         };
