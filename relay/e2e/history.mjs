@@ -66,7 +66,7 @@ export async function creditsEveryKindOfWrite(t, first, second) {
   await append(ada, "a");
   await shows(bob, "a");
   await append(bob, "bb");
-  // No connection has declared this replica ID, as for a tab that was closed while offline.
+  // No connection has declared this replica ID, as for a tab that was closed while offline. The relay cannot tell whose work it is.
   const closed = await open(NAME, { namespace: randomUUID(), storage: "memory" });
   closed.import(bob.export());
   closed.text("body").insert(3, "ccc");
@@ -81,11 +81,11 @@ export async function creditsEveryKindOfWrite(t, first, second) {
   const draft = await routes(second).name("Draft");
   await ada.text("body").delete(1, 2).saved("relay");
 
-  const expected = [["ada", 1], ["cy", 3], ["bot", 4], ["cron", 1], ["bot", 2]];
+  const expected = [["ada", 1], ["cy?", 3], ["bot", 4], ["cron", 1], ["bot", 2]];
   for (const relay of [first, second]) await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), expected));
   const [now, ...older] = await routes(first).list();
   assert.deepEqual(await routes(second).list(), [now, ...older]);
-  assert.deepEqual([now.users, now.verified, older[0].label, older[0].verified], [["ada"], true, "Draft", true]);
+  assert.deepEqual([now.users, now.verified, older[0].label, older[0].verified], [["ada"], true, "Draft", !older[0].users.includes("cy")]);
   assert.deepEqual(new Set(older.flatMap((it) => it.users)), new Set(["ada", "bob", "bot", "cron", "cy"]));
   const [{ kind, removed, user, verified }] = await routes(second).diff(draft.id, now.id);
   assert.deepEqual([kind, removed, user, verified], ["remove", "bb", "ada", true]);
@@ -142,6 +142,40 @@ export async function keepsTheFilesOfNamedVersions(t, first, second) {
   await everywhere(named, true);
   await history.forget(now.id);
   await everywhere(named, false);
+}
+
+/** A discard and the first edit under the reused name reach the relay together. The relays need no authentication. */
+export async function dropsTheVersionsOfAReusedName(t, relay) {
+  const [{ notes }, history] = [await device(t, relay), routes(relay)];
+  const old = await notes.open(NAME);
+  await old.text("body").insert(0, "Door code").saved("relay");
+  const { id } = await history.name("Old");
+  await old.close();
+  notes.offline(true);
+  await notes.delete(NAME, { discard: true });
+  const fresh = await notes.open(NAME);
+  t.after(() => fresh.close());
+  fresh.text("body").insert(0, "Shopping");
+  notes.offline(false);
+  await fresh.saved("relay");
+  assert.equal((await history.call("GET", `/versions/${id}`)).code, "UNKNOWN_VERSION");
+  assert.deepEqual(await Promise.all((await history.list()).map((it) => history.read(it.id))), [{ body: "Shopping" }]);
+}
+
+/** `loseChanges` runs an edit, and then returns a relay whose document lacks that edit, while its history has it. */
+export async function refillsADocumentFromItsHistory(relay, loseChanges) {
+  const write = (to, insert) => to.request(`/api/documents/${NAME}`, undefined, { changes: [{ op: "text", at: ["body"], index: 0, insert }] });
+  await write(relay, "first");
+  let second;
+  const behind = await loseChanges(async (current) => {
+    await write(current, "second ");
+    second = await routes(current).name("Second");
+  });
+  await write(behind, "third ");
+  const third = await routes(behind).name("Third");
+  const { body } = JSON.parse((await behind.request(`/api/documents/${NAME}`)).text);
+  assert.deepEqual(body.split(" ").toSorted(), ["first", "second", "third"]);
+  assert.deepEqual([await routes(behind).read(second.id), await routes(behind).read(third.id)], [{ body: "second first" }, { body }]);
 }
 
 /** The first release's `open`, or today's if its package is not at hand. */

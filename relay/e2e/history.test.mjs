@@ -1,11 +1,11 @@
 // Version history on the embedded store and in a mesh.
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { device } from "./expiry.mjs";
-import { AUTH, creditsEveryKindOfWrite, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, routes, signedIn } from "./history.mjs";
+import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, routes, signedIn } from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const files = (folder) => readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile()).map((it) => join(it.parentPath, it.name));
@@ -68,6 +68,48 @@ await describe("version history", { concurrency: 3 }, () => {
     ada.text("body").insert(1, "bb");
     admin.import(ada.export());
     await until("the authors", async () => isDeepStrictEqual(await routes(relay).blame(), [["ada", 1], ["ada?", 2]]));
+  });
+
+  void it("does not verify another user's changes with which a user refills an emptied relay", async (t) => {
+    const lost = await startRelay(t, [...AUTH, ...HISTORY]);
+    const [ada, bob] = [await signedIn(t, lost, "ada"), await signedIn(t, lost, "bob")];
+    await ada.text("body").insert(0, "a").saved("relay");
+    await until("the change arrives", () => bob.text("body").length === 1);
+    await bob.text("body").insert(1, "bb").saved("relay");
+    await ada.close();
+    await lost.stop();
+    const emptied = await startRelay(t, [...AUTH, ...HISTORY, "--listen", `127.0.0.1:${lost.port}`]);
+    await bob.text("body").insert(3, "b").saved("relay");
+    assert.deepEqual(await routes(emptied).blame(), [["bob?", 1], ["bob", 3]]);
+  });
+
+  void it("drops the versions of a discarded document whose name was reused offline", async (t) => {
+    await dropsTheVersionsOfAReusedName(t, await startRelay(t, [...HISTORY, "--data", scratch()]));
+  });
+
+  void it("gives a document the changes that only its history has", async (t) => {
+    const [data, backup, restored] = [scratch(), scratch(), scratch()];
+    const relay = await startRelay(t, [...HISTORY, "--data", data]);
+    await refillsADocumentFromItsHistory(relay, async (edit) => {
+      await succeeds("backup", backup, "--data", data);
+      await edit(relay);
+      await relay.stop();
+      await succeeds("restore", backup, "--data", restored);
+      cpSync(join(data, "history"), join(restored, "history"), { recursive: true });
+      return startRelay(t, [...HISTORY, "--data", restored]);
+    });
+  });
+
+  void it("refuses a request that a browser sends for a foreign page without its origin", async (t) => {
+    const relay = await startRelay(t, [...HISTORY, "--allow-origin", "https://app.example"]);
+    const list = async (headers, mode) => (await fetch(`http://${relay.host}/api/history?document=${NAME}`, { mode, headers: { connection: "close", ...headers } })).status;
+    for (const site of ["cross-site", "same-site"]) {
+      await relay.write(NAME, site);
+      assert.equal(await list({ "sec-fetch-site": site }, "no-cors"), 403);
+    }
+    await relay.write(NAME, "last");
+    assert.equal(await list({ "sec-fetch-site": "cross-site", origin: "https://app.example" }, "cors"), 200);
+    assert.equal(await list({ "sec-fetch-site": "same-origin" }, "no-cors"), 200);
   });
 
   void it("erases and purges every version in a mesh", async (t) => {

@@ -3,8 +3,10 @@
 //! Each document has one [`Timeline`], which a *cut* extends by the document's current state. Sync never waits for a cut, and every
 //! cut can be repeated. The functions of [`History`] block.
 
+mod discard;
 pub(crate) mod error;
 pub(crate) mod keeper;
+mod refill;
 pub(crate) mod shelf;
 pub(crate) mod task;
 
@@ -17,6 +19,7 @@ use driftwood_sync::{deletion, Authors, Credit, DocumentName, PurgeId};
 
 use self::error::{HistoryError, Result};
 use self::keeper::Keeper;
+use self::refill::Refills;
 use self::shelf::{Head, Shelf, Ticket};
 use crate::builds::{Builds, Needs, Reservation};
 use crate::pipeline::edits::Edits;
@@ -102,6 +105,7 @@ pub(crate) struct History {
     pub(crate) edits: Arc<Edits>,
     /// The relay that keeps the history, if it is not this one.
     pub(crate) keeper: Option<Keeper>,
+    pub(crate) refills: Refills,
     store: Arc<dyn Store>,
     builds: Arc<Builds>,
     shelf: Shelf,
@@ -146,6 +150,7 @@ impl History {
             edits: Arc::new(Edits::new(Arc::clone(&settings))),
             settings,
             keeper,
+            refills: Refills::default(),
             store,
             builds: Arc::clone(builds),
             shelf,
@@ -194,6 +199,12 @@ impl History {
                 .checked_sub(1)
                 .ok_or(HistoryError::NoVersions);
             let index = id.map_or(newest, |id| loaded.find(id))?;
+            // The caller cannot know whether the present is a version with a name. Renaming therefore takes an ID.
+            if let (None, Some(new), Some(old)) = (id, label, &versions[index].label) {
+                if new != old {
+                    return Err(HistoryError::Named(old.clone()));
+                }
+            }
             let is_new = label.is_some() && versions[index].label.is_none();
             if is_new && versions.iter().filter(|it| it.label.is_some()).count() >= NAMES_MAX {
                 return Err(HistoryError::Full);
@@ -333,13 +344,19 @@ impl History {
             .map(|it| Head::decode(&it))
             .transpose()?;
         let mut timeline = stored.map(|it| it.1).unwrap_or_default();
+        let is_reused =
+            !timeline.versions().is_empty() && discard::is_in(&log, &timeline.version());
+        if is_reused {
+            timeline = Timeline::default();
+        }
         let recorded = timeline.version();
+        self.refills.note(name, &recorded, &version);
         let is_new =
             |record: &[u8]| Delta::span(record).map_or(true, |it| !recorded.includes(&it.1));
         let is_needed = |record: &Arc<[u8]>| {
             (cut != Cut::IfErased || Delta::is_erasing(record)) && is_new(record)
         };
-        let mut is_changed = log.iter().rev().any(is_needed);
+        let mut is_changed = is_reused || log.iter().rev().any(is_needed);
         if is_changed {
             let mut doc = empty_document();
             for record in log {

@@ -110,6 +110,14 @@ impl HttpState {
         admits
     }
 
+    /// Whether a browser has sent the request for a page of another origin without naming it, as it does for an image or a link.
+    pub(crate) fn hides_foreign_origin(&self, headers: &HeaderMap) -> bool {
+        let is = |name, value| headers.get(name).is_some_and(|it| it == value);
+        (is("sec-fetch-site", "cross-site") || is("sec-fetch-site", "same-site"))
+            && !is("sec-fetch-mode", "cors")
+            && *self.origins != Origins::Any
+    }
+
     /// Builds the routes that all connections share. Each request must carry its connection's [`HttpState`] and
     /// [`Progress`], and the client's [`Remote`], as extensions.
     pub(crate) fn routes(&self) -> Router {

@@ -320,7 +320,7 @@ impl Server {
         }
         event_loop.keep_history(&http.api.history.edits);
         if !http.api.history.settings.prefixes.is_empty() {
-            tasks.spawn(Arc::clone(&http.api.history).run());
+            tasks.spawn(Arc::clone(&http.api.history).run(http.handle.clone()));
         }
         let (mut events, mut done) = (self.events, self.done);
 

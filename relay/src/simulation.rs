@@ -4,6 +4,8 @@
 //! sets the time with [`driftwood_net::clock::simulate`], carries the frames, and decides when each part runs.
 
 mod attachments;
+mod backup;
+mod history;
 
 use std::collections::BTreeMap;
 use std::future::Future as _;
@@ -11,14 +13,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
-use driftwood_crdt::Timeline;
 use driftwood_net::connection::{Event, Outbox};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Authors, Config, DocumentName, Frame, Input, LinkId, LinkKind, Node, Time};
+use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, MemoryLimits, Node, Time};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
 pub use self::attachments::{sha256, AttachmentFolder, FileRequest, FileResponse};
+pub use self::backup::LiveBackup;
 use crate::access::Access;
 use crate::attachments::{block_on, Attachments};
 use crate::auth;
@@ -26,7 +28,7 @@ use crate::builds::first_download::FirstDownloads;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
 use crate::expiry::{Parts, Sweeper};
-use crate::history::{Cut, History};
+use crate::history::History;
 use crate::pipeline::committer::inline::{Inline, Thread};
 use crate::pipeline::committer::Done;
 use crate::pipeline::event_loop::stepping::Step;
@@ -36,7 +38,7 @@ use crate::pipeline::purge_status::PeerStates;
 use crate::pipeline::{rollback, startup};
 use crate::server::setup;
 use crate::settings::memory::Memory;
-use crate::settings::Options;
+use crate::settings::{capacity, Options};
 use crate::telemetry::metrics::Metrics;
 
 const SECRET: &[u8] = b"the key of all simulated relays.";
@@ -105,7 +107,15 @@ impl Relay {
         let sessions = Access::start(auth::from_secret(SECRET).0, Vec::new(), None, None)?;
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
-        let memory = Memory::new(Some(MEMORY_BYTES), None, document_bytes);
+        // Stories are small, so they reach the limits only with less memory than a real relay accepts.
+        let given = capacity::memory_bytes(options.memory.as_deref(), 0);
+        let memory = match given.map_err(|error| anyhow::anyhow!("--memory: {error}"))? {
+            Some(total) => Memory {
+                total,
+                limits: MemoryLimits::for_total(total),
+            },
+            None => Memory::new(Some(MEMORY_BYTES), None, document_bytes),
+        };
         let mut node = Node::new(Config {
             guarded: true,
             ..config
@@ -288,30 +298,9 @@ impl Relay {
         self.sweeper = Some(sweeper);
     }
 
-    /// Ends the versions of the documents whose editing has paused.
-    pub fn end_versions(&self) {
-        for name in self.history.edits.due() {
-            self.history.cut_or_warn(&name, Cut::Final);
-        }
-    }
-
-    /// Returns a document's versions and authors, as a request to list them does.
-    ///
-    /// # Errors
-    /// If the history or the document cannot be read.
-    pub fn history(&self, name: &DocumentName) -> anyhow::Result<(Timeline, Authors)> {
-        Ok((
-            self.history.read(name, Cut::Final)?.timeline,
-            self.history.authors(name)?,
-        ))
-    }
-
-    /// Names a document's present version.
-    ///
-    /// # Errors
-    /// If the history cannot be written, or is full.
-    pub fn name_version(&self, name: &DocumentName, label: &str) -> anyhow::Result<()> {
-        Ok(self.history.name(name, None, Some(label)).map(drop)?)
+    /// Wakes the checkpoint thread. A real one wakes by itself at start-up, and after a full disk has made it fail.
+    pub fn retry_checkpoints(&mut self) {
+        self.threads.wake_checkpoints();
     }
 
     fn finish_requests(&mut self) {

@@ -90,6 +90,9 @@ describe("versions", () => {
     ada.text("body").insert(3, " two");
     const present = await past.name("Sent to legal ✓");
     expect((await past.read(present.id)).toJSON()).toEqual({ body: "one two" });
+    await rejects(history(bob).name("Before my rewrite"), "ALREADY_NAMED");
+    expect(await history(bob).name("Sent to legal ✓")).toEqual(present);
+    await past.name("Sketch", first);
     expect(await past.name("Draft", first)).toMatchObject({ id: first, label: "Draft" });
     expect((await history(bob).list()).map(({ label }) => label)).toEqual(["Sent to legal ✓", "Draft"]);
     expect(await past.name(null, first)).not.toHaveProperty("label");

@@ -1,6 +1,6 @@
 // Version history on relays that share a database.
 import assert from "node:assert/strict";
-import { AUTH, creditsEveryKindOfWrite, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, routes } from "../history.mjs";
+import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, routes } from "../history.mjs";
 import { scratch } from "../support.mjs";
 import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, suite } from "./support.mjs";
 
@@ -27,6 +27,23 @@ await suite("version history across relays", 3, (test) => {
     const [first, second] = await readyRelays(t, 2, [...database.flags, ...FLAGS]);
     await erasesAndPurgesEveryVersion(t, first, second, async (text) => (await database.holds(text))[0]);
     assert.deepEqual([await database.rows("histories", NAME), await database.rows("owners", NAME)], [0, 0]);
+  });
+
+  test("a discarded document's versions are dropped when its name was reused offline", async (t, server) => {
+    await dropsTheVersionsOfAReusedName(t, await readyRelay(t, [...(await server.createDatabase()).flags, ...HISTORY]));
+  });
+
+  test("a document gets the changes that only its history has", async (t, server) => {
+    const [database, restored, backup] = [await server.createDatabase(), await server.createDatabase(), scratch()];
+    const relay = await readyRelay(t, [...database.flags, ...HISTORY]);
+    await refillsADocumentFromItsHistory(relay, async (edit) => {
+      await prints(["backup", backup, ...database.flags], /1 documents/);
+      await edit(relay);
+      await prints(["restore", backup, ...restored.flags], /1 documents/);
+      const row = await database.sql("select format('%L, %L, %s, %L', id, name, stamp, content) from driftwood.histories");
+      await restored.sql(`delete from driftwood.histories; insert into driftwood.histories values (${row})`);
+      return readyRelay(t, [...restored.flags, ...HISTORY]);
+    });
   });
 
   test("no confirmed name is lost when relays are killed", async (t, server) => {

@@ -6,7 +6,7 @@
 //! ```text
 //! 0 delta       str document ‖ delta; grouped by document, in merge order
 //! 3 attachment  str document ‖ SHA-256 (32) ‖ varint size; the content follows the frame
-//! 6 history     a stored history, which names its document
+//! 6 history     a stored history, which names its document and follows that document's deltas
 //! 4 owner       str document ‖ u64 replica ID ‖ str user
 //! 2 purge       the purge record
 //! 5 revocation  bytes subject ‖ varint value ‖ varint expiry in milliseconds
@@ -84,7 +84,8 @@ impl Summary {
     }
 }
 
-/// Writes a backup, holding one document in memory at a time. Each document is consistent in itself.
+/// Writes a backup, holding one document in memory at a time. Each document is consistent in itself, and has every change
+/// that its history has.
 pub(crate) fn write(
     store: &dyn Store,
     (files, shelf): (&AttachmentStore, &Shelf),
@@ -93,10 +94,14 @@ pub(crate) fn write(
     stop: &AtomicBool,
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
-    let has_histories = !shelf.ids()?.is_empty();
+    let with_history: BTreeSet<PurgeId> = shelf.ids()?.into_iter().collect();
+    let has_histories = !with_history.is_empty();
     out.write_all(MAGICS[if has_histories { 3 } else { 2 }])?;
     for stored in store.documents()? {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
+        // A history that is read after its document can be ahead of it.
+        let id = with_history.get(&PurgeId::of(&stored.name));
+        let history = id.map_or(Ok(None), |&id| histories::read(store, shelf, id))?;
         let deltas = match store.load(&stored.name) {
             Ok(deltas) => deltas,
             Err(StoreError::Corrupt { .. }) => {
@@ -115,14 +120,14 @@ pub(crate) fn write(
             body.raw(&delta);
             frame(out, &body.into_vec())?;
         }
-    }
-    if has_histories {
-        let damaged = histories::for_each(store, shelf, |bytes| {
-            ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
-            summary.histories += 1;
-            Ok(frame(out, &[&[HISTORY], bytes].concat())?)
-        })?;
-        summary.skipped_histories = damaged.len() as u64;
+        match history {
+            Some(Ok(bytes)) => {
+                summary.histories += 1;
+                frame(out, &[&[HISTORY], &*bytes].concat())?;
+            }
+            Some(Err(_)) => summary.skipped_histories += 1,
+            None => {}
+        }
     }
     // Attachments and replica owners are listed after the documents are read, so that the backup includes every
     // attachment and owner that those documents refer to.

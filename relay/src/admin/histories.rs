@@ -6,7 +6,22 @@ use driftwood_sync::PurgeId;
 
 use crate::history::shelf::{Head, Shelf};
 
-/// Passes each intact history to `visit`, and returns one message for each damaged one. It skips those of purged documents.
+/// Returns a stored history, or a message if it is damaged. Returns `None` if there is none, or its document was purged.
+pub(crate) fn read(
+    store: &dyn Store,
+    shelf: &Shelf,
+    id: PurgeId,
+) -> Result<Option<Result<Vec<u8>, String>>> {
+    let Some(bytes) = shelf.read(id)? else {
+        return Ok(None);
+    };
+    Ok(match Head::decode(&bytes) {
+        Ok((head, _)) => store.document(&head.name)?.map(|_| Ok(bytes)),
+        Err(error) => Some(Err(format!("history/{id}: {error}"))),
+    })
+}
+
+/// Passes each intact history to `visit`, and returns one message for each damaged one.
 pub(crate) fn for_each(
     store: &dyn Store,
     shelf: &Shelf,
@@ -14,13 +29,10 @@ pub(crate) fn for_each(
 ) -> Result<Vec<String>> {
     let mut damaged = Vec::new();
     for id in shelf.ids()? {
-        let Some(bytes) = shelf.read(id)? else {
-            continue;
-        };
-        match Head::decode(&bytes) {
-            Ok((head, _)) if store.document(&head.name)?.is_none() => {}
-            Ok(_) => visit(&bytes)?,
-            Err(error) => damaged.push(format!("history/{id}: {error}")),
+        match read(store, shelf, id)? {
+            Some(Ok(bytes)) => visit(&bytes)?,
+            Some(Err(message)) => damaged.push(message),
+            None => {}
         }
     }
     Ok(damaged)

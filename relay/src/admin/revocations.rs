@@ -16,6 +16,9 @@ use crate::access::Denylist;
 pub(crate) enum RevocationStore<'a> {
     Folder(&'a Path),
     Database(&'a Database, &'a Runtime),
+    /// A simulated relay revokes nothing.
+    #[cfg(feature = "simulation")]
+    None,
 }
 
 impl RevocationStore<'_> {
@@ -23,6 +26,8 @@ impl RevocationStore<'_> {
         match self {
             Self::Folder(data) => Ok(load_file(data)?.entries()),
             Self::Database(database, runtime) => Ok(runtime.block_on(database.revocations(None))?),
+            #[cfg(feature = "simulation")]
+            Self::None => Ok(Vec::new()),
         }
     }
 
@@ -30,6 +35,8 @@ impl RevocationStore<'_> {
     pub(crate) fn add(self, entries: &[RevocationEntry]) -> Result<()> {
         match self {
             _ if entries.is_empty() => Ok(()),
+            #[cfg(feature = "simulation")]
+            Self::None => anyhow::bail!("a simulated relay cannot store revocations"),
             Self::Folder(data) => {
                 let mut denylist = load_file(data)?;
                 denylist.merge(entries);

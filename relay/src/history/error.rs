@@ -15,6 +15,8 @@ pub(crate) enum HistoryError {
     NoVersions,
     #[error("the history has no room for another name; remove names, or forget old versions")]
     Full,
+    #[error("the document has not changed since the version named `{0}`; to rename that version, pass its ID")]
+    Named(String),
     #[error("{0}")]
     TooLarge(BuildError),
     #[error("the stored history is damaged: {0}; restore it from a backup, or delete it")]

@@ -13,6 +13,7 @@ use tokio::time::{sleep, Instant};
 
 use super::error::Result;
 use super::{now_ms, Cut, History};
+use crate::pipeline::handle::Handle;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(86_400);
 
@@ -72,7 +73,7 @@ impl History {
     }
 
     /// Runs the task of a relay with `--history`. Never returns.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub(crate) async fn run(self: Arc<Self>, handle: Handle) {
         if let Some(keeper) = &self.keeper {
             return keeper.report_for_ever(&self).await;
         }
@@ -99,6 +100,9 @@ impl History {
                 }
             } else if swept.elapsed() >= SWEEP_INTERVAL {
                 (sweep, swept) = (self.start_sweep(), Instant::now());
+            }
+            for name in self.refills.due() {
+                self.refill(&handle, &name).await;
             }
             sleep(pause).await;
         }

@@ -47,6 +47,15 @@ pub fn is_discarded(version: &VersionVector) -> bool {
     state(version) == Some(Content::Discarded)
 }
 
+/// Whether the version `after` has a discard that `before` lacks, even if an edit has restored the document since. A counted
+/// discard shows only until the next counted deletion. O(replicas).
+pub fn was_discarded_between(before: &VersionVector, after: &VersionVector) -> bool {
+    after.difference(before).any(|(replica, seq)| {
+        let twin = ReplicaId::new(replica.get() ^ 1);
+        is_marker((replica, seq)) && after.get(twin) == 1 || replica == COUNTED && seq % 2 == 0
+    })
+}
+
 /// Whether a delta that raises these entries may delete, restore, expire or recover its document. O(entries).
 pub fn may_change_state(to: &VersionVector) -> bool {
     let tags = RECOVERY_TAG..=RESTORE_TAG;

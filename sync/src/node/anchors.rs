@@ -59,6 +59,14 @@ impl Node {
         self.finish_call()
     }
 
+    /// Examines a change that the relay makes itself. A whole state, such as one from a history, may lack tombstones.
+    pub(super) fn note_own_state(&mut self, name: &DocumentName, delta: &Delta) {
+        let key = self.cx.documents.key(name);
+        if let Some(key) = key.filter(|_| RELAY && delta.from().is_empty()) {
+            self.anchors.note(&mut self.cx, key, delta);
+        }
+    }
+
     /// Whether a peer's delta is known to merge with the log. On `false`, it was held back or will be requested again.
     pub(super) fn has_anchors(
         &mut self,

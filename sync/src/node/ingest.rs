@@ -373,6 +373,7 @@ impl Node {
             Role::Relay => Delta::decode_within(&bytes, usize::MAX).map(|decoded| {
                 let (delta, size) = decoded.expect("no decoded size exceeds usize::MAX");
                 fork_detection::record_fingerprint(&mut self.cx, key, &delta, &bytes);
+                self.note_own_state(name, &delta);
                 if !self.cx.is_shared() {
                     self.admission
                         .count_decoded(&mut self.cx, key, delta.to(), size as u64);

@@ -144,6 +144,7 @@ impl Node {
         only_at: Option<VersionVector>,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
+        self.note_own_state(document, delta);
         let span = (delta.from(), delta.to());
         self.commit_own(document, span, delta.encode().into(), only_at.map(Box::new));
         self.finish_call()

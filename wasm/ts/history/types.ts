@@ -85,7 +85,8 @@ export interface History<S = DocSnapshot> {
   restore(id: string, options?: RequestOptions): Promise<Write>;
   /**
    * Names a version, which exempts it from thinning. Without an ID, it waits for `saved("relay")` and names the present.
-   * The label `null` removes the name. Rejects with `HISTORY_FULL` if the history has no room for another name.
+   * The label `null` removes the name. Rejects with `HISTORY_FULL` if the history has no room for another name, and with
+   * `ALREADY_NAMED` if the present has another name. With an ID, the label replaces that version's name.
    */
   name(label: string | null, id?: string, options?: RequestOptions): Promise<Version>;
   /** The authors of a text of the document, or of one of its versions. The offsets are those of the text when the promise resolves. */

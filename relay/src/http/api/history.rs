@@ -162,6 +162,10 @@ async fn route(
     if head.method == Method::OPTIONS {
         return Ok(cors::preflight("GET, POST, PUT, DELETE"));
     }
+    // Listing ends a version, so even a GET must come from an allowed origin.
+    if state.hides_foreign_origin(&head.headers) {
+        return Err(Problem::Origin.into());
+    }
     let caller = Caller::authenticate(&state, remote, &head.headers)?;
     let path: Vec<&str> = head.uri.path().split('/').skip(3).collect();
     if path == ["peer"] && head.method == Method::POST {
@@ -215,7 +219,9 @@ async fn route(
         let answer = api.read(principal, move |store, builds| {
             Ok(call.answer(route, &body, charge, (store, builds)))
         });
-        return answer.await?;
+        let answer = answer.await?;
+        api.history.refill(&state.handle, &name).await;
+        return answer;
     };
     let edit = api
         .read(principal.clone(), move |_, _| Ok(call.restoration(&id)))

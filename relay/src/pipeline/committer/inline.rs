@@ -134,6 +134,10 @@ impl Inline {
         runnable.map(|(thread, _)| thread).collect()
     }
 
+    pub(crate) fn wake_checkpoints(&mut self) {
+        self.checkpoints.waiting.push(());
+    }
+
     /// Runs a thread until its queue is empty.
     pub(crate) fn run(&mut self, thread: Thread) {
         let (store, builds, done) = (&*self.store, &*self.builds, &self.done);

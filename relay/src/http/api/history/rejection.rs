@@ -63,6 +63,7 @@ impl Rejection {
                     (404, "UNKNOWN_VERSION")
                 }
                 HistoryError::Full => (409, "HISTORY_FULL"),
+                HistoryError::Named(_) => (409, "ALREADY_NAMED"),
                 HistoryError::TooLarge(_) => (507, "HISTORY_TOO_LARGE"),
                 HistoryError::Damaged(_) | HistoryError::Store(StoreError::Corrupt { .. }) => {
                     (500, "STORE_CORRUPT")
