@@ -6,6 +6,7 @@ mod ending;
 mod files;
 mod history;
 mod status;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 

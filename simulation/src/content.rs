@@ -10,6 +10,7 @@ use driftwood_relay::simulation::sha256;
 use driftwood_sync::deletion::Content;
 
 use crate::rng::Rng;
+use crate::secrets;
 
 /// A change that a user makes to a document.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +19,10 @@ pub(crate) enum Edit {
     Insert(char, usize),
     /// Removes a letter, if there is one.
     Erase,
+    /// Writes the secret with this letter at a place, with this many further bytes.
+    WriteSecret(usize, char, usize),
+    /// Erases the secrets at a place, if there are any.
+    EraseSecret(usize),
     /// Adds a reference to the file with this letter.
     Refer(char),
     /// Removes the reference to the file with this letter.
@@ -37,7 +42,17 @@ pub(crate) struct Change {
     /// The version that was edited.
     pub(crate) base: VersionVector,
     pub(crate) last: Dot,
+    /// The letters that it removed from the text, or those of the secrets that it erased.
     pub(crate) removed: Vec<char>,
+}
+
+impl Change {
+    pub(crate) fn erased_place(&self) -> Option<usize> {
+        match self.edit {
+            Edit::EraseSecret(place) => Some(place),
+            _ => None,
+        }
+    }
 }
 
 /// Returns the letter of a story's step. It takes one UTF-16 code unit.
@@ -69,6 +84,7 @@ pub(crate) fn apply(
     const FITS: &str = "the document is far below every limit";
     let (base, before) = (doc.version().clone(), text(doc));
     let length = before.chars().count();
+    let mut removed = Vec::new();
     let delta = match edit {
         Edit::Insert(letter, bytes) => {
             let (mut edits, letter) = (doc.edit(now_ms), letter.to_string());
@@ -92,6 +108,13 @@ pub(crate) fn apply(
                 .delete_utf16(offset..offset + 1)
                 .expect(FITS);
             edits.commit()
+        }
+        Edit::WriteSecret(place, letter, bytes) => {
+            secrets::write(doc, now_ms, (place, letter, bytes), rng)
+        }
+        Edit::EraseSecret(place) => {
+            removed.extend(Some(secrets::at(doc, place)).filter(|it| !it.is_empty())?);
+            secrets::erase(doc, now_ms, place)
         }
         Edit::Refer(letter) => {
             let (mut edits, content) = (doc.edit(now_ms), file(letter));
@@ -121,7 +144,7 @@ pub(crate) fn apply(
         Edit::Clear | Edit::Expire => unreachable!("they are parts of a deletion"),
     };
     let after = text(doc);
-    let removed = before.chars().filter(|it| !after.contains(*it)).collect();
+    removed.extend(before.chars().filter(|it| !after.contains(*it)));
     let own = if let Edit::Mark(..) = edit {
         Edit::Clear
     } else {

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::Action;
 use driftwood_crdt::{Dot, VersionVector};
+use driftwood_sync::deletion::Content;
 use driftwood_sync::DocumentName;
 
 use crate::content::{Change, Edit};
@@ -81,6 +82,29 @@ impl Ledger {
     ) -> bool {
         let mut changes = self.within(name, to).map(|entry| &entry.change);
         self.is_deleted(name, from) || changes.any(|it| is_deletion(it) && !from.contains(it.last))
+    }
+
+    /// Returns the erasures that a version includes.
+    pub(crate) fn erasures<'a>(
+        &'a self,
+        name: &DocumentName,
+        version: &'a VersionVector,
+    ) -> impl Iterator<Item = &'a Change> {
+        let changes = self.within(name, version).map(|entry| &entry.change);
+        changes.filter(|it| it.erased_place().is_some())
+    }
+
+    /// Returns the markers of the discards that a version includes.
+    pub(crate) fn discards(&self, name: &DocumentName, version: &VersionVector) -> Vec<Dot> {
+        let changes = self.0.get(name).into_iter().flatten().map(|it| &it.change);
+        let all = changes
+            .filter(|it| matches!(it.edit, Edit::Mark(Action::Delete, Content::Discarded, _)));
+        // A plain deletion on another device can have one of a discard's two markers.
+        let is_whole = |one: &&Change| {
+            let mut markers = all.clone().filter(|it| it.base == one.base);
+            markers.all(|it| version.contains(it.last))
+        };
+        all.clone().filter(is_whole).map(|it| it.last).collect()
     }
 
     /// Returns the last dot and the user of each insertion that a version includes.

@@ -33,6 +33,10 @@ pub struct Tally {
     pub freed_files: usize,
     /// An expired document was recovered.
     pub recoveries: usize,
+    /// A version was named.
+    pub names: usize,
+    /// A backup of a running relay was finished.
+    pub live_backups: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

@@ -1,16 +1,19 @@
 //! The machine of a relay: its disk, its backup, and the relay while it runs.
 
+pub(crate) mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::FileId;
-use driftwood_crdt::{Doc, Timeline, VersionVector};
+use driftwood_crdt::{Doc, ReplicaId, Timeline, VersionVector};
 use driftwood_relay::config::Options;
 use driftwood_relay::simulation::{token, AttachmentFolder, FileResponse, Relay};
 use driftwood_store::{LogStore, SimulatedDisk, Store};
 use driftwood_sync::{Authors, Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
 use serde_json::json;
 
+use self::history::Histories;
 use crate::device::Request;
 use crate::dialler::Dialler;
 use crate::rng::Rng;
@@ -105,6 +108,7 @@ pub(crate) struct Server {
     /// `holds`, and the changes that a restore or a wipe has removed.
     pub(crate) has_held: Versions,
     pub(crate) files: Files,
+    pub(crate) histories: Histories,
 }
 
 impl Server {
@@ -125,6 +129,7 @@ impl Server {
             holds: Versions::default(),
             has_held: Versions::default(),
             files: Files::default(),
+            histories: Histories::default(),
         }
     }
 
@@ -137,11 +142,7 @@ impl Server {
         options
             .expire
             .extend(self.setup.expires.then(|| RETENTION.to_owned()));
-        if self.setup.has_history {
-            options.history.push("*".into());
-            options.history_idle = Some("1s".into());
-            options.history_keep = Some("all=10s,5s=forever".into());
-        }
+        history::configure(&mut options, &self.setup);
         let docs = json!([{ "prefix": "", "right": "admin" }]);
         let peer = token(json!({ "sub": "peer", "role": "relay", "exp": u32::MAX, "docs": docs }));
         let config = Config {
@@ -168,6 +169,7 @@ impl Server {
             let is_kept = self.holds.of(name).includes(version);
             assert!(is_kept, "a power cut lost durable changes of {name}");
         }
+        self.start_histories();
     }
 
     fn read_versions(&mut self) {
@@ -180,6 +182,7 @@ impl Server {
 
     /// Cuts the power at a random point of the next group commit.
     pub(crate) fn cut_power(&mut self) {
+        self.histories.stop();
         let Some(Process { relay, store, .. }) = self.process.take() else {
             return;
         };
@@ -192,11 +195,13 @@ impl Server {
     }
 
     pub(crate) fn back_up(&mut self) {
+        self.histories.back_up();
         self.backup = self.disk.copy();
         self.files.backup = self.files.folder.copy();
     }
 
     pub(crate) fn restore(&mut self, now: u64) {
+        self.histories.restore();
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
         self.files.replace(self.files.backup.copy());
@@ -204,6 +209,8 @@ impl Server {
     }
 
     pub(crate) fn wipe(&mut self) {
+        self.histories.stop();
+        self.histories.names.clear();
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
         self.files.replace(AttachmentFolder::default());
@@ -235,14 +242,24 @@ impl Server {
         Some(store.merged(name).expect("the log is intact"))
     }
 
+    /// Returns whether a replica ID has an owner on the running relay.
+    pub(crate) fn is_owned(&self, name: &DocumentName, replica: ReplicaId) -> bool {
+        let store = &self.process.as_ref().expect("the relay runs").store;
+        let owners = store.owners_of(name).expect("the log is intact");
+        owners.iter().any(|it| it.replica == replica)
+    }
+
     /// Returns the documents of the running relay that have a history.
     pub(crate) fn histories(&self) -> Vec<(DocumentName, Timeline, Authors)> {
         let Some(process) = self.process.as_ref().filter(|_| self.setup.has_history) else {
             return Vec::new();
         };
-        let all = self.holds.0.keys().map(|name| {
-            let (timeline, authors) = process.relay.history(name).expect("the history is intact");
-            (name.clone(), timeline, authors)
+        let all = self.holds.0.keys().filter_map(|name| {
+            let (timeline, authors) = match process.relay.history(name) {
+                Err(_) if self.setup.has_little_memory => return None,
+                result => result.expect("the history is intact"),
+            };
+            Some((name.clone(), timeline, authors))
         });
         all.collect()
     }
@@ -269,10 +286,17 @@ impl Server {
         };
         let deadline = process.relay.node().next_deadline().map(Time::as_millis);
         let dial = process.dialler.as_ref().and_then(|dialler| dialler.due);
-        [deadline, dial, process.storage_due, process.sweep_due]
-            .into_iter()
-            .flatten()
-            .min()
+        let backup = self.histories.next_wake();
+        [
+            deadline,
+            dial,
+            process.storage_due,
+            process.sweep_due,
+            backup,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Runs the expiry task, if it is due. The store's earlier work is done first, so that every further change is the task's.
@@ -313,5 +337,6 @@ impl Server {
             result.expect("a full disk does not break the store");
             self.read_versions();
         }
+        self.keep_histories(now);
     }
 }

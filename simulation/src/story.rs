@@ -5,6 +5,7 @@
 mod ageing;
 mod display;
 mod generate;
+mod history;
 mod parse;
 
 use driftwood_sync::{DocumentName, Right};
@@ -86,6 +87,8 @@ pub(crate) struct Setup {
     pub(crate) expires: bool,
     /// Whether each relay keeps a history.
     pub(crate) has_history: bool,
+    /// Whether the relays have so little memory that a history reaches its limits.
+    pub(crate) has_little_memory: bool,
 }
 
 impl Setup {
@@ -128,6 +131,15 @@ pub(crate) enum Use {
     Restore,
     /// Writes offline with the first release of the npm package, which has no outbox, and then upgrades.
     WriteWithFirstRelease,
+    /// Writes a [secret](crate::secrets) at a place, with this many further bytes.
+    WriteSecret(usize, usize),
+    /// Erases the secrets at a place.
+    EraseSecret(usize),
+    /// Names the present version on the device's relay.
+    NameVersion,
+    ReadVersions,
+    /// Drops the older half of the versions.
+    ForgetVersions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,6 +175,10 @@ pub(crate) enum RelayEvent {
     Backup,
     /// Restores the last backup, which is empty at first.
     Restore,
+    /// Runs `backup` while the story goes on. The number is the time for each frame.
+    LiveBackup(u64),
+    /// As `Restore`, but the histories stay.
+    RestoreDocuments,
     Wipe,
 }
 

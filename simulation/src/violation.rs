@@ -18,6 +18,10 @@ pub enum Promise {
     StatusIsTrue,
     /// No dot is reused, nothing deleted returns without an edit, and nothing crosses from one account to another.
     CopiesAgree,
+    /// A named version reads as it did when it was named, apart from erased content, until it is forgotten or its document is discarded.
+    NamedVersionsStay,
+    /// Erased content is in no version, and in no backup that begins after the next version has ended.
+    ErasedContentGoes,
 }
 
 /// A statement that a client makes to its app.
@@ -87,6 +91,9 @@ pub(crate) enum Kind {
     NotRecovered(String),
     /// A relay's history lacks the present, has a wrong version, or names a wrong author.
     WrongHistory(String),
+    /// A named version is gone, or has another name or other content.
+    NamedVersionChanged(String),
+    ErasedContentStays(String),
     DotReused,
     /// The text is not the one that the version stands for.
     WrongContent(String),
@@ -142,6 +149,8 @@ impl Violation {
             | Kind::WrongContent(_)
             | Kind::WrongListing
             | Kind::CrossedAccounts => Promise::CopiesAgree,
+            Kind::NamedVersionChanged(_) => Promise::NamedVersionsStay,
+            Kind::ErasedContentStays(_) => Promise::ErasedContentGoes,
         }
     }
 }

@@ -185,6 +185,9 @@ impl World {
         if let Some(sweep) = server.sweep(now) {
             self.check_sweep(index, sweep);
         }
+        if let Some(backup) = self.servers[index].continue_backup(now) {
+            self.check_backup(index, &backup);
+        }
         let server = &self.servers[index];
         let dialler = server.process.as_ref().and_then(|it| it.dialler.as_ref());
         if dialler.and_then(|it| it.due).is_some_and(|due| due <= now) {

@@ -59,7 +59,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 6] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 8] {
     let Tally {
         collections,
         loans,
@@ -67,6 +67,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 6] {
         expiries,
         freed_files,
         recoveries,
+        names,
+        live_backups,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -75,6 +77,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 6] {
         ("an expiry", expiries > 0),
         ("a freed file", freed_files > 0),
         ("a recovery", recoveries > 0),
+        ("a named version", names > 0),
+        ("a live backup", live_backups > 0),
     ]
 }
 

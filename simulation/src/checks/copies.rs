@@ -67,7 +67,8 @@ impl World {
         {
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {
-                if journal.at(&version).is_err() {
+                // After an erasure, a journal stores an overlapping delta as the difference from its newest version.
+                if journal.at(&version).is_err() && !doc.whole().erases() {
                     found.push(Kind::JournalGap);
                 }
             }

@@ -91,6 +91,7 @@ impl World {
         }
         self.check_copies();
         self.check_recoveries();
+        self.check_versions();
         self.check_histories();
     }
 

@@ -46,19 +46,16 @@ impl World {
                 return Some(format!("version {index}: {kind:?}"));
             }
         }
-        // Another user may upload a change that came through the other relay.
-        if self.servers.len() > 1 {
-            return None;
-        }
-        let lost = server.held_before_loss.as_ref().map(|it| it.of(name));
+        // After a loss or through the other relay, a change can come from another user.
+        let is_direct = self.servers.len() == 1 && server.held_before_loss.is_none();
         let mut insertions = self.monitor.ledger.insertions(name, &version).into_iter();
         insertions.find_map(|(dot, user)| {
             let author = authors.of(dot);
-            // Another user may also upload a lost change. The relay does not know which changes it has lost, so any may be unverified.
-            let is_right = lost.as_ref().is_some_and(|it| it.contains(dot))
-                || author.is_some_and(|it| {
-                    (it.verified || lost.is_some()) && Some(&*it.user) == user.map(User::name)
-                });
+            let is_named = author.map(|it| &*it.user) == user.map(User::name);
+            let is_right = match author {
+                Some(it) if it.verified => is_named,
+                _ => !is_direct || is_named && !server.is_owned(name, dot.replica),
+            };
             (!is_right).then(|| format!("{dot:?} by {user:?} is credited to {author:?}"))
         })
     }

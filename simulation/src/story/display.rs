@@ -27,6 +27,9 @@ impl Display for Story {
         if setup.has_history {
             write!(f, ", history")?;
         }
+        if setup.has_little_memory {
+            write!(f, ", little memory")?;
+        }
         if setup.relays > 1 {
             write!(f, ", {} linked relays", setup.relays)?;
         }
@@ -84,6 +87,13 @@ impl Display for Use {
             Self::Discard => "discards",
             Self::Restore => "restores",
             Self::WriteWithFirstRelease => "writes offline with the first release in",
+            Self::WriteSecret(place, bytes) => {
+                return write!(f, "writes secret {place} with {bytes} bytes in")
+            }
+            Self::EraseSecret(place) => return write!(f, "erases secret {place} in"),
+            Self::NameVersion => "names the present of",
+            Self::ReadVersions => "reads the versions of",
+            Self::ForgetVersions => "forgets the older versions of",
         })
     }
 }
@@ -113,6 +123,8 @@ impl Display for RelayEvent {
             Self::Partition(ms) => write!(f, "cannot reach the other relay for {ms} ms"),
             Self::Backup => f.write_str("is backed up"),
             Self::Restore => f.write_str("is restored from its last backup"),
+            Self::LiveBackup(ms) => write!(f, "starts a live backup at {ms} ms a frame"),
+            Self::RestoreDocuments => f.write_str("is restored, except for its histories"),
             Self::Wipe => f.write_str("is wiped"),
         }
     }

@@ -6,8 +6,8 @@
 use driftwood_sync::Right;
 
 use super::{
-    ageing, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent, Setup, Step,
-    Story, Use, User, DAY_MS, NOTES,
+    ageing, history, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent, Setup,
+    Step, Story, Use, User, DAY_MS, NOTES,
 };
 use crate::rng::Rng;
 
@@ -131,6 +131,9 @@ impl Story {
         }
         ageing::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         setup.has_history = seed % 5 == 4;
+        if setup.has_history {
+            history::add(&generator.rng, &mut setup, &mut steps, generator.notes);
+        }
         Self { seed, setup, steps }
     }
 }
@@ -158,6 +161,7 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
         quota: faults.contains(&Fault::Quotas).then(|| quota(rng)),
         expires: false,
         has_history: false,
+        has_little_memory: false,
     }
 }
 

@@ -64,6 +64,7 @@ fn header(line: &str) -> Option<Story> {
         quota: rest.first().and_then(|&limit| quota(line, limit)),
         expires: line.contains("expiry"),
         has_history: line.contains("history"),
+        has_little_memory: line.contains("little memory"),
     };
     let steps = Vec::new();
     Some(Story { seed, setup, steps }).filter(|it| prints_as(it, line))
@@ -111,6 +112,14 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         Use::Discard,
         Use::Restore,
         Use::WriteWithFirstRelease,
+        Use::WriteSecret(
+            second as usize,
+            arguments.get(2).map_or(0, |&it| it as usize),
+        ),
+        Use::EraseSecret(second as usize),
+        Use::NameVersion,
+        Use::ReadVersions,
+        Use::ForgetVersions,
     ];
     let device_events = [
         DeviceEvent::SwitchUser,
@@ -129,6 +138,8 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         RelayEvent::Partition(second),
         RelayEvent::Backup,
         RelayEvent::Restore,
+        RelayEvent::LiveBackup(second),
+        RelayEvent::RestoreDocuments,
         RelayEvent::Wipe,
     ];
     let visit = Visit {

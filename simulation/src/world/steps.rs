@@ -64,6 +64,13 @@ impl World {
                 return self.use_file(index, name, usage, letter)
             }
             Use::Erase => return self.edit(index, name, Edit::Erase),
+            Use::WriteSecret(place, bytes) => {
+                return self.edit(index, name, Edit::WriteSecret(place, letter, bytes))
+            }
+            Use::EraseSecret(place) => return self.edit(index, name, Edit::EraseSecret(place)),
+            Use::NameVersion => return self.name_version(setup.relay, name, letter),
+            Use::ReadVersions => return self.read_versions(setup.relay, name),
+            Use::ForgetVersions => return self.forget_versions(setup.relay, name),
             Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
             Use::WriteWithFirstRelease => {
                 self.disturb_device(index, DeviceEvent::PowerCut(0));
@@ -181,6 +188,7 @@ impl World {
         match event {
             RelayEvent::DiskFull(ms) => return server.full_until = now + ms,
             RelayEvent::Backup => return server.back_up(),
+            RelayEvent::LiveBackup(ms) => return server.begin_backup(now, ms),
             RelayEvent::Partition(ms) => {
                 self.partitioned_until = now + ms;
                 let others = self.network.links_of(End::Relay(1));
@@ -196,6 +204,7 @@ impl World {
                 server.down_until = now + ms;
             }
             RelayEvent::Restore => server.restore(now),
+            RelayEvent::RestoreDocuments => server.restore_documents(now),
             RelayEvent::Wipe => server.wipe(),
         }
         self.cut_links(End::Relay(index), false);
