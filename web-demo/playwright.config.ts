@@ -3,8 +3,8 @@ import { inFirefox, launchOptions } from "./e2e/support/browser";
 
 export default defineConfig({
   testDir: "e2e",
-  // Pictures are made on request only: npm run screenshots.
-  testIgnore: process.env["DRIFTWOOD_SCREENSHOTS"] === undefined ? "screenshots.spec.ts" : [],
+  // `engines` has its own configuration. Pictures are made on request only: npm run screenshots.
+  testIgnore: ["**/e2e/engines/**", ...(process.env["DRIFTWOOD_SCREENSHOTS"] === undefined ? ["screenshots.spec.ts"] : [])],
   globalSetup: "./e2e/support/serve-page.ts",
   outputDir: "test-results",
   fullyParallel: true,

@@ -11,7 +11,7 @@ pub(crate) struct Program {
     name: &'static str,
     variable: &'static str,
     on_path: &'static [&'static str],
-    /// Paths inside the application folders of macOS and Windows.
+    /// Paths inside the application folders of macOS and Windows, or the library folders of Linux.
     applications: &'static [&'static str],
     debian_packages: &'static [&'static str],
 }
@@ -62,6 +62,42 @@ pub(crate) const FIREFOX: Program = Program {
     debian_packages: &["firefox-esr"],
 };
 
+/// The test browser of WebKitGTK, the port of Safari's engine to Linux.
+const WEBKIT: Program = Program {
+    name: "WebKitGTK's MiniBrowser",
+    variable: "WEBKIT_PATH",
+    on_path: &[],
+    applications: &["webkit2gtk-4.1/MiniBrowser"],
+    debian_packages: &["webkit2gtk-driver", "xvfb"],
+};
+
+/// The X server for [`WEBKIT`], which has no headless mode.
+const XVFB: Program = Program {
+    name: "Xvfb",
+    variable: "XVFB_PATH",
+    on_path: &["Xvfb"],
+    applications: &[],
+    debian_packages: &["xvfb"],
+};
+
+/// Installs WebKit and its X server if they are missing. Outside CI, a failure only skips the tests in WebKit.
+pub(crate) fn ensure_webkit(workspace: &Workspace) -> Result<()> {
+    for program in [WEBKIT, XVFB] {
+        program.optional(program.ensure(workspace))?;
+    }
+    Ok(())
+}
+
+/// Returns the variables that locate WebKit and its X server. The tests report themselves as skipped without them.
+pub(crate) fn webkit_variables() -> Result<Vec<(&'static str, PathBuf)>> {
+    let mut variables = Vec::new();
+    for program in [WEBKIT, XVFB] {
+        let path = program.optional(program.find())?;
+        variables.extend(path.map(|path| (program.variable, path)));
+    }
+    Ok(variables)
+}
+
 /// Installs Chromium if it is missing, and adds the headless shell to an existing installation where apt has it.
 pub(crate) fn ensure_chromium(workspace: &Workspace) -> Result<()> {
     CHROMIUM.ensure(workspace)?;
@@ -101,6 +137,20 @@ impl Program {
         Ok(())
     }
 
+    /// Turns an error into a printed notice, except in CI or if the program's variable has a wrong path.
+    fn optional<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        match result {
+            Err(error) if !system::is_ci() && self.configured().is_none() => {
+                println!(
+                    "The tests that need {} will be skipped: {error:#}",
+                    self.name
+                );
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
     fn configured(&self) -> Option<PathBuf> {
         env::var_os(self.variable)
             .filter(|value| !value.is_empty())
@@ -116,7 +166,8 @@ impl Program {
 }
 
 fn application_folders() -> Vec<PathBuf> {
-    let mut folders = vec![PathBuf::from("/Applications")];
+    let libraries = format!("/usr/lib/{}-linux-gnu", env::consts::ARCH);
+    let mut folders = Vec::from(["/Applications", &libraries, "/usr/libexec"].map(PathBuf::from));
     folders.extend(env::home_dir().map(|home| home.join("Applications")));
     let windows = ["ProgramFiles", "ProgramFiles(x86)", "LOCALAPPDATA"];
     folders.extend(

@@ -23,6 +23,8 @@ const GROUPS: &[(&str, &[&str], u64)] = &[
     ("vitest", &["quick-vitest", "smoke", "vitest"], 1),
     ("e2e", &["e2e"], 2),
     ("firefox", &["firefox"], 1),
+    ("webkit", &["webkit", "storage-faults"], 1),
+    ("tab-stories", &["tab-stories"], 1),
     ("deployment", &["deployment"], 1),
     ("postgres", &["postgres"], 1),
     ("stories", &["stories"], 4),

@@ -252,6 +252,32 @@ pub(super) fn firefox(workspace: &Workspace) -> Result<()> {
     process::run(&mut test)
 }
 
+pub(super) fn webkit(workspace: &Workspace) -> Result<()> {
+    process::run(engine_tests(workspace, &["webkit"]).envs(browser::webkit_variables()?))
+}
+
+pub(super) fn storage_faults(workspace: &Workspace) -> Result<()> {
+    let mut test = engine_tests(workspace, &["chromium", "firefox"]);
+    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?)
+        .env("FIREFOX_PATH", browser::FIREFOX.find()?);
+    process::run(&mut test)
+}
+
+pub(super) fn tab_stories(workspace: &Workspace) -> Result<()> {
+    let projects = ["chromium-stories", "firefox-stories", "webkit-stories"];
+    let mut test = engine_tests(workspace, &projects);
+    test.env("CHROMIUM_PATH", browser::HEADLESS.find()?)
+        .env("FIREFOX_PATH", browser::FIREFOX.find()?);
+    process::run(test.envs(browser::webkit_variables()?))
+}
+
+/// The command for some projects of `web-demo/e2e/engines/playwright.config.ts`.
+fn engine_tests(workspace: &Workspace, projects: &[&str]) -> Command {
+    let mut test = workspace.npm(&["run", "test:engines", "--workspace", "web-demo", "--"]);
+    test.args(projects.iter().flat_map(|name| ["--project", name]));
+    with_programs(workspace, test)
+}
+
 fn end_to_end_tests(workspace: &Workspace) -> Command {
     with_programs(
         workspace,

@@ -205,6 +205,13 @@ pub(super) static STEPS: &[Step] = &[
         ..STEP
     },
     Step {
+        name: "webkitgtk",
+        about: "find or install WebKitGTK and Xvfb",
+        ahead: true,
+        run: browser::ensure_webkit,
+        ..STEP
+    },
+    Step {
         name: "module",
         about: "build the optimised wasm module that is released",
         needs: &["setup"],
@@ -308,6 +315,31 @@ pub(super) static STEPS: &[Step] = &[
         about: "storage, tab, focus and typing tests in Firefox",
         needs: &["gecko", "binaries", "page"],
         run: runners::firefox,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "webkit",
+        about: "the demo, and storage faults such as cached pages and eviction, in WebKit",
+        needs: &["webkitgtk", "binaries", "page"],
+        run: runners::webkit,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "storage-faults",
+        about: "the same storage faults in Chromium and Firefox",
+        needs: &["browser", "gecko", "binaries", "package"],
+        run: runners::storage_faults,
+        suites: Some(tally::playwright),
+        ..STEP
+    },
+    Step {
+        name: "tab-stories",
+        about:
+            "random reloads, links and killed tabs in three engines: 4 each, or 100 at full scale",
+        needs: &["browser", "gecko", "webkitgtk", "binaries", "package"],
+        run: runners::tab_stories,
         suites: Some(tally::playwright),
         ..STEP
     },

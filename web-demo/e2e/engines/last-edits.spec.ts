@@ -1,0 +1,111 @@
+/** Edits that IndexedDB has no time to store before the page unloads, and their copy in `localStorage`. */
+import { randomBytes } from "node:crypto";
+import type { OpenOptions } from "driftwood-sync";
+import type { Action, Tab } from "./harness/tab";
+import { expect, test } from "./harness/test";
+
+const SECRET = "a private sentence";
+const LIMIT_CHARACTERS = 1 << 20;
+
+const moments: Record<string, Action<string, unknown>> = {
+  "in the task that leaves the page": ({ append }, text) => append(text),
+  "in pagehide, before the package's listener": ({ append }, text) => addEventListener("pagehide", () => append(text), { capture: true }),
+  "in pagehide, after the package's listener": ({ append }, text) => addEventListener("pagehide", () => append(text)),
+};
+
+/** The keys and values that the package has in `localStorage`. */
+const copies = (tab: Tab): Promise<[string, string][]> => tab.run(() => Object.entries<string>(localStorage).filter(([key]) => key.startsWith("driftwood")));
+
+/** Leaves `text` where only the copy in `localStorage` has it: a transaction blocks the database until the page is gone. */
+async function reloadWithUnstoredEdit(tab: Tab, options: OpenOptions, text = SECRET): Promise<void> {
+  await tab.read("note", options);
+  await tab.write("stored, ");
+  const before = await copies(tab);
+  await tab.reload(async ({ append }, [database, text]) => {
+    await new Promise<void>((resolve) => {
+      const request = indexedDB.open(database);
+      request.onsuccess = () => {
+        const records = request.result.transaction("records", "readwrite").objectStore("records");
+        const hold = (): void => { records.get(0).onsuccess = () => { resolve(); hold(); }; };
+        hold();
+      };
+    });
+    // Chromium would still commit a transaction that waits behind the blocked one.
+    IDBTransaction.prototype.commit = () => undefined;
+    append(text);
+  }, [options.namespace === undefined ? "driftwood" : `driftwood:${options.namespace}`, text] as const);
+  if (text === SECRET) expect(await copies(tab), "the edit has a copy").not.toEqual(before);
+}
+
+for (const [moment, edit] of Object.entries(moments)) {
+  test(`an edit ${moment} survives a reload and a link`, async ({ tab }) => {
+    await tab.read("note");
+    await tab.write("a");
+    await tab.reload(edit, "b");
+    expect(await tab.read("note")).toBe("ab");
+    await tab.followLink(edit, "c");
+    expect(await tab.read("note")).toBe("abc");
+  });
+}
+
+test("the copy is removed once the next page has stored it", async ({ tab }) => {
+  await reloadWithUnstoredEdit(tab, {});
+  expect(await tab.read("note")).toBe(`stored, ${SECRET}`);
+  await expect.poll(() => copies(tab)).toEqual([]);
+  await tab.reload();
+  expect(await tab.read("note")).toBe(`stored, ${SECRET}`);
+});
+
+test("the copy reaches the relay although the document stays closed", async ({ tab, device, newSite, relay }) => {
+  const options = { relay: relay.url };
+  await relay.kill();
+  await reloadWithUnstoredEdit(tab, options);
+  await relay.restart();
+  await tab.open("another", options);
+  const reader = await device.newTab((await newSite()).origin);
+  await reader.open("note", options);
+  await expect.poll(reader.text).toBe(`stored, ${SECRET}`);
+});
+
+test("the copies of all namespaces together leave most of localStorage to the app", async ({ tab }) => {
+  const noise = randomBytes(250_000).toString("base64");
+  for (const namespace of ["a", "b", "c", "d"]) await reloadWithUnstoredEdit(tab, { namespace }, noise);
+  expect((await copies(tab)).map(([, value]) => value).join("").length).toBeLessThanOrEqual(LIMIT_CHARACTERS);
+  expect((await tab.read("note", { namespace: "a" })) === `stored, ${noise}`, "the first edit has survived").toBe(true);
+});
+
+test("another namespace does not see the copy", async ({ tab }) => {
+  await reloadWithUnstoredEdit(tab, { namespace: "first" });
+  expect([await tab.read("note", { namespace: "second" }), await tab.read("note")]).toEqual(["", ""]);
+  await tab.run(async (app) => (await app.package()).wipe({ namespace: "second" }));
+  expect(await tab.read("note", { namespace: "first" })).toBe(`stored, ${SECRET}`);
+});
+
+test("another user of the default namespace does not see the copy", async ({ tab, startRelay }) => {
+  const relay = await startRelay({ guarded: true });
+  await relay.kill();
+  const as = (user: string): OpenOptions => ({ relay: relay.url, token: relay.token(user, "*:write") });
+  await reloadWithUnstoredEdit(tab, as("user-1"));
+  expect(await tab.read("note", as("user-2"))).toBe("");
+  await tab.reload();
+  expect(await tab.read("note", as("user-1"))).toBe(`stored, ${SECRET}`);
+});
+
+const removals: Record<string, Action<undefined, unknown>> = {
+  erase: async (app) => {
+    const note = await (await app.package()).open("note");
+    await note.erase(note.text("body")).saved("local");
+  },
+  destroy: async (app) => (await app.package()).destroy("note"),
+  wipe: async (app) => (await app.package()).wipe(),
+};
+
+for (const [name, remove] of Object.entries(removals)) {
+  test(`${name} leaves no copy in localStorage`, async ({ tab }) => {
+    await reloadWithUnstoredEdit(tab, {});
+    await tab.run(remove);
+    expect(await copies(tab)).toEqual([]);
+    await tab.reload();
+    expect(await tab.read("note")).toBe("");
+  });
+}

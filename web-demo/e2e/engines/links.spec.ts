@@ -1,0 +1,67 @@
+/** A page in the back/forward cache is frozen. If it keeps a transaction open, no other page can use the database. */
+import type { AttachmentRef } from "driftwood-sync";
+import type { Action } from "./harness/tab";
+import { expect, test } from "./harness/test";
+
+/** A navigation does not always meet a transaction, so each test leaves the page several times. */
+const ROUNDS = 3;
+
+/** Each activity keeps the database busy until the page is hidden. */
+const activities: Record<string, Action<undefined, void>> = {
+  "typing": ({ append, repeat }) => repeat(() => void append("x")),
+
+  "attaching and reading files": async ({ attachments, doc, repeat }) => {
+    await attachments();
+    const add = (): Promise<AttachmentRef> => doc.attach(new Blob([String(Math.random())]));
+    const first = await add();
+    repeat(async () => doc.map("files").set("latest", await add()));
+    repeat(() => doc.attachment(first));
+  },
+
+  "updating a workspace": async (app) => {
+    const notes = await (await app.package()).workspace("notes/", { summarize: ({ body }) => typeof body });
+    app.repeat(() => notes.update(["notes/a", "notes/b"], (note) => void note.text("body").insert(0, "x")));
+    app.repeat(() => notes.read("notes/a"));
+  },
+
+  "reading previews": async ({ previews, repeat }) => {
+    const { preview, previewWorkspace } = await previews();
+    repeat(() => preview("notes/main", { view: true }));
+    repeat(() => previewWorkspace("notes/"));
+  },
+};
+
+for (const [name, activity] of Object.entries(activities)) {
+  test(`a link that is followed while ${name} locks no tab out`, async ({ tab, newTab }) => {
+    const sibling = await newTab();
+    await sibling.read("notes/main", { view: true });
+    await sibling.write("<start>");
+    let lastWord = "<start>";
+    for (let round = 1; round <= ROUNDS; round++) {
+      expect(await tab.read("notes/main", { view: true })).toContain(lastWord);
+      await tab.run(activity);
+      await tab.followLink();
+      lastWord = `<${round}>`;
+      await sibling.write(lastWord);
+    }
+
+    await tab.back();
+    await tab.read("notes/main", { view: true });
+    await tab.write("<back>");
+    await sibling.followLink();
+    await tab.reload();
+    expect((await tab.read("notes/main")).match(/<\w+>/g)?.sort()).toEqual(["<1>", "<2>", "<3>", "<back>", "<start>"]);
+  });
+}
+
+// Firefox does not cache a page that holds a Web Lock when the navigation starts.
+test("a page with an open document returns from the cache, and saves again", { tag: ["@chromium", "@webkit"] }, async ({ tab }) => {
+  await tab.read("note");
+  await tab.write("a");
+  await tab.followLink();
+  await tab.back();
+  expect(await tab.isRestored()).toBe(true);
+  await tab.write("b");
+  await tab.reload();
+  expect(await tab.read("note")).toBe("ab");
+});

@@ -1,0 +1,54 @@
+/** A stored document that cannot be read must not look like an empty one. */
+import type { Tab } from "./harness/tab";
+import { expect, test } from "./harness/test";
+import { store } from "./helpers";
+
+/** Aborts every transaction that reads the records of this document, until the page gets the event `readable`. */
+const breakReads = (tab: Tab, name: string): Promise<void> => tab.run((_, name) => {
+  const getAll = Reflect.get(IDBObjectStore.prototype, "getAll");
+  IDBObjectStore.prototype.getAll = function (this: IDBObjectStore, range?: IDBKeyRange) {
+    const request = getAll.call(this, range);
+    const [section, document] = Array.isArray(range?.lower) ? (range.lower as unknown[]) : [];
+    if (section === "rec" && document === name) this.transaction.abort();
+    return request;
+  };
+  addEventListener("readable", () => { IDBObjectStore.prototype.getAll = getAll; });
+}, name);
+
+const repairReads = (tab: Tab): Promise<unknown> => tab.run(() => dispatchEvent(new Event("readable")));
+
+test("a document that cannot be read is not loaded, and gets its content later", async ({ tab }) => {
+  await store(tab, "note", "stored");
+  await tab.reload();
+  await breakReads(tab, "note");
+  await tab.open("note");
+  expect(await tab.status()).toMatchObject({ loaded: false, persistent: false });
+  await expect.poll(tab.codes).toContain("STORAGE_UNAVAILABLE");
+  await repairReads(tab);
+  await expect.poll(tab.status).toMatchObject({ loaded: true, persistent: true });
+  expect(await tab.text()).toBe("stored");
+});
+
+test("a workspace is not loaded without a document that it cannot read", async ({ tab }) => {
+  await store(tab, "notes/readable", "one");
+  await store(tab, "notes/unreadable", "two");
+  await tab.reload();
+  await breakReads(tab, "notes/unreadable");
+  const seen = await tab.run(async (app) => {
+    const notes = await (await app.package()).workspace("notes/");
+    const listsWhileLoaded: string[] = [];
+    const isComplete = (): boolean => {
+      if (notes.status.loaded) listsWhileLoaded.push(notes.names().join());
+      return notes.status.loaded && notes.names().length === 2;
+    };
+    const complete = new Promise<void>((resolve) => {
+      for (const event of ["status", "change"] as const) notes.on(event, () => isComplete() && resolve());
+      if (isComplete()) resolve();
+    });
+    const content = await notes.read("notes/unreadable").catch(({ code }: { code: string }) => code);
+    dispatchEvent(new Event("readable"));
+    await complete;
+    return { content, listsWhileLoaded: [...new Set(listsWhileLoaded)], repaired: await notes.read("notes/unreadable") };
+  });
+  expect(seen).toEqual({ content: expect.stringMatching(/^STORAGE_/), listsWhileLoaded: ["notes/readable,notes/unreadable"], repaired: { body: "two" } });
+});
