@@ -8,7 +8,7 @@ use std::sync::Arc;
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
     ChangeKind, Config, DocumentName, ErrorCode, Event, FetchedDocument, Input, Keep, Level,
-    LinkId, Node, ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
+    LinkId, Liveness, Node, ProtocolError, Right, Time, WorkspaceChange, WorkspaceEntry,
 };
 
 use crate::clock::ClockCheck;
@@ -187,6 +187,17 @@ impl Core {
         }
     }
 
+    /// Checks the connections, because the host has signalled that the client may have slept; see [`Node::check_links`].
+    pub fn check_links(&mut self) {
+        self.session.call(Call::CheckLinks);
+    }
+
+    /// Returns how far the connections could be relied on at the last [`Self::advance`]. The app's wait for "synced" must
+    /// not end unless they are confirmed. A shell that answers the app without advancing first asks [`Node::liveness`].
+    pub fn liveness(&self) -> Liveness {
+        self.session.liveness()
+    }
+
     /// Returns the protocol state. It does not reflect the inputs that are still queued.
     pub fn node(&self) -> &Node {
         &self.session.node
@@ -312,9 +323,10 @@ impl Core {
 
     /// Returns the status of a document that is open or syncs in the background.
     pub fn status(&self, name: &DocumentName) -> Option<Status> {
-        self.session
-            .status(name)
-            .or_else(|| self.scheduler.status(name))
+        let status = self.session.status(name);
+        let mut status = status.or_else(|| self.scheduler.status(name))?;
+        status.synced &= self.liveness() != Liveness::Stale;
+        Some(status)
     }
 
     /// Returns whether the listing of an open workspace shows a document as purged. Its files must then not refill a relay.
@@ -412,7 +424,9 @@ impl Core {
     pub fn outcome(&self, prefix: &str) -> Outcome {
         match Outcome::of_listing(&self.session, prefix) {
             listing @ (Outcome::Pending | Outcome::Refused(_)) => listing,
-            _ if self.comparison.is_busy() => Outcome::Pending,
+            _ if self.comparison.is_busy() || self.liveness() == Liveness::Stale => {
+                Outcome::Pending
+            }
             listing => listing.and(Outcome::of_documents(
                 &self.session,
                 &self.scheduler,

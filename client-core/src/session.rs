@@ -15,7 +15,8 @@ use std::sync::Arc;
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Dot, ReplicaId, VersionVector};
 use driftwood_sync::{
-    Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Node, Output, Time, WorkspaceEntry,
+    Config, DocumentName, Event, Input, Keep, LinkId, LinkKind, Liveness, Node, Output, Time,
+    WorkspaceEntry,
 };
 
 use self::deferral::Deferred;
@@ -38,6 +39,7 @@ pub(crate) enum Call {
     JobDone(DocumentName, bool),
     WithdrawAcks(DocumentName),
     StateTime(LinkId, Time),
+    CheckLinks,
     BorrowIds,
     ReturnId(DocumentName, Dot),
 }
@@ -160,6 +162,7 @@ impl Session {
             Call::JobDone(name, is_ok) => keep(&mut node.workspace_job_done(now, &name, is_ok)),
             Call::WithdrawAcks(name) => keep(&mut node.withdraw_acks(now, &name)),
             Call::StateTime(link, time) => keep(&mut node.state_time(now, link, time)),
+            Call::CheckLinks => keep(&mut node.check_links(now)),
             Call::BorrowIds => keep(&mut node.borrow_replica_ids(now)),
             Call::ReturnId(name, last) => keep(&mut node.return_replica_id(now, name, last)),
         }
@@ -170,7 +173,16 @@ impl Session {
         earliest(self.node.next_deadline(), self.deferral_due)
     }
 
+    /// The state of the connections at the last call of the node.
+    pub(crate) fn liveness(&self) -> Liveness {
+        self.node.liveness(self.now)
+    }
+
     pub(crate) fn advance(&mut self, now: Time) {
+        // A shell's timer may not count the time that the device has slept.
+        if self.node.liveness(now) > self.liveness() {
+            self.input(Input::Tick);
+        }
         self.advance_deferral(now);
         for name in std::mem::take(&mut self.refused) {
             self.clear_fault_if_recovered(&name);

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::attachments::{FileId, FileState};
 use driftwood_crdt::VersionVector;
-use driftwood_sync::DocumentName;
+use driftwood_sync::{DocumentName, LinkId};
 
 use crate::ledger::Ledger;
 use crate::search::Tally;
@@ -21,10 +21,15 @@ use crate::story::{DeviceSetup, Notebook, Setup, User};
 use crate::violation::{Kind, Lack, Violation};
 use crate::world::{World, START_MS};
 
+/// A client notices a sleep of this length, even if its clock runs an eighth slower.
+const NOTICED_SLEEP_MS: u64 = 29_000;
+
 /// The checks' state for one device.
 #[derive(Default)]
 struct Watch {
     connected_at: u64,
+    /// The connection that ended during a sleep which the client must notice.
+    stale_link: Option<LinkId>,
     /// The relay's document versions when the connection began.
     held_at_connection: Versions,
     /// For each document whose `saved()` waits only for an acknowledgement: since when, and for which changes.
@@ -73,6 +78,13 @@ impl Monitor {
         let watch = &mut self.watches[device];
         (watch.connected_at, watch.held_at_connection) = (now, server.holds.clone());
         watch.unacknowledged.clear();
+    }
+
+    /// Records that a device has slept, and has lost this connection meanwhile.
+    pub(crate) fn slept(&mut self, device: usize, link: Option<LinkId>, ms: u64) {
+        if ms >= NOTICED_SLEEP_MS {
+            self.watches[device].stale_link = link;
+        }
     }
 
     /// Records that a device's client has ended.

@@ -102,6 +102,7 @@ pub(crate) struct Device {
     pub(crate) process: Option<Process>,
     pub(crate) down_until: u64,
     pub(crate) offline_until: u64,
+    pub(crate) is_asleep: bool,
 }
 
 impl Device {
@@ -111,6 +112,7 @@ impl Device {
             process: None,
             down_until: 0,
             offline_until: 0,
+            is_asleep: false,
         }
     }
 
@@ -237,6 +239,9 @@ impl Device {
     }
 
     pub(crate) fn next_wake(&self) -> Option<u64> {
+        if self.is_asleep {
+            return None;
+        }
         let Some(Process {
             shell,
             dialler,

@@ -149,6 +149,8 @@ impl Site {
             while self.exchange(client) {}
             self.relay.disconnect(link);
             client.connected(None);
+            // The client must forget the link now, because another site may use its ID.
+            client.run(self.now);
         }
     }
 

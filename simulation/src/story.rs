@@ -157,6 +157,8 @@ pub(crate) enum DeviceEvent {
     Offline(u64),
     /// As `Offline`, but neither end sees the connection close.
     SilentlyOffline(u64),
+    /// The device does not run, and its connection ends without notice. The next step follows when it has woken.
+    Sleep(u64),
     PowerCut(u64),
     Disk(DiskFault, u64),
     /// The app's token function keeps returning its last token.

@@ -64,6 +64,8 @@ pub(crate) enum Kind {
     NotStored,
     /// The document is reported as synced, and lacks changes that the relay had when the connection began.
     SyncedTooEarly,
+    /// The document is reported as synced on a connection that ended while the device slept.
+    SyncedAfterSleep,
     /// `saved()` still waits a second after the relay has all changes.
     SlowAcknowledgement,
     /// An edit got another replica ID than the document showed before.
@@ -143,6 +145,7 @@ impl Violation {
             Kind::FalseClaim(..)
             | Kind::FalseFileClaim(..)
             | Kind::SyncedTooEarly
+            | Kind::SyncedAfterSleep
             | Kind::WrongHistory(_)
             | Kind::ReplicaIdChanged => Promise::StatusIsTrue,
             Kind::DotReused

@@ -47,6 +47,7 @@ use crate::relay::state_budget::{StateBudget, ENTRY_BYTES};
 use crate::relay::{access, anti_entropy, ownership, recovery};
 use crate::replication::{ack_requests, acks, catch_up, incoming, opens, presence, uplink};
 use crate::state::context::Context;
+use crate::state::liveness::Liveness;
 use crate::workspace::entry::{Keep, WorkspaceChange, WorkspaceEntry};
 use crate::workspace::index::WorkspaceStatus;
 use crate::workspace::Workspaces;
@@ -564,7 +565,21 @@ impl Node {
         cursor.is_some_and(|it| it.is_purged()) || self.purges.is_purged(document)
     }
 
-    /// Whether this client holds everything that a connected relay had when it opened the document.
+    /// How far this client can rely on its connections at the time `now`. If the node has not been called for longer than its
+    /// heartbeat allows, its next call checks them.
+    pub fn liveness(&self, now: Time) -> Liveness {
+        self.cx.liveness(now)
+    }
+
+    /// Makes this client check its connections, because it may have slept too briefly for its clock to show that.
+    pub fn check_links(&mut self, now: Time) -> impl Iterator<Item = Output> + '_ {
+        self.cx.events.clear();
+        self.cx.advance_clock(now, true);
+        self.finish_call()
+    }
+
+    /// Whether this client holds everything that a connected relay had when it opened the document. After a pause, it may
+    /// lack later changes; see [`Node::liveness`].
     pub fn is_synced(&self, document: &DocumentName) -> bool {
         uplink::is_synced(&self.cx, document)
     }

@@ -9,6 +9,7 @@ pub(crate) mod frame_cache;
 pub(crate) mod header_compression;
 pub(crate) mod link;
 pub(crate) mod link_access;
+pub(crate) mod liveness;
 pub(crate) mod mesh_link;
 pub(crate) mod outbox;
 pub(crate) mod outgoing;

@@ -184,7 +184,7 @@ impl Document {
     }
 
     /// Waits until the document has all changes that the relay held when this connection opened it.
-    /// It stays pending while offline.
+    /// It stays pending while offline. After the process has slept, it also waits until the relay has answered again.
     ///
     /// # Errors
     /// If there is no relay, or it refuses the login or the document.

@@ -113,6 +113,7 @@ impl Engine {
                     });
                 }
             }
+            Notice::Event(driftwood_sync::Event::Liveness) => self.documents.touch_all(),
             Notice::RelayLostData => self.attachments.relay_lost_data(self.client.core()),
             Notice::AcksWithdrawn(document) => {
                 comparison::store_withdrawal(&mut self.client, &document);

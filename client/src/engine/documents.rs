@@ -93,6 +93,10 @@ impl Documents {
         self.all.entry(name.clone()).or_default()
     }
 
+    pub(super) fn touch_all(&mut self) {
+        self.touched.extend(self.all.keys().cloned());
+    }
+
     /// Publishes the status and the durable changes of the documents that were passed to `touch`. Frees the content of those that
     /// have no handle.
     pub(super) fn publish(

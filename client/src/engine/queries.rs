@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use driftwood_client_core::{Deletion, Outcome, Readiness};
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, ErrorCode, Level, Node, ProtocolError, Reporter};
+use driftwood_sync::{DocumentName, ErrorCode, Level, Liveness, Node, ProtocolError, Reporter};
 
 use super::Engine;
 use crate::error::{Error, Result};
@@ -23,6 +23,11 @@ impl Engine {
 
     pub(super) fn is_online(&self) -> bool {
         matches!(self.uplink.state, Connection::Online(_))
+    }
+
+    /// Whether the relay is connected, and has answered since this process last slept.
+    fn is_confirmed(&self) -> bool {
+        self.is_online() && self.client.core().liveness() == Liveness::Confirmed
     }
 
     fn document_status(&self, name: &DocumentName) -> Result<&DocumentStatus> {
@@ -80,7 +85,7 @@ impl Engine {
         let status = self.document_status(name)?;
         match &status.error {
             Some(error) if !status.synced && !error.is_over_capacity() => Err(error.clone()),
-            _ => Ok(status.synced && self.is_online()),
+            _ => Ok(status.synced && self.is_confirmed()),
         }
     }
 
@@ -113,7 +118,7 @@ impl Engine {
                 .error
                 .clone()
                 .map_or(Ok(false), Err),
-            outcome => Ok(outcome == Outcome::Synced && self.is_online()),
+            outcome => Ok(outcome == Outcome::Synced && self.is_confirmed()),
         }
     }
 

@@ -101,6 +101,11 @@ impl World {
         if present.is_some_and(|it| !it.includes(&at_connection)) {
             found.push(Kind::SyncedTooEarly);
         }
+        let is_stale = watch.stale_link.is_some() && watch.stale_link == self.devices[index].link();
+        let is_synced = shell.core().status(name).is_some_and(|it| it.synced);
+        if is_stale && (is_synced || claims.contains(&(Claim::Synced, true))) {
+            found.push(Kind::SyncedAfterSleep);
+        }
         found.extend(self.false_file_claims(index, name, has_heard));
         found
     }

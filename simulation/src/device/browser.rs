@@ -14,7 +14,9 @@ use driftwood_client_core::{
 };
 use driftwood_crdt::{Delta, Doc, ImportError, Journal, ReplicaId, VersionVector};
 use driftwood_sync::deletion::Content;
-use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, LinkKind, Token};
+use driftwood_sync::{
+    DocumentName, ErrorCode, Input, Keep, Level, LinkId, LinkKind, Liveness, Token,
+};
 
 use self::documents::{Document, Retained};
 use super::disk::Write;
@@ -223,7 +225,10 @@ impl Browser {
     fn publish_connectivity(&mut self, host: &mut Host) {
         let (socket, mut links) = (&mut self.socket, self.core.node().links());
         let state = if links.any(|link| link.node.is_some() && link.answered) {
-            State::Online
+            match self.core.liveness() {
+                Liveness::Stale => State::Connecting,
+                _ => State::Online,
+            }
         } else if socket.is_refused {
             State::Refused
         } else if socket.is_first_attempt {

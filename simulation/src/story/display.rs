@@ -106,6 +106,7 @@ impl Display for DeviceEvent {
             Self::Clock(ms) => return write!(f, "has its clock off by {:+} s", ms / 1_000),
             Self::Offline(ms) => ("is offline", ms),
             Self::SilentlyOffline(ms) => ("is offline without notice", ms),
+            Self::Sleep(ms) => ("sleeps", ms),
             Self::PowerCut(ms) => ("loses power", ms),
             Self::Disk(DiskFault::Full, ms) => ("has a full disk", ms),
             Self::Disk(DiskFault::Broken, ms) => ("has a failing disk", ms),

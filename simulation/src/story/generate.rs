@@ -325,6 +325,9 @@ impl Generator {
                 relay(RelayEvent::Partition(time))
             }
             Fault::Links if rng.one_in(3) => device(DeviceEvent::SilentlyOffline(time)),
+            Fault::Links if time > 10_000 && time.is_multiple_of(2) => {
+                device(DeviceEvent::Sleep(time))
+            }
             Fault::Links => device(DeviceEvent::Offline(time)),
             Fault::DevicePower => device(DeviceEvent::PowerCut(rng.pick(&[0, 0, time]))),
             Fault::DeviceDisk => {

@@ -125,6 +125,7 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         DeviceEvent::SwitchUser,
         DeviceEvent::Offline(second),
         DeviceEvent::SilentlyOffline(second),
+        DeviceEvent::Sleep(second),
         DeviceEvent::PowerCut(second),
         DeviceEvent::Disk(DiskFault::Full, second),
         DeviceEvent::Disk(DiskFault::Broken, second),

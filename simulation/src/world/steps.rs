@@ -166,6 +166,7 @@ impl World {
                 let is_silent = matches!(event, DeviceEvent::SilentlyOffline(_));
                 self.cut_links(End::Device(index), is_silent);
             }
+            DeviceEvent::Sleep(ms) => self.sleep(index, ms),
             DeviceEvent::PowerCut(ms) => {
                 device.cut_power();
                 device.down_until = now + ms;
@@ -180,6 +181,22 @@ impl World {
                 device.host.skew_ms = skew_ms;
                 device.host.set_time(now);
             }
+        }
+    }
+
+    fn sleep(&mut self, index: usize, ms: u64) {
+        let link = self.devices[index].link();
+        let link = link.filter(|&link| self.network.is_open(link));
+        self.cut_links(End::Device(index), true);
+        self.devices[index].is_asleep = true;
+        self.wait(ms);
+        self.devices[index].is_asleep = false;
+        self.monitor.slept(index, link, ms);
+        if self.devices[index]
+            .next_wake()
+            .is_some_and(|at| at <= self.now)
+        {
+            self.wake_device(index);
         }
     }
 

@@ -166,3 +166,17 @@ fn freed_file_is_uploaded_again_when_its_reference_returns() {
         3. device 0 copies a reference to note 0; wait 0 ms",
     );
 }
+
+/// A client that has not run for longer than the heartbeat allows checks its connection before anything counts as synced.
+#[test]
+fn device_that_wakes_without_its_connection_is_not_synced() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace
+        0. device 0 opens note 0; wait 0 ms
+        1. device 0 writes in note 0; wait 2000 ms
+        2. device 0 sleeps for 30000 ms; wait 1000 ms
+        3. device 1 sleeps for 30000 ms; wait 1000 ms",
+    );
+}

@@ -28,6 +28,7 @@ use crate::replication::{acks, catch_up, fork_detection, opens, presence, transf
 use crate::state::document::Document;
 use crate::state::link::Link;
 use crate::state::link_access::ParkedOpen;
+use crate::state::liveness::CHECK_PING;
 
 /// The `number` field of a `Ping` that is sent as a heartbeat.
 const HEARTBEAT: u64 = 0;
@@ -70,8 +71,7 @@ impl Node {
         let Some(session) = self.cx.links.get_mut(&link) else {
             return;
         };
-        session.heard = self.cx.now;
-        session.pinged = None;
+        session.hear(self.cx.now);
         let bound = if session.is_ready() {
             limits.message_bytes
         } else {
@@ -299,6 +299,7 @@ impl Node {
     pub(super) fn dispatch(&mut self, link: LinkId, message: Message) {
         match message {
             Message::Pong { number: BATCH_PING } => opens::batch_arrived(&mut self.cx, link),
+            Message::Pong { number: CHECK_PING } => self.cx.on_check_answer(link),
             Message::Pong { number: LOGIN_PING } if self.cx.is_uplink(link) => {
                 self.cx.confirms_login = false;
                 self.cx.events.push(Event::LoginAccepted { link });
@@ -501,7 +502,7 @@ impl Node {
         let late = limits.pong_time / 50;
         if !session.is_ready() {
             let due = session.connected + limits.hello_time;
-            if self.cx.now > due + late {
+            if self.cx.now > due + late && session.extend_timeout() {
                 session.connected = self.cx.now;
             } else if self.cx.now >= due {
                 // If a relay or another tab is too slow to complete the handshake, report a timeout and not an
@@ -522,7 +523,8 @@ impl Node {
             .is_some_and(|at| self.cx.now >= at + limits.congested_time);
         let due = session.pinged.map(|at| at + limits.pong_time);
         let overdue = due.filter(|&due| self.cx.now >= due);
-        let was_busy = overdue.is_some_and(|due| self.cx.now > due + late);
+        let was_busy =
+            overdue.is_some_and(|due| self.cx.now > due + late) && session.extend_timeout();
         if stuck || overdue.is_some() && !was_busy {
             return self.fail(link, ErrorCode::Timeout, 0);
         }

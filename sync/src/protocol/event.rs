@@ -189,6 +189,8 @@ pub enum Event {
         /// The document.
         document: DocumentName,
     },
+    /// [`Node::liveness`](crate::Node::liveness) may have changed. The end of a connection can change it too.
+    Liveness,
 }
 
 /// A downloaded document, as delivered by [`Event::Fetched`].

@@ -116,8 +116,8 @@ impl Context {
     }
 
     pub(crate) fn start_call(&mut self, now: Time) {
-        self.now = self.now.max(now);
         self.events.clear();
+        self.advance_clock(now, false);
     }
 
     pub(crate) fn peer_mut(&mut self, link: LinkId, key: DocumentKey) -> Option<&mut Peer> {

@@ -18,6 +18,7 @@ use crate::protocol::input::LinkKind;
 use crate::protocol::message::VERSION_OF_NEXT;
 use crate::protocol::packed::VERSION_OF_PACKING;
 use crate::state::link_access::LinkAccess;
+use crate::state::liveness::Check;
 use crate::state::mesh_link::AntiEntropyState;
 
 /// From protocol version 3 on, a delta may be this many times as long as `Limits::delta_bytes`.
@@ -46,6 +47,9 @@ pub(crate) struct Link {
     pub(crate) connected: Time,
     pub(crate) heard: Time,
     pub(crate) pinged: Option<Time>,
+    /// Whether a timeout has been restarted since the last message.
+    was_extended: bool,
+    pub(crate) check: Check,
     pub(crate) congested: Option<Time>,
     /// The congested document streams, and since when.
     pub(crate) crowded: BTreeMap<DocumentKey, Time>,
@@ -112,6 +116,8 @@ impl Link {
             connected: now,
             heard: now,
             pinged: None,
+            was_extended: false,
+            check: Check::default(),
             congested: None,
             crowded: BTreeMap::new(),
             paused: None,
@@ -233,6 +239,17 @@ impl Link {
     /// Whether new changes are forwarded on this link.
     pub(crate) fn pushes(&self) -> bool {
         self.is_ready() && !self.standby
+    }
+
+    /// Records that a message has arrived.
+    pub(crate) fn hear(&mut self, now: Time) {
+        (self.heard, self.pinged, self.was_extended) = (now, None, false);
+    }
+
+    /// Returns whether a timeout whose timer was late may restart. A client's link to a relay gets one restart, because all
+    /// timers of a throttled tab are late.
+    pub(crate) fn extend_timeout(&mut self) -> bool {
+        self.kind != LinkKind::Up || !std::mem::replace(&mut self.was_extended, true)
     }
 
     /// When to send the next ping. The connecting side pings sooner than the accepting side, so one ping keeps

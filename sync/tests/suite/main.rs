@@ -24,6 +24,7 @@ mod rollback;
 mod saving;
 mod scale;
 mod shared;
+mod sleep;
 mod slow;
 mod survey;
 mod wire;
