@@ -5,6 +5,7 @@ import { copyFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promis
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "rolldown";
+import { guardGlue } from "./guard-glue.mjs";
 
 const at = (path) => new URL(`../${path}`, import.meta.url);
 const module = at("pkg/driftwood_wasm_bg.wasm");
@@ -12,12 +13,10 @@ await stat(module).catch(() => {
   throw new Error("wasm/pkg is missing: run `cargo xtask build`, which builds it first");
 });
 await copyFile(module, at("dist/core.wasm"));
-// V8 11, which Node 20 has, aborts the process if it deoptimises a function during an inlined WebAssembly call that returns an
-// object. A call through a proxy is never inlined.
-const signatures = await readFile(at("pkg/driftwood_wasm_bg.wasm.d.ts"), "utf8");
-const returnsObject = new Set(Array.from(signatures.matchAll(/const (\w+): .*=> any;/g), ([, name]) => name));
-const bindings = await readFile(at("pkg/driftwood_wasm.js"), "utf8");
-await writeFile(at("dist/core.js"), bindings.replaceAll(/\bwasm\.(\w+)\(/g, (call, name) => (returnsObject.has(name) ? `new Proxy(wasm.${name}, {})(` : call)));
+const glue = await Promise.all(["driftwood_wasm.js", "driftwood_wasm_bg.wasm.d.ts"].map((name) => readFile(at(`pkg/${name}`), "utf8")));
+// The package makes no deprecated calls, and only a panic's message formats a JavaScript value.
+const trimmed = guardGlue(...glue).replaceAll(/console\.warn\('using deprecated.*/g, "").replaceAll("= debugString(arg1);", "= String(arg1);");
+await writeFile(at("dist/core.js"), trimmed);
 for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${types}`), at(`dist/${types}`));
 
 // Editors and frameworks are those of the app.

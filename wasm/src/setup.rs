@@ -54,6 +54,8 @@ pub(crate) struct Setup {
     pub(crate) memory: bool,
     /// The registered name of the storage adapter that replaces IndexedDB.
     pub(crate) adapter: Option<String>,
+    /// Only setups with the same scope share a client; see `ts/workerd.ts`.
+    pub(crate) scope: Option<String>,
     /// Whether the client is private to one caller, and connects to relays but not to other tabs.
     pub(crate) isolated: bool,
 }
@@ -70,6 +72,7 @@ impl Setup {
             late_login: host::member(setup, "lateLogin"),
             memory: option::<Option<_>>(setup, "memory")?.unwrap_or_default(),
             adapter: option(setup, "adapter")?,
+            scope: option(setup, "scope")?,
             isolated: false,
         })
     }
@@ -141,11 +144,12 @@ impl Setup {
         }
     }
 
-    /// Whether two setups have the same namespace, relays and storage.
+    /// Whether two setups have the same namespace, relays, storage and scope.
     pub(crate) fn shares_route_with(&self, other: &Self) -> bool {
         self.namespace == other.namespace
             && self.relays == other.relays
             && self.memory == other.memory
             && self.adapter == other.adapter
+            && self.scope == other.scope
     }
 }

@@ -3,6 +3,7 @@ export type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 export { onSaving, type SavingState } from "./badge.js";
 export { DriftwoodError } from "./error.js";
 export { persist } from "./persistence.js";
+export { randomId } from "./random-id.js";
 export type { Schema, SchemaIssue, SchemaOptions, SchemaStatus } from "./schema-types.js";
 export type { StorageAdapter, StorageChanges, StorageConnection, StorageReader } from "./storage/types.js";
 export type {

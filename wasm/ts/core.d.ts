@@ -79,8 +79,11 @@ export interface Setup {
   readonly memory?: boolean;
   /** The name under which `storageSetup` registered an adapter. */
   readonly adapter?: string;
+  /** Only setups with the same scope share a client. */
+  readonly scope?: string | undefined;
 }
 
+export function checkLinks(): void;
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
 export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
@@ -104,6 +107,8 @@ export type Row = readonly [RowKey, unknown];
 export class RawClient {
   private constructor();
   info(): ClientInfo | undefined;
+  /** 0: the relay connections are confirmed. 1: they are being checked. 2: they are also stale, so nothing counts as synced. */
+  liveness(): 0 | 1 | 2;
   /** The stored documents that were synced with this client's relays. */
   syncedDocuments(): Promise<string[]>;
   retain(): void;

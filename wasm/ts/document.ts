@@ -7,7 +7,7 @@ import { editWatchers } from "./edit-watchers.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
 import { JournalFace } from "./journal.js";
-import { guardedAsync, onPoison } from "./load.js";
+import { guardedAsync } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
 import { type AnyNode, ContainerNode, KINDS } from "./node.js";
 import { opaque } from "./opaque.js";
@@ -15,6 +15,7 @@ import { watchPersistence } from "./persistence.js";
 import { PresenceState } from "./presence.js";
 import { type Batch, Session } from "./session.js";
 import { put } from "./snapshot.js";
+import { onPoison, untilPoisoned } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type {
   Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Origin, Presence, Seed,
@@ -279,11 +280,11 @@ export class DocumentFace implements Doc {
   }
 
   async attach(blob: Blob): Promise<AttachmentRef> {
-    return this.attachments().attach(blob);
+    return untilPoisoned(this.attachments().attach(blob));
   }
 
   async attachment(ref: AttachmentRef, options?: AttachmentOptions): Promise<Blob> {
-    return this.attachments().get(ref, options);
+    return untilPoisoned(this.attachments().get(ref, options));
   }
 
   attachments(): DocumentAttachments {

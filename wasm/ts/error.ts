@@ -39,6 +39,8 @@ export function linkError(code: string, said: string): DriftwoodError {
 
 /** Hands an error of a subscriber to the host, as event listeners' errors are: it must not stop the others. */
 export function reportUncaught(error: unknown): void {
+  // A trap is reported once, and then ends every background task.
+  if (error instanceof DriftwoodError && error.code === "PANIC") return;
   if (typeof reportError === "function") reportError(error);
   else queueMicrotask(() => { throw error; });
 }

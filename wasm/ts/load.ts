@@ -1,61 +1,46 @@
 import { startUploads } from "./attachment-hooks.js";
-import init, { initSync, onPanic, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
-import { asDriftwoodError, DriftwoodError } from "./error.js";
+import init, { checkLinks, initSync, onPanic, onUpload, setAdapterOpener, setSharedSocketOpener, type Source } from "./core.js";
+import { DriftwoodError } from "./error.js";
 import { openHatch } from "./hatch.js";
 import { openSharedSocket } from "./shared-socket/socket.js";
 import { openAdapter } from "./storage/setup.js";
+import { checkSound, fromModule, poisonWith } from "./trap.js";
+import { isWorkerd } from "./workerd.js";
 
 /** How a host gets at `core.wasm`. */
 export type Locate = () => Source | Promise<Source>;
 
 let loading: Promise<void> | undefined;
-/** Why nothing in the module can be called any more. */
-let poison: DriftwoodError | undefined;
-const watchers = new Set<(error: DriftwoodError) => void>();
 
 /** Loads the WebAssembly once; a failed attempt can be repeated. */
 export function load(locate: Locate, source: Source | undefined): Promise<void> {
   let found: Source | undefined;
   const instantiated = async () => instantiate((found = source ?? (await locate())), source === undefined);
-  loading ??= instantiated().catch((error: unknown) => {
+  loading ??= instantiated().catch((cause: unknown) => {
     loading = undefined;
     const from = typeof found === "string" || found instanceof URL ? ` from ${found}` : "";
-    const help = source === undefined ? "; pass its location: open(name, { wasm })" : "";
-    throw new DriftwoodError("LOAD_FAILED", `the WebAssembly of driftwood-sync could not be loaded${from}${help}`, { cause: error });
+    const reason = typeof WebAssembly === "undefined" ? "WebAssembly is turned off, as in Lockdown Mode" : String(cause);
+    // Another location does not help against a policy or a lack of memory.
+    const help = source === undefined && !/Lockdown|-eval|CSP|memory/.test(reason) ? "; pass its location: open(name, { wasm })" : "";
+    throw new DriftwoodError("LOAD_FAILED", `the WebAssembly of driftwood-sync could not be loaded${from} (${reason})${help}`, { cause });
   });
   return loading;
 }
 
 async function instantiate(found: Source, isLocated: boolean): Promise<void> {
   // To find out what it is given, `init` asks for `Request`, for which Node loads all of `fetch`: a third of what the first
-  // document takes. Browsers do not compile or start a large module at once.
-  const isOurs = isLocated && found instanceof WebAssembly.Module;
-  const { memory } = isOurs ? initSync({ module: found }) : await init({ module_or_path: found });
+  // document takes. In workerd, other requests must not wait for this one. Browsers do not compile or start a large module at once.
+  const startsAtOnce = (isLocated || isWorkerd) && found instanceof WebAssembly.Module;
+  const { memory } = startsAtOnce ? initSync({ module: found }) : await init({ module_or_path: found });
   openHatch(memory);
   onPanic(poisonWith);
   setAdapterOpener(openAdapter);
   setSharedSocketOpener(openSharedSocket);
   onUpload(startUploads);
-}
-
-function poisonWith(message: string): DriftwoodError {
-  if (poison === undefined) {
-    poison = new DriftwoodError("PANIC", `driftwood-sync crashed; reload the page (${message})`);
-    for (const watcher of watchers) watcher(poison);
-    watchers.clear();
+  // The check must start before the app's own listener calls `synced()`, so these listeners capture.
+  for (const event of ["visibilitychange", "resume", "online"]) {
+    globalThis.document?.defaultView?.addEventListener(event, checkLinks, true);
   }
-  return poison;
-}
-
-/** Tells `watcher` when the module panics. Returns how to stop. */
-export function onPoison(watcher: (error: DriftwoodError) => void): () => void {
-  watchers.add(watcher);
-  return () => watchers.delete(watcher);
-}
-
-/** Throws once the module has panicked. */
-export function checkSound(): void {
-  if (poison !== undefined) throw poison;
 }
 
 /** Makes a call into the module; what it throws is a {@link DriftwoodError}. */
@@ -76,14 +61,4 @@ export async function guardedAsync<T>(call: () => Promise<T>): Promise<T> {
   } catch (error) {
     throw fromModule(error);
   }
-}
-
-/** What to throw for what a call into the module threw. */
-export function fromModule(error: unknown): DriftwoodError {
-  // After a trap the module's memory cannot be trusted, and its borrow flags are stuck.
-  if (!(error instanceof WebAssembly.RuntimeError)) return asDriftwoodError(error);
-  const failure = poisonWith(error.message);
-  // The trap has the stack trace.
-  failure.cause ??= error;
-  return failure;
 }

@@ -4,6 +4,7 @@ import { claimsOf } from "./claims.js";
 import type { Login, Setup } from "./core.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import type { TokenProvider } from "./types.js";
+import { isWorkerd } from "./workerd.js";
 
 const PROVIDER_TIMEOUT_MS = 10_000;
 /** With a namespace, `open` waits this long for a token function. A cached token arrives in time, and selects a shared connection. */
@@ -78,7 +79,8 @@ function patienceFor(request: Promise<Login>): Promise<void> {
 /** Calls the app's token function. Rejects with `TOKEN_FAILED`. */
 export function requestLogin(provider: TokenProvider): Promise<Login> {
   const login = pending.get(provider) ?? call(provider).finally(() => pending.delete(provider));
-  pending.set(provider, login);
+  // A request that ends would leave the other requests waiting for its call.
+  if (!isWorkerd) pending.set(provider, login);
   return login;
 }
 

@@ -10,13 +10,15 @@ import { prepareSchema } from "./schema-hooks.js";
 import type { SchemaOptions } from "./schema-types.js";
 import { storageSetup } from "./storage/setup.js";
 import { warmUpStorage } from "./storage/warm-up.js";
+import { checkSound } from "./trap.js";
 import type { Doc, OpenOptions } from "./types.js";
+import { newScope } from "./workerd.js";
 
 /** A document that is open in this page, and how many have opened it. */
 interface Holding {
   readonly name: string;
   readonly database: string;
-  /** The namespace, relays and storage, as JSON. Together with `identity` it selects the connection. */
+  /** The namespace, relays, storage and scope, as JSON. Together with `identity` it selects the connection. */
   readonly route: string;
   /** The identity of the connection's token. It is `undefined` until a namespace's token function has returned one. */
   identity: string | undefined;
@@ -55,8 +57,8 @@ const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([na
 
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
-/** Opens a document; see `open` in the package's entry. A workspace passes its own token function as `inherited`. */
-export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, inherited?: object): Promise<Doc> {
+/** Opens a document; see `open` in the package's entry. A workspace passes its own token function and scope. */
+export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, inherited?: object, inheritedScope?: string): Promise<Doc> {
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
@@ -64,6 +66,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const relays = relayAddresses(options.relay);
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
+  const scope = inheritedScope ?? newScope(relays);
   warmUpStorage(storage);
   const { token, view = false } = options;
   if (typeof view !== "boolean") checkedFunction(view, "view, unless it is true or false,");
@@ -73,7 +76,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     [login, provider, lateLogin] = [await lateLogin, undefined, undefined];
   }
 
-  const [route, identity] = [JSON.stringify([namespace, relays, storage]), login?.identity ?? (provider === undefined ? "" : undefined)];
+  const [route, identity] = [JSON.stringify([namespace, relays, storage, scope]), login?.identity ?? (provider === undefined ? "" : undefined)];
   const database = databaseOf({ namespace, ...storage });
   const held = () => {
     const routed = holdings.get(name)?.filter((other) => other.route === route);
@@ -85,7 +88,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const shared = held();
   const holding: Holding = shared ?? {
     name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, ...storage })),
+    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, ...storage })),
   };
   if (shared === undefined) {
     holdings.set(name, [...(holdings.get(name) ?? []), holding]);
@@ -95,6 +98,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   holding.holders += 1;
   try {
     const document = await holding.document;
+    checkSound();
     const signIn = (offered: Login | undefined): void => {
       if (holding.ending !== undefined || (holding.identity !== undefined && holding.identity !== (offered?.identity ?? ""))) return;
       if (offered !== undefined) document.offerLogin(offered);

@@ -62,13 +62,16 @@ export async function onAnyEndpoint<T>(
 
 /** Reads a response body, and calls `progressed` for each chunk. */
 export async function readBody(response: Response, progressed: () => void): Promise<Uint8Array<ArrayBuffer>> {
-  const body = response.body?.pipeThrough(new TransformStream<Uint8Array, Uint8Array>({
-    transform(chunk, output): void {
-      progressed();
-      output.enqueue(chunk);
-    },
-  }));
-  return new Uint8Array(await new Response(body).arrayBuffer());
+  // Firefox has `TransformStream` only from version 102.
+  const [reader, chunks] = [response.body?.getReader(), [] as Uint8Array<ArrayBuffer>[]];
+  for (let chunk; (chunk = (await reader?.read())?.value) !== undefined; progressed()) chunks.push(chunk);
+  const body = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));
+  let offset = 0;
+  for (const chunk of chunks) {
+    body.set(chunk, offset);
+    offset += chunk.length;
+  }
+  return body;
 }
 
 /** One service of one relay, for one document. */

@@ -2,6 +2,7 @@ import { checkedName } from "./check.js";
 import type { Mark } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import type { Session } from "./session.js";
+import { untilPoisoned } from "./trap.js";
 import type { Level, Write } from "./types.js";
 
 const LEVELS = ["local", "relay", "replicated"] as const satisfies readonly Level[];
@@ -70,10 +71,10 @@ export class Saving {
   }
 
   /** A change can refer to any file that was attached before it, so it waits for those too. */
-  #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
-    const changes = this.#waitForChanges(level, writer, place, isSaved);
+  async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
-    return files === undefined ? changes : Promise.all([changes, files]).then(() => undefined);
+    const changes = this.#waitForChanges(level, writer, place, isSaved);
+    return files === undefined ? changes : untilPoisoned(Promise.all([changes, files])).then(() => undefined);
   }
 
   async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {

@@ -6,7 +6,7 @@ import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError } from "./error.js";
 import { putBytes, takeBytes } from "./hatch.js";
 import { ListNode } from "./list.js";
-import { checkSound, fromModule, guarded } from "./load.js";
+import { guarded } from "./load.js";
 import { MapNode } from "./map.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
 import { Saving } from "./saving.js";
@@ -14,6 +14,7 @@ import type { Guard } from "./schema/guard.js";
 import { SetNode } from "./set.js";
 import { StatusTracker } from "./status.js";
 import { replaceIn, TextNode } from "./text.js";
+import { callBack, checkSound, fromModule } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type { Container, Kind, Origin, Write } from "./types.js";
 
@@ -261,7 +262,7 @@ export class Session {
     this.#deliveryDue = true;
     queueMicrotask(() => {
       this.#deliveryDue = false;
-      this.settle();
+      callBack(() => this.settle());
     });
   }
 

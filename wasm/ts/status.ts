@@ -55,7 +55,8 @@ export class StatusTracker {
   }
 
   synced(): Promise<void> {
-    return this.#until(({ synced, refusal }) => synced || (refusal !== undefined && new DriftwoodError(refusal.code, refusal.message)));
+    const isConfirmed = (): boolean => !this.#session.ask((raw) => raw.client().liveness());
+    return this.#until(({ synced, refusal }) => (synced && isConfirmed()) || (refusal !== undefined && new DriftwoodError(refusal.code, refusal.message)));
   }
 
   /** Waits for the first download, unless no relay can be reached. */

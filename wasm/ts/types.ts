@@ -305,6 +305,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   saved(level?: Level): Promise<void>;
   /**
    * Resolves when the document has caught up with a relay; see {@link Status.synced}. It stays pending while offline.
+   * After the page or process has slept, it also waits until the relay has answered again.
    * Rejects with the code of {@link Status.refusal}, or with `CLOSED`.
    */
   synced(): Promise<void>;

@@ -13,7 +13,7 @@ use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{background, Client};
+use crate::runtime::client::{background, lifetime, Client};
 use crate::runtime::status::{self, State};
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::comparison;
@@ -30,6 +30,12 @@ pub fn set_adapter_opener(open: Function) {
 #[wasm_bindgen(js_name = setSharedSocketOpener)]
 pub fn set_shared_socket_opener(open: Function) {
     socket::SHARED_OPENER.set(Some(open));
+}
+
+/// Checks all relay connections, because the page may have slept.
+#[wasm_bindgen(js_name = checkLinks)]
+pub fn check_links() {
+    lifetime::check_links();
 }
 
 /// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox. The second argument is whether the
@@ -100,6 +106,11 @@ impl RawClient {
             stored: !setup.memory && has_backend(&setup),
             adapter: setup.adapter.is_some(),
         })
+    }
+
+    /// The [`Liveness`](driftwood_sync::Liveness) of the relay connections, as a number.
+    pub fn liveness(&self) -> u8 {
+        self.running().map_or(0, |it| it.driver.liveness() as u8)
     }
 
     /// Resolves to the names of the stored documents that were synced with this client's relays, without the purged ones.

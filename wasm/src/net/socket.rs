@@ -204,7 +204,8 @@ impl Socket {
                 return;
             };
             // `send` throws only while the socket is connecting. A closing socket discards the frame, and then emits `close`.
-            let _ = connection.socket.send_with_u8_array(frame);
+            // The socket gets a copy, because workerd and the shared socket read it after the module has reused its memory.
+            let _ = connection.socket.send_with_js_u8_array(&frame.into());
             let over = connection.socket.buffered_amount() > BACKLOG_BYTES;
             over && !std::mem::replace(&mut connection.congested, over)
         };

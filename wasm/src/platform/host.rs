@@ -15,8 +15,8 @@ extern "C" {
     // A timer's handle is a number in browsers and an object in Node.
     #[wasm_bindgen(js_name = setTimeout)]
     fn set_timeout(callback: &Function, ms: f64) -> JsValue;
-    #[wasm_bindgen(js_name = clearTimeout)]
-    fn clear_timeout(handle: &JsValue);
+    #[wasm_bindgen(catch, js_name = clearTimeout)]
+    fn clear_timeout(handle: &JsValue) -> Result<(), JsValue>;
     #[wasm_bindgen(js_name = queueMicrotask)]
     fn queue_microtask(callback: &Function);
     #[wasm_bindgen(js_namespace = crypto, js_name = getRandomValues)]
@@ -97,7 +97,8 @@ pub(crate) fn microtask(callback: &Closure<dyn FnMut()>) {
 
 /// A timer with one callback, which can be set again and again. Dropping it cancels it.
 pub(crate) struct Timer {
-    callback: Closure<dyn FnMut()>,
+    /// It is `None` only while the timer is dropped.
+    callback: Option<Closure<dyn FnMut()>>,
     handle: RefCell<Option<JsValue>>,
 }
 
@@ -105,7 +106,7 @@ impl Timer {
     /// Creates a timer. It does not run until [`Self::set`] is called.
     pub(crate) fn new(callback: impl FnMut() + 'static) -> Self {
         Self {
-            callback: Closure::wrap(Box::new(callback)),
+            callback: Some(Closure::wrap(Box::new(callback))),
             handle: RefCell::new(None),
         }
     }
@@ -114,20 +115,26 @@ impl Timer {
     pub(crate) fn set(&self, ms: f64) {
         self.cancel();
         // `setTimeout` fires at once for delays above 2^31 ms, so the delay is capped.
-        let handle = set_timeout(self.callback.as_ref().unchecked_ref(), ms.clamp(0.0, 2e9));
-        *self.handle.borrow_mut() = Some(handle);
+        let set = |it: &Closure<_>| set_timeout(it.as_ref().unchecked_ref(), ms.clamp(0.0, 2e9));
+        self.handle.replace(self.callback.as_ref().map(set));
     }
 
     pub(crate) fn cancel(&self) {
-        if let Some(handle) = self.handle.borrow_mut().take() {
-            clear_timeout(&handle);
-        }
+        self.try_cancel();
+    }
+
+    fn try_cancel(&self) -> bool {
+        let handle = self.handle.take();
+        handle.is_none_or(|handle| clear_timeout(&handle).is_ok())
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        self.cancel();
+        // workerd refuses to cancel a timer from a finalizer. The timer may then fire, so JavaScript must own its callback.
+        if !self.try_cancel() {
+            drop(self.callback.take().map(Closure::into_js_value));
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use driftwood_client_core::{Access, Core, Fault, Impact};
 use driftwood_sync::{
-    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, ProtocolError,
+    DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, LinkKind, Liveness, ProtocolError,
 };
 use serde::Serialize;
 
@@ -67,6 +67,7 @@ impl Document {
 
     pub(crate) fn status(&self) -> Status {
         let (state, peers) = connectivity(&self.client.driver, &self.client.links);
+        let is_connecting = state == State::Connecting;
         let refusal = match state {
             State::Refused => self.client.links.refusal(),
             _ => self.refusal(),
@@ -76,7 +77,7 @@ impl Document {
         let synced = if is_local {
             !recovery::awaits_storage(self)
         } else {
-            self.client.driver.node().is_synced(&self.name)
+            !is_connecting && self.client.driver.node().is_synced(&self.name)
         };
         let progress = self.client.driver.node().download_progress(&self.name);
         let sync = self.progress();
@@ -136,7 +137,10 @@ pub(crate) fn connectivity(driver: &Driver, links: &Links) -> (State, usize) {
     let state = if links.sockets().is_empty() {
         State::Local
     } else if linked().any(|link| link.kind == LinkKind::Up && link.answered) {
-        State::Online
+        match driver.liveness() {
+            Liveness::Stale => State::Connecting,
+            _ => State::Online,
+        }
     } else if links.refusal().is_some() {
         State::Refused
     } else if links.sockets().iter().any(|it| it.is_first_attempt()) {

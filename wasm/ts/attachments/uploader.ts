@@ -4,6 +4,7 @@ import { type ClientInfo, type FilesOutcome, type QueueCommand, type QueuedFile,
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
+import { callBack } from "../trap.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
@@ -174,7 +175,7 @@ export class Uploader {
       return [queue.poll(performance.now()), queue.nextDeadline()] as const;
     }, this.#queue);
     clearTimeout(this.#timer);
-    if (deadline >= 0) this.#timer = setTimeout(() => this.update(() => undefined), Math.max(deadline - performance.now(), 1));
+    if (deadline >= 0) this.#timer = setTimeout(() => callBack(() => this.update(() => undefined)), Math.max(deadline - performance.now(), 1));
     for (const command of commands) this.#execute(command, storeOf);
     this.#notify();
   }

@@ -22,8 +22,7 @@ export class Batcher {
     if (!isQueued || this.queuedBytes + LENGTH_BYTES + message.length >= BATCH_BYTES_MAX) this.flush();
     if (!isQueued) return this.socket.send(message);
     this.queuedBytes += LENGTH_BYTES + message.length;
-    // The message is a view of the WebAssembly memory.
-    if (this.#queue.push(message.slice()) === 1) queueMicrotask(() => this.flush());
+    if (this.#queue.push(message) === 1) queueMicrotask(() => this.flush());
   }
 
   flush(): void {

@@ -1,4 +1,5 @@
 /** The messages between tabs that share a relay connection. An incompatible change needs a new {@link PREFIX}. */
+import { randomId } from "../random-id.js";
 
 /** Begins the names of the locks and channels. */
 export const PREFIX = "driftwood-socket-1";
@@ -20,4 +21,4 @@ export type FollowerMessage = Uint8Array | "ping" | "close";
 export type LeaderMessage = ArrayBuffer | number | "open" | "close" | "handover";
 
 /** A random name for a leader, or for a follower's channel and lock. */
-export const uniqueName = (): string => `${PREFIX}:${crypto.getRandomValues(new Uint32Array(4)).join("-")}`;
+export const uniqueName = (): string => `${PREFIX}:${randomId()}`;

@@ -70,8 +70,7 @@ class SharedSocket extends EventTarget {
 
   send(frame: Uint8Array<ArrayBuffer>): void {
     this.#batcher?.send(frame);
-    // The frame is a view of the WebAssembly memory, all of which `postMessage` would copy.
-    if (this.#leader) this.#post(frame.slice());
+    this.#post(frame);
   }
 
   close(code?: number, reason?: string): void {

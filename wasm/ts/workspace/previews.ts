@@ -18,9 +18,11 @@ export class Previews implements EditWatcher {
 
   edited(document: EditedDocument, session: Session): void {
     if (!document.name.startsWith(this.prefix) || this.#pending.has(document)) return;
+    // A document of the same name can belong to another namespace, storage, user or request.
+    if (session.raw.client() !== this.raw.client()) return;
     this.#pending.set(document, session);
     // The module commits the edit in a microtask that is already queued.
-    queueMicrotask(() => { if (this.#owns(document, session)) this.host.committed(document.name); });
+    queueMicrotask(() => { if (this.#owns(document)) this.host.committed(document.name); });
     if (this.#isFrameRequested) return;
     this.#isFrameRequested = true;
     (globalThis.requestAnimationFrame ?? setTimeout)(() => {
@@ -41,11 +43,10 @@ export class Previews implements EditWatcher {
     const session = this.#pending.get(document);
     if (session === undefined || session.inTransaction || session.isSeeding) return;
     this.#pending.delete(document);
-    if (this.#owns(document, session)) this.index.preview(document);
+    if (this.#owns(document)) this.index.preview(document);
   }
 
-  /** A document of the same name can belong to another namespace, storage or user. */
-  #owns({ name }: EditedDocument, session: Session): boolean {
-    return editWatchers.has(this) && this.raw.isOpen(name) && session.raw.client() === this.raw.client();
+  #owns({ name }: EditedDocument): boolean {
+    return editWatchers.has(this) && this.raw.isOpen(name);
   }
 }

@@ -5,9 +5,9 @@ import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type 
 import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
-import { fromModule, onPoison } from "../load.js";
 import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
+import { fromModule, onPoison } from "../trap.js";
 import { Catalog } from "./catalog.js";
 import { HiddenNames } from "./hidden-names.js";
 import { Leadership } from "./leadership.js";
@@ -133,7 +133,7 @@ export class Synchronizer implements WorkspaceSink {
     if (!this.#isRunning) return this.status;
     const count = this.#attachments?.unsent.length ? this.#outcome().unsent.length : this.raw.unsentCount();
     const unsent = Math.max(this.status.unsent, count);
-    if (unsent > this.status.unsent || (this.status.synced && this.raw.isStoring())) {
+    if (unsent > this.status.unsent || (this.status.synced && (this.raw.isStoring() || this.raw.client().liveness() > 1))) {
       this.status = Object.freeze({ ...this.status, unsent, synced: false });
       this.#isStatusUnannounced = true;
       this.wake();
@@ -326,7 +326,8 @@ export class Synchronizer implements WorkspaceSink {
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
     const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || isStoring || this.#index?.dirty.size !== 0;
-    const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0));
+    const liveness = this.raw.client().liveness();
+    const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0 && liveness < 2));
     const failure = this.#failure(raw, outcome, isIdle) ?? (isIdle ? this.#attachments?.error : undefined);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - pending);
@@ -337,7 +338,7 @@ export class Synchronizer implements WorkspaceSink {
       // After synced(), a reload must find the whole list.
       this.#listingDueMs = 0;
       this.wake();
-    } else if ((isIdle && !this.#isWorking) || failure !== undefined) this.#settle(failure);
+    } else if ((isIdle && !this.#isWorking && liveness === 0) || failure !== undefined) this.#settle(failure);
     this.#emit({
       state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#hasListing && this.#hasScanned,
       documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,

@@ -12,6 +12,7 @@ import type { SchemaOptions } from "../schema-types.js";
 import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
 import type { Doc, OpenOptions } from "../types.js";
+import { newScope } from "../workerd.js";
 import type { IndexOptions } from "./local-index.js";
 import { summarizers } from "./summarizers.js";
 import { Synchronizer, unreadableError } from "./synchronizer.js";
@@ -47,7 +48,8 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   const { failure, ...login } = typeof token === "function" ? await firstLogin(token, namespace, load(locate, connection.wasm)) : fixedLogin(token);
   await load(locate, connection.wasm);
   await afterRemovals({ namespace, ...storage });
-  const synchronizer = new Synchronizer(prefix, { namespace, relays, ...login, ...storage }, keep === "all");
+  const scope = newScope(relays);
+  const synchronizer = new Synchronizer(prefix, { namespace, relays, scope, ...login, ...storage }, keep === "all");
   synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) synchronizer.error(error);
   void failure?.then((error) => error && synchronizer.error(error));
@@ -56,7 +58,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   const workspace = facade<S, T>(prefix, synchronizer, (name, extra) => {
     // The current token, or else the token function, selects the workspace's own connection.
     const current = synchronizer.raw.token();
-    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider);
+    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider, scope);
   });
   summarizers.set(workspace, summarize);
   return workspace;

@@ -8,7 +8,7 @@ use wasm_bindgen::JsValue;
 
 use crate::platform::host;
 use crate::runtime::client::comparison::{self, Request};
-use crate::runtime::client::{account, background, durability, links, Client};
+use crate::runtime::client::{account, background, documents, durability, links, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::{identity, status, workspace};
 use crate::storage::record::Kind;
@@ -161,6 +161,9 @@ fn notify(client: &Client, notice: Notice) {
         Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
         Notice::Event(driftwood_sync::Event::Lent { document, last }) => {
             identity::on_lent(client, &document, last);
+        }
+        Notice::Event(driftwood_sync::Event::Liveness) => {
+            documents::emit_all(&client.documents, &client.workspaces, &|| Event::Status);
         }
         Notice::Event(event) => status::node_event(&client.documents, &client.links, event),
     }

@@ -4,7 +4,7 @@ use std::cell::{Cell, Ref, RefCell, RefMut};
 use std::sync::Arc;
 
 use driftwood_client_core::{Command, Core};
-use driftwood_sync::{Config, DocumentName, Input, Node, NodeId, Role, Time};
+use driftwood_sync::{Config, DocumentName, Input, Liveness, Node, NodeId, Role, Time};
 
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::stashing;
@@ -90,6 +90,16 @@ impl Driver {
     /// Whether the timer should have fired by now.
     pub(super) fn is_overdue(&self) -> bool {
         self.deadline.get().is_some_and(|due| due <= self.now())
+    }
+
+    /// How far the relay connections can be relied on now. A check that is due starts in the next task, because the caller may be
+    /// in the middle of a transaction. The timer may not have counted the time that the device has slept.
+    pub(crate) fn liveness(&self) -> Liveness {
+        let liveness = self.node().liveness(self.now());
+        if liveness > self.core().liveness() && self.deadline.take().is_some() {
+            self.timer.set(0.0);
+        }
+        liveness
     }
 
     pub(super) fn cancel_timer(&self) {

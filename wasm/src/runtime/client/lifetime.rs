@@ -166,6 +166,13 @@ pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
     clients
 }
 
+/// Makes every client check its connections.
+pub(crate) fn check_links() {
+    for client in CLIENTS.with_borrow(Clone::clone) {
+        client.update(Core::check_links);
+    }
+}
+
 /// Keeps the connection open for background work, even without open documents.
 pub(crate) fn hold_for_background_work(client: &Client) {
     let is_needed = !client.lifetime.has_ended()
