@@ -1,7 +1,10 @@
 /** The packed package in each bundler and runtime that the manual lists as tested. Each host writes a text to a real relay. */
+import { renameSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { expect } from "@playwright/test";
 import { relayProgram } from "../web-demo/e2e/support/paths";
-import { test, type Project } from "./support/project";
+import { freePorts, test, type Project } from "./support/project";
+import { startWorker } from "./support/workerd";
 
 interface Host {
   readonly name: string;
@@ -32,7 +35,13 @@ const BUNDLERS: readonly Host[] = [
 const RUNTIMES: readonly Host[] = [
   { name: "Node", packages: "ws@8", command: "node main.js", setup: 'import ws from "ws"; globalThis.WebSocket ??= ws;' },
   { name: "Bun", packages: "bun@1", command: "DO_NOT_TRACK=1 npx bun main.js" },
-  { name: "Deno", packages: "deno@2", command: "DENO_NO_UPDATE_CHECK=1 npx deno run --allow-read --allow-net=127.0.0.1 main.js" },
+  {
+    name: "Deno",
+    packages: "deno@2",
+    command: "DENO_NO_UPDATE_CHECK=1 npx deno run --allow-read --allow-net=127.0.0.1 main.js",
+    // As in Node, attachments and schemas need no import.
+    setup: 'options.schemaVersion = 1; const files = await open("files"); await files.attach(new Blob(["chart"])); await files.close();',
+  },
 ];
 
 /** Installs the host, writes `main.js` and runs the host's command. Resolves with a function that reads the relay's copy. */
@@ -92,6 +101,7 @@ for (const bundler of ["turbopack", "webpack"]) {
     const options = JSON.stringify({ relay: url });
     project.env["NEXT_TELEMETRY_DISABLED"] = "1";
     project.write("package.json", '{ "type": "module" }');
+    project.write("next.config.js", 'export default { output: "standalone" };');
     project.write("app/layout.js", "export default ({ children }) => <html><body>{children}</body></html>;");
     project.write(
       "app/page.js",
@@ -120,11 +130,73 @@ for (const bundler of ["turbopack", "webpack"]) {
     const server = await project.start("npx next start --hostname 127.0.0.1 --port 0");
     await page.goto(server.url);
     await expect(page.locator("p")).toContainText("High tide");
+    await server.stop();
+
+    // The standalone output must not depend on the folder in which it was built.
+    renameSync(join(project.folder, ".next/standalone"), join(project.folder, "deployed"));
+    renameSync(join(project.folder, ".next/static"), join(project.folder, "deployed/.next/static"));
+    for (const folder of [".next", "node_modules"]) rmSync(join(project.folder, folder), { recursive: true });
+    const [port] = await freePorts(1);
+    const deployed = await project.start(`HOSTNAME=127.0.0.1 PORT=${port} node deployed/server.js`);
+    await page.goto(deployed.url);
+    await expect(page.locator("p")).toContainText("High tideHigh tide");
   });
 }
 
 for (const host of RUNTIMES) {
   test(host.name, async ({ project }) => {
     await expect.poll(await runHost(project, host)).toContain("High tide");
+  });
+}
+
+const WORKER = `import { open, workspace } from "driftwood-sync";
+  import wasm from "driftwood-sync/core.wasm";
+
+  const token = () => new Promise((resolve) => setTimeout(resolve, 20, "token"));
+  async function edit(source, word) {
+    const doc = await source;
+    try {
+      await doc.synced();
+      await doc.map("words").set(word, true).saved("relay");
+    } finally {
+      await doc.close();
+    }
+  }
+  export default {
+    async fetch({ url }, { RELAY }) {
+      const [, how, name, word] = new URL(url).pathname.split("/");
+      const options = { relay: RELAY, wasm };
+      if (how === "open") await edit(open("notes/" + name, options), word);
+      if (how === "token") await edit(open("notes/" + name, { ...options, token }), word);
+      if (how === "workspace") {
+        const notes = await workspace("notes/", options);
+        await edit(notes.open("notes/" + name), word);
+        await notes.synced();
+        await notes.close();
+      }
+      // Finalizers run outside of the request that made their objects.
+      gc();
+      return new Response("done");
+    },
+  };`;
+
+// The older version reads a message only after `send` has returned.
+for (const version of ["1", "<1.20260501"]) {
+  test(`overlapping requests in workerd@${version}`, async ({ project }) => {
+    project.addProgram("driftwood-relay", relayProgram());
+    const { url } = await project.start("driftwood-relay --listen 127.0.0.1:0");
+    const worker = await startWorker(project, version, WORKER, url);
+    const words: string[] = [];
+    for (const how of ["open", "token", "workspace", "open"]) {
+      const requests = ["shared", "shared", "shared", "a", "b"].map((name, index) => {
+        const word = `${words.length}-${index}`;
+        if (name === "shared") words.push(word);
+        return worker.request(`${how}/${name}/${word}`);
+      });
+      expect(await Promise.all(requests), worker.output()).toEqual(requests.map(() => "done"));
+    }
+    const stored = (await (await fetch(`http://${new URL(url).host}/api/documents/notes/shared`)).json()) as { words: object };
+    expect(Object.keys(stored.words).sort()).toEqual(words.sort());
+    expect(worker.output()).not.toMatch(/Uncaught|Error:|different request/);
   });
 }

@@ -30,6 +30,21 @@ test("the board filters the sample issues, and the schema refuses an empty title
   await expect(ada.page.getByText("No issue matches the filters.")).toBeVisible();
 });
 
+test("the app works without the features that plain HTTP lacks", async ({ signIn }) => {
+  // The example listens on the loopback address, which is always a secure context.
+  const ada = await signIn("ada", () => {
+    for (const name of ["randomUUID", "subtle"]) Reflect.deleteProperty(Crypto.prototype, name);
+    for (const name of ["serviceWorker", "locks", "storage", "clipboard"]) Reflect.deleteProperty(Navigator.prototype, name);
+    Reflect.deleteProperty(window, "caches");
+  });
+  await ada.create("Coil the ropes");
+  await ada.open("Coil the ropes");
+  await ada.type("Clockwise.");
+  const ben = await signIn("ben");
+  await ben.open("Coil the ropes");
+  await expect.poll(() => ben.text()).toBe("Clockwise.");
+});
+
 test("two users edit one issue offline, and both keep every edit", async ({ signIn }) => {
   const [ada, ben] = await Promise.all([signIn("ada"), signIn("ben")]);
   await ada.create("Paint the hull");

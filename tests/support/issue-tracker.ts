@@ -1,19 +1,8 @@
 /** The example in `examples/issue-tracker`, installed from the packed files, and the devices that use it. */
-import { once } from "node:events";
 import { rmSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { test as base, type BrowserContext, expect, type Locator, type Page } from "@playwright/test";
-import { type Job, Project } from "./project";
-
-/** Returns ports that differ from each other and were free a moment ago. */
-async function freePorts(count: number): Promise<string[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => String((server.address() as AddressInfo).port));
-  await Promise.all(servers.map((server) => once(server.close(), "close")));
-  return ports;
-}
+import { freePorts, type Job, Project } from "./project";
 
 export class Tracker {
   readonly project = new Project();
@@ -99,7 +88,7 @@ export class Device {
   }
 }
 
-export const test = base.extend<{ signIn: (user: string) => Promise<Device> }, { tracker: Tracker }>({
+export const test = base.extend<{ signIn: (user: string, prepare?: () => void) => Promise<Device> }, { tracker: Tracker }>({
   // oxlint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
   tracker: [async ({}, use) => {
     const tracker = new Tracker();
@@ -115,9 +104,10 @@ export const test = base.extend<{ signIn: (user: string) => Promise<Device> }, {
   signIn: async ({ browser, tracker }, use) => {
     const contexts: BrowserContext[] = [];
     const uncaught: Error[] = [];
-    await use(async (user) => {
+    await use(async (user, prepare) => {
       const context = await browser.newContext();
       contexts.push(context);
+      if (prepare) await context.addInitScript(prepare);
       const device = new Device(await context.newPage());
       device.page.on("pageerror", (error) => uncaught.push(error));
       await device.page.goto(`${tracker.url}?user=${user}`);

@@ -1,6 +1,8 @@
 /** A user's project: an empty folder outside the checkout, and a shell that has Node but no Rust. */
 import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { stripVTControlCharacters } from "node:util";
@@ -9,6 +11,15 @@ import { preview } from "vite";
 
 export const repository = resolve(import.meta.dirname, "../..");
 export const fixtures = join(repository, "tests/fixtures");
+
+/** Returns ports that differ from each other and were free a moment ago. */
+export async function freePorts(count: number): Promise<string[]> {
+  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => String((server.address() as AddressInfo).port));
+  await Promise.all(servers.map((server) => once(server.close(), "close")));
+  return ports;
+}
 
 /** A running shell script. */
 export interface Job {

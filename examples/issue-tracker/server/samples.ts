@@ -1,6 +1,7 @@
 /** The issues that a new installation starts with. */
 import { getSchema } from "@tiptap/core";
 import { StarterKit } from "@tiptap/starter-kit";
+import { randomId } from "driftwood-sync";
 import { updatePage } from "driftwood-sync/prosemirror";
 import { PREFIX, type State } from "../shared/issue.ts";
 import type { Issues } from "./bot.ts";
@@ -16,7 +17,7 @@ const SAMPLES: [title: string, state: State, assignee: string, labels: string[],
 export async function addSamples(issues: Issues): Promise<void> {
   const schema = getSchema([StarterKit]);
   for (const [index, [title, state, assignee, labels, text]] of SAMPLES.entries()) {
-    const issue = await issues.open(PREFIX + crypto.randomUUID());
+    const issue = await issues.open(PREFIX + randomId());
     const meta = issue.map("meta");
     meta.set("title", title);
     meta.set("state", state);

@@ -1,6 +1,6 @@
 /** The issues on this device: a Driftwood workspace, and a TanStack DB collection of its summaries. */
 import { createCollection } from "@tanstack/react-db";
-import { workspace } from "driftwood-sync";
+import { randomId, workspace } from "driftwood-sync";
 import "driftwood-sync/schema";
 import { workspaceCollectionOptions } from "driftwood-sync/tanstack";
 import { PREFIX, workspaceOptions } from "../shared/issue.ts";
@@ -17,7 +17,7 @@ export const issues = createCollection(workspaceCollectionOptions({ workspace: d
 await issues.preload();
 
 export function createIssue(title: string): void {
-  issues.insert({ id: crypto.randomUUID(), title, state: "Open", created: Date.now(), assignee: "", labels: [] }).isPersisted.promise.catch(showError);
+  issues.insert({ id: randomId(), title, state: "Open", created: Date.now(), assignee: "", labels: [] }).isPersisted.promise.catch(showError);
 }
 
 /** Writes only the fields that `edit` changes. If the schema refuses them, the row rolls back. */
