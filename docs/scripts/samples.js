@@ -47,6 +47,7 @@ for (const { path, tokens } of pages) {
       const file = join(folder, `${samples.length}.${language}`);
       // The context goes last, so that line numbers match the page.
       writeFileSync(file, code + context);
+      if (/crypto\.(randomUUID|subtle)/.test(code)) problems.push(`${path}:${line}: this sample fails on plain HTTP; use randomId, and avoid crypto.subtle`);
       samples.push({ file, path, line, code, runs: flag === "run" });
     } else if (["js", "jsx", "javascript", "typescript"].includes(language)) {
       problems.push(`${path}:${line}: label this sample ts or tsx, so that it is compiled`);
