@@ -164,7 +164,7 @@ impl History {
     }
 
     /// Names a version, so that it is never thinned. `None` as the label removes the name. Without an ID, it waits until the relay
-    /// has this device's changes, and names the present.
+    /// has this device's changes, and names the present. That fails with `ALREADY_NAMED` if the present has another name.
     pub async fn name(&self, label: Option<&str>, id: Option<&str>) -> Result<Version> {
         let route = if let Some(id) = id {
             route_of(id)?
