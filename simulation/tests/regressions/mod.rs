@@ -180,3 +180,50 @@ fn device_that_wakes_without_its_connection_is_not_synced() {
         3. device 1 sleeps for 30000 ms; wait 1000 ms",
     );
 }
+
+/// A backup reads a history before its document.
+#[test]
+fn live_backup_has_no_version_that_its_document_lacks() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, history
+        device 0: Native, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 1000 ms
+        1. device 0 names the present of note 0; wait 0 ms
+        2. relay 0 starts a live backup at 2000 ms a frame; wait 100 ms
+        3. device 0 writes in note 0; wait 1000 ms
+        4. device 0 names the present of note 0; wait 30000 ms",
+    );
+}
+
+/// A history that is ahead refills its document. The device is gone, so nothing else has the second change.
+#[test]
+fn document_gets_the_changes_that_only_its_history_has() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, history
+        device 0: Native, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 1000 ms
+        1. relay 0 is backed up; wait 0 ms
+        2. device 0 is offline for 600000 ms; wait 0 ms
+        3. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 3000 } like device 0; wait 5000 ms
+        4. relay 0 is restored, except for its histories; wait 1000 ms",
+    );
+}
+
+/// A discard ends a history, whether it has markers or, after many deletions, is counted.
+#[test]
+fn reused_name_has_no_version_of_the_discarded_document() {
+    for deletions in [0, 9] {
+        let cycle = "1. device 0 deletes note 0; wait 400 ms
+            2. device 0 restores note 0; wait 400 ms
+            ";
+        check(&format!(
+            "seed 1: a shared workspace, tokens for 3600 s, history
+            device 0: Native, ann, relay 0, workspace
+            0. device 0 writes in note 0; wait 2000 ms
+            {}3. device 0 is offline for 1000 ms; wait 100 ms
+            4. device 0 discards note 0; wait 100 ms
+            5. device 0 writes in note 0; wait 5000 ms",
+            cycle.repeat(deletions)
+        ));
+    }
+}

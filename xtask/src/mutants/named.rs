@@ -17,6 +17,9 @@ use std::process::Stdio;
 /// The folders outside the crates from which tests include files.
 const INCLUDED: [&str; 2] = ["docs", "vectors"];
 
+/// The simulation's default of 100 stories has too few with a history or with expiry.
+const SIMULATION: [(&str, &str); 2] = [("DRIFTWOOD_STORIES", "1000"), ("DRIFTWOOD_SHRINK", "0")];
+
 /// Makes a copy of the workspace on first use, and keeps it for all test binaries.
 pub(super) struct Runner<'a> {
     workspace: &'a Workspace,
@@ -121,6 +124,7 @@ fn test(workspace: &Workspace, copy: &Copy, binary: &TestBinary, filter: &str) -
         .arg(filter)
         .current_dir(copy.root.join(folder))
         .env_remove("DRIFTWOOD_FULL_SCALE")
+        .envs(SIMULATION)
         .stdin(Stdio::null())
         .output()
         .with_context(|| format!("cannot start {program}"))?;
