@@ -261,7 +261,7 @@ describe("blame", () => {
     expect(words(old, await past.blame(old))).toEqual([["😀 ", "ada", true], ["🌊bob ", "bob", true], ["ada 😀", "ada", true]]);
   });
 
-  test("names the author of an offline edit whose document was closed before it was uploaded", async () => {
+  test("names the uploader of an offline edit whose document was closed, but cannot verify a replica ID that no connection declares", async () => {
     const { name, ada, commit, past } = await relay.team();
     await commit(ada, () => ada.text("body").insert(0, "online"));
     const device = { relay: relay.url, token: tokenOf("cy"), namespace: "laptop" };
@@ -272,7 +272,7 @@ describe("blame", () => {
     await doc.close();
     other.offline(false);
     await expect.poll(() => ada.text("body").toString(), { timeout: 60_000 }).toBe("online offline");
-    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([["online", "ada", true], [" offline", "cy", true]]);
+    expect(words(ada.text("body"), await past.blame(ada.text("body")))).toEqual([["online", "ada", true], [" offline", "cy", false]]);
   });
 
   test("splits one replica's run where its uploader changes, and gives no author where the relay has no record", async () => {
