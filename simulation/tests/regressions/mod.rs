@@ -195,7 +195,7 @@ fn live_backup_has_no_version_that_its_document_lacks() {
     );
 }
 
-/// A history that is ahead refills its document. The device is gone, so nothing else has the second change.
+/// A history that is ahead refills its document. The visitor is gone, so nothing else has its change.
 #[test]
 fn document_gets_the_changes_that_only_its_history_has() {
     check(
@@ -205,7 +205,8 @@ fn document_gets_the_changes_that_only_its_history_has() {
         1. relay 0 is backed up; wait 0 ms
         2. device 0 is offline for 600000 ms; wait 0 ms
         3. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 3000 } like device 0; wait 5000 ms
-        4. relay 0 is restored, except for its histories; wait 1000 ms",
+        4. device 0 names the present of note 0; wait 0 ms
+        5. relay 0 is restored, except for its histories; wait 1000 ms",
     );
 }
 
