@@ -56,7 +56,9 @@ impl PostgresStore {
         ticket: HistoryTicket,
         content: &[u8],
     ) -> Result<bool> {
-        let sql = "select driftwood.put_history($1, $2, $3, $4, $5, $6)";
+        // `ignore_fsync` takes effect only where a statement itself calls `durably`, so that call must come first.
+        let sql = "select case when driftwood.durably() is not null
+            then driftwood.put_history($1, $2, $3, $4, $5, $6) end";
         let (id, stamp) = (
             PurgeId::of(name).0,
             (driftwood_net::random() | 1).cast_signed(),
