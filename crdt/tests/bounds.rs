@@ -14,6 +14,8 @@ mod instructions;
 mod replay;
 #[path = "bounds/shapes.rs"]
 mod shapes;
+#[path = "bounds/timeline.rs"]
+mod timeline;
 #[path = "bounds/work.rs"]
 mod work;
 
@@ -49,6 +51,7 @@ fn inhabited() -> Doc {
 )]
 fn hostile_deltas_stay_in_bounds() {
     decoded_size_bounds_memory();
+    timeline::operations_fit_their_reservations();
     compressed_deltas_stay_in_bounds();
     for bytes in sizes(&[64 << 10]) {
         for (name, make) in SHAPES {

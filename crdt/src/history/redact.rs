@@ -99,6 +99,11 @@ impl Redaction {
         self.earlier = self.earlier.difference(&awake);
     }
 
+    /// Excludes map values from redaction although they are at an erased key. Call it after [`Self::spare`].
+    pub(super) fn spare_dots(&mut self, dots: &DotSet) {
+        self.alive.extend(dots);
+    }
+
     /// Removes the erased content from a delta and returns whether the delta changed.
     pub(super) fn redact(&self, delta: &mut Delta) -> bool {
         let before = delta.items.clone();

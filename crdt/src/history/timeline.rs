@@ -268,17 +268,26 @@ impl Timeline {
         self.is_open = true;
         drop((doc, removers));
 
-        let erasures = tip.inner.store().erased(Interval {
-            from: &before,
-            to: tip.version(),
-        });
-        if !erasures.is_empty() {
-            let log = log.iter().map(AsRef::as_ref);
-            let unrecorded: Vec<&[u8]> =
-                log.chain(replaced.iter().map(|it| &*it.content)).collect();
-            erasure::redact(&mut self.versions, tip, &erasures, &unrecorded)?;
-        }
+        let unrecorded = replaced.iter().map(|it| &*it.content);
+        let unrecorded: Vec<&[u8]> = unrecorded.chain(log.iter().map(AsRef::as_ref)).collect();
+        erasure::redact(&mut self.versions, tip, &before, &unrecorded)?;
         Ok(self)
+    }
+
+    /// Removes from every version the content that `doc` has erased since [`Self::version`], without recording a version. This
+    /// needs less memory than [`Self::record`], which takes the same arguments. Also returns whether a version has changed.
+    ///
+    /// # Errors
+    /// If the timeline is damaged.
+    pub fn redact(
+        mut self,
+        doc: Doc,
+        log: &[impl AsRef<[u8]>],
+    ) -> Result<(Self, bool), JournalError> {
+        let since = self.version();
+        let unrecorded: Vec<&[u8]> = log.iter().map(AsRef::as_ref).collect();
+        let is_changed = erasure::redact(&mut self.versions, doc, &since, &unrecorded)?;
+        Ok((self, is_changed))
     }
 
     /// Drops each version whose flag in `keep` is `false`, except the newest. Its changes become part of the next version.

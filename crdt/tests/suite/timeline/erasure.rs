@@ -1,6 +1,6 @@
 //! Erased content leaves every version, and other content stays.
 
-use driftwood_crdt::{Doc, Edit, Value};
+use driftwood_crdt::{Doc, Edit, Value, VersionVector};
 
 use super::{device, Keeper, Rng, SEEDS};
 
@@ -13,6 +13,19 @@ impl Keeper {
             |bytes: &[u8]| is_found |= bytes.windows(text.len()).any(|it| it == text.as_bytes());
         self.timeline.scan(search).unwrap();
         is_found
+    }
+
+    /// Applies the erasures of the log, as a relay does when it has no room for another version.
+    fn redact(&mut self) -> bool {
+        let timeline = std::mem::take(&mut self.timeline);
+        let (timeline, is_changed) = timeline.redact(self.doc.clone(), &self.log).unwrap();
+        self.timeline = timeline;
+        is_changed
+    }
+
+    fn value(&self, index: usize, key: &str) -> Option<Value> {
+        let doc = self.timeline.at(index).unwrap();
+        doc.map("m").get(key)?.as_value().cloned()
     }
 }
 
@@ -71,26 +84,40 @@ fn an_erased_marker_is_in_no_version_even_if_the_eraser_was_long_offline() {
                 keeper.thin(rng);
             }
         };
+        let is_contested = rng.one_in(2);
         for round in 0..rng.between(1, 8) {
             keeper.edit(&mut ann, |it| write(it, place, round));
+            // If no version gets the last value, only the eraser can tell which values that one replaced.
+            if is_contested && place < 2 {
+                eraser.merge(&ann.delta_since(eraser.version())).unwrap();
+            }
             pass_time(&mut keeper, &mut ann, &mut rng);
         }
         eraser.merge(&keeper.doc.whole()).unwrap();
         for round in 0..rng.below(3) {
             write(&mut eraser.edit(0), place, 100 + round);
         }
-        if rng.one_in(2) {
-            // A restart forgets which values the current one has replaced.
+        if rng.one_in(2) && !(is_contested && place < 2) {
+            // A restart forgets which values the current one has replaced, so the timeline must have seen that value.
+            if place < 2 {
+                keeper.receive(&eraser.encode_since(keeper.doc.version()));
+            }
             eraser = Doc::load(eraser.replica(), &eraser.save()).unwrap();
         }
         erase(&mut eraser, place);
-        if rng.one_in(2) {
+        if is_contested {
             keeper.edit(&mut ann, |it| delete(it, place));
         }
         for _ in 0..rng.below(8) {
             pass_time(&mut keeper, &mut ann, &mut rng);
         }
         keeper.receive(&eraser.encode_since(keeper.doc.version()));
+        if rng.one_in(2) {
+            keeper.redact();
+            assert!(!keeper.holds(MARKER), "seed {seed}, place {place}");
+            assert!(!keeper.redact());
+            keeper.thin(&mut rng);
+        }
         keeper.record(rng.one_in(2));
         for _ in 0..3 {
             assert!(!keeper.holds(MARKER), "seed {seed}, place {place}");
@@ -188,4 +215,75 @@ fn erasing_a_tree_node_removes_its_deleted_descendants_but_not_those_that_moved_
         keeper.timeline.at(0).unwrap().tree("t").children(None),
         [nodes[3]]
     );
+}
+
+#[test]
+fn erasing_a_value_that_was_never_uploaded_keeps_what_was_deleted_meanwhile() {
+    for is_whole in [false, true] {
+        let (mut keeper, [mut ann, mut ben]) = (Keeper::new(), [1, 2].map(device));
+        let keys = ["by ben", "by ann", "retyped"];
+        keeper.edit(&mut ann, |it| {
+            for key in keys {
+                it.map("m").set(key, key).unwrap();
+            }
+        });
+        keeper.record(true);
+        keeper.edit(&mut ben, |it| drop(it.map("m").delete("by ben")));
+        for value in 0..3 {
+            keeper.edit(&mut ben, |it| it.map("m").set("retyped", value).unwrap());
+        }
+        let mut edit = ann.edit(0);
+        edit.map("m").delete("by ann").unwrap();
+        edit.map("m").set("code", MARKER).unwrap();
+        edit.map("m").erase("code").unwrap();
+        let upload = edit.commit_encoded();
+        let whole = ann.encode_since(&VersionVector::new());
+        keeper.receive(if is_whole { &whole } else { &upload });
+        keeper.record(true);
+        assert_eq!(
+            keys.map(|key| keeper.value(0, key)),
+            keys.map(|key| Some(key.into()))
+        );
+    }
+}
+
+#[test]
+fn a_late_erasure_keeps_the_values_that_others_wrote_to_the_key_meanwhile() {
+    let (mut keeper, [mut ann, mut ben]) = (Keeper::new(), [1, 2].map(device));
+    for (round, value) in ["older", MARKER, "unseen", MARKER, "current"]
+        .into_iter()
+        .enumerate()
+    {
+        keeper.edit(&mut ben, |it| it.map("m").set("key", value).unwrap());
+        keeper.record(true);
+        if round == 1 {
+            ann.merge(&keeper.doc.whole()).unwrap();
+        }
+    }
+    ann.edit(0).map("m").erase("key").unwrap();
+    keeper.receive(&ann.encode_since(keeper.doc.version()));
+    keeper.record(true);
+    assert_eq!(
+        [0, 1, 2, 3, 4].map(|index| keeper.value(index, "key")),
+        [None, None, Some("unseen"), None, Some("current")].map(|it| it.map(Value::from))
+    );
+}
+
+#[test]
+fn an_erasure_reaches_text_whose_tombstones_the_document_has_lost() {
+    let (mut keeper, mut ann) = (Keeper::new(), device(1));
+    for (index, text) in [(0, "ab"), (1, "cd")] {
+        keeper.edit(&mut ann, |it| it.text("old").insert(index, text).unwrap());
+        keeper.record(true);
+    }
+    keeper.edit(&mut ann, |it| write(it, 2, 0));
+    keeper.record(true);
+    keeper.edit(&mut ann, |it| it.text("old").delete(0..4).unwrap());
+    erase(&mut ann, 2);
+    ann.edit(0).commit();
+    assert!(ann.reclaim(u64::MAX / 2, 0, &[]) > 0);
+    keeper.doc = ann;
+    assert!(keeper.redact() && !keeper.holds(MARKER));
+    let old = keeper.timeline.at(1).unwrap();
+    assert_eq!(old.text("old").to_string(), "acdb");
 }
