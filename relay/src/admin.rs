@@ -22,6 +22,7 @@ use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 use crate::builds::Builds;
 use crate::expiry::notes::Notes;
+use crate::history::health;
 use crate::history::shelf::Shelf;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,6 +41,11 @@ pub(crate) enum Request {
         /// Whether the relay keeps an index of all documents in memory.
         #[serde(default)]
         has_index: bool,
+    },
+    /// List the histories under `prefixes` that have stopped or are near a limit, as a JSON array.
+    Histories {
+        prefixes: Vec<String>,
+        bytes_max: u64,
     },
     /// Purge (permanently delete) a document or lift its purge, and wait up to `wait` seconds for other relays to confirm.
     Purge {
@@ -63,7 +69,7 @@ pub(crate) fn execute(
 ) -> anyhow::Result<bool> {
     match request {
         Request::Backup => {
-            backup::write(store, (files, shelf), revocations, out, stop).map(|_| true)
+            backup::write((store, builds), (files, shelf), revocations, out, stop).map(|_| true)
         }
         Request::Verify => verify::run(store, (files, shelf), builds, out, stop),
         Request::Inspect { document } => {
@@ -74,6 +80,13 @@ pub(crate) fn execute(
             document_bytes,
             has_index,
         } => near_limits::run(store, builds, document_bytes, has_index, out),
+        Request::Histories {
+            prefixes,
+            bytes_max,
+        } => {
+            let findings = health::examine((store, builds, shelf), &prefixes, bytes_max)?;
+            Ok(serde_json::to_writer(out, &findings).map(|()| true)?)
+        }
         Request::Purge { .. } => unreachable!("the caller handles purges"),
     }
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod first_download;
 pub(crate) mod set_aside;
+pub(crate) mod stopped_histories;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
@@ -18,9 +19,10 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::first_download::FirstDownloads;
 use self::set_aside::SetAside;
+use self::stopped_histories::StoppedHistories;
 
 /// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds.rs` checks this factor.
-const BUILD_FACTOR: u64 = 4;
+pub(crate) const BUILD_FACTOR: u64 = 4;
 
 /// If the worst-case memory estimate for merging a document exceeds this, its deltas are decoded to measure the real size.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
@@ -52,6 +54,7 @@ pub(crate) struct Builds {
     maintenance: Mutex<()>,
     pub(crate) set_aside: SetAside,
     pub(crate) first_downloads: FirstDownloads,
+    pub(crate) stopped_histories: StoppedHistories,
     /// Runs before a checkpoint, which loses who deleted what.
     pub(crate) before_checkpoint: OnceLock<Box<CheckpointHook>>,
 }
@@ -120,6 +123,7 @@ impl Builds {
             maintenance: Mutex::default(),
             set_aside,
             first_downloads: FirstDownloads::default(),
+            stopped_histories: StoppedHistories::default(),
             before_checkpoint: OnceLock::new(),
         }
     }
@@ -156,12 +160,6 @@ impl Builds {
         let count = permits(bytes.min(self.budget));
         let permit = block_on(Arc::clone(&self.permits).acquire_many_owned(count));
         Reservation(permit.expect("the semaphore is never closed"))
-    }
-
-    /// Like [`Self::reserve`], but refuses more than the whole budget.
-    pub(crate) fn reserve_within(&self, bytes: u64) -> Result<Reservation, BuildError> {
-        let fits = (bytes <= self.budget).then(|| self.reserve(bytes));
-        fits.ok_or(BuildError::TooLarge(self.budget))
     }
 
     /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.

@@ -4,8 +4,11 @@
 //! cut can be repeated. The functions of [`History`] block.
 
 mod discard;
+pub(crate) mod erasure;
 pub(crate) mod error;
+pub(crate) mod health;
 pub(crate) mod keeper;
+mod limits;
 mod refill;
 pub(crate) mod shelf;
 pub(crate) mod task;
@@ -14,28 +17,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_crdt::{Delta, Timeline, TimelineVersion, VersionVector};
 use driftwood_net::clock;
-use driftwood_store::{empty_document, Store, StoreError};
+use driftwood_store::Store;
 use driftwood_sync::{deletion, Authors, Credit, DocumentName, PurgeId};
 
 use self::error::{HistoryError, Result};
 use self::keeper::Keeper;
+use self::limits::Source;
 use self::refill::Refills;
 use self::shelf::{Head, Shelf, Ticket};
-use crate::builds::{Builds, Needs, Reservation};
+use crate::builds::{Builds, Reservation};
 use crate::pipeline::edits::Edits;
 use crate::settings::history::HistorySettings;
 
 const NAMES_MAX: usize = 1_000;
-const UNNAMED_MAX: usize = 2_000;
-
-/// The peak memory of an operation, as a multiple of the history's decoded size. Thinning and comparing build two documents.
-const MEMORY_FACTOR: u64 = 8;
-
-/// A history is thinned until an operation on it takes at most one part in this many of the budget for builds.
-const BUDGET_PARTS: u64 = 3;
-
-/// A document above this decoded size gets a reservation of its own for its copy in the newest version.
-const LARGE_BYTES: u64 = 1 << 20;
 
 /// How often to repeat a write that another relay's write has overtaken.
 const ATTEMPTS: usize = 8;
@@ -45,18 +39,30 @@ const ATTEMPTS: usize = 8;
 pub(crate) enum Cut {
     /// They become a version.
     Final,
+    /// Like `Final`, but if the history has stopped, the operation continues without them.
+    IfPossible,
     /// They are recorded, but the next cut extends their version.
     Open,
     /// Like `Open`, if they erase content. Otherwise they are ignored.
     IfErased,
 }
 
+impl Cut {
+    fn ends_version(self) -> bool {
+        matches!(self, Self::Final | Self::IfPossible)
+    }
+}
+
 /// A history in memory, with the reservation that covers an operation on it.
 #[derive(Default)]
 pub(crate) struct Loaded {
     pub(crate) timeline: Timeline,
+    /// Why the history lacks the latest changes, if it has stopped.
+    pub(crate) stopped: Option<String>,
     ticket: Ticket,
     is_changed: bool,
+    /// Whether the cut has recorded changes.
+    is_extended: bool,
     _reservation: Option<Reservation>,
 }
 
@@ -212,7 +218,7 @@ impl History {
             loaded.timeline.set_label(index, label.map(Into::into));
             loaded.is_changed = true;
             let version = loaded.timeline.versions()[index].clone();
-            if is_new && !self.fit(loaded)? {
+            if is_new && !limits::fit(loaded, self.bytes_max, now_ms())? {
                 return Err(HistoryError::Full);
             }
             Ok(version)
@@ -226,11 +232,17 @@ impl History {
             let count = loaded.find(before)?;
             loaded.retain(&vec![false; count]).map(|()| count)
         });
-        forgotten.map(|it| it.1)
+        let (_, count) = forgotten?;
+        if self.builds.stopped_histories.contains(name) {
+            // The history may have room again.
+            self.edits.on_committed(name);
+        }
+        Ok(count)
     }
 
     /// Removes the histories of purged documents.
     pub(crate) fn purge(&self, ids: &[PurgeId]) -> Result<()> {
+        self.builds.stopped_histories.forget(ids);
         // A database does so in the transaction of the purge.
         for &id in ids
             .iter()
@@ -240,6 +252,11 @@ impl History {
             self.shelf.remove(id)?;
         }
         Ok(())
+    }
+
+    /// The limit on a response. Buffers have the same budget as builds, and the rest of it is left to connections.
+    pub(crate) fn response_bytes_max(&self) -> usize {
+        usize::try_from(self.builds.budget() / 4 * 3).unwrap_or(usize::MAX)
     }
 
     /// Returns a number that changes with the document's history.
@@ -265,29 +282,18 @@ impl History {
         Ok(Authors::from_credits(self.credits(name)?, &version))
     }
 
-    /// Returns whether the cut has succeeded.
+    /// Returns `false` if the cut has failed, and should be repeated after a pause.
     pub(crate) fn cut_or_warn(&self, name: &DocumentName, cut: Cut) -> bool {
-        let Err(error) = self.read(name, cut) else {
-            return true;
-        };
-        let document = name.as_str();
-        if error.is_unreadable() && self.is_erased(name) {
-            // Nothing can remove the erased content from these bytes.
-            let removed = self.shelf.remove(PurgeId::of(name));
-            tracing::error!(document, %error, deleted = removed.is_ok(), "deleting an unreadable history, because it may hold erased content");
-        } else {
-            tracing::warn!(document, %error, "cannot record a version");
+        let result = self.read(name, cut);
+        // A lasting failure is logged once, when the history stops.
+        let error = result.err().filter(|it| !it.is_lasting());
+        if let Some(error) = &error {
+            tracing::warn!(document = name.as_str(), %error, "cannot record a version");
         }
-        false
+        error.is_none()
     }
 
-    /// Whether the log has an erasure that no checkpoint has processed.
-    fn is_erased(&self, name: &DocumentName) -> bool {
-        let build = self.builds.load(&*self.store, name, Needs::default());
-        build.is_ok_and(|it| it.log.iter().skip(1).any(|it| Delta::is_erasing(it)))
-    }
-
-    /// Cuts, applies `change`, thins, and stores the history if it has changed.
+    /// Cuts, applies `change`, thins, and stores the history if it has changed. Erasures reach the history even if the cut fails.
     fn update<T>(
         &self,
         name: &DocumentName,
@@ -295,29 +301,54 @@ impl History {
         change: impl Fn(&mut Loaded) -> Result<T>,
     ) -> Result<(Loaded, T)> {
         let _lock = self.lock(PurgeId::of(name));
-        let period = match cut {
-            Cut::Final => self.edits.take(name),
-            Cut::Open | Cut::IfErased => self.edits.period(name),
+        let period = if cut.ends_version() {
+            self.edits.take(name)
+        } else {
+            self.edits.period(name)
         };
-        let attempt = || {
-            let mut loaded = self.load(name, cut, period.map_or_else(now_ms, |it| it.last_ms))?;
+        let attempt = |time_ms| {
+            let mut loaded = self.load(name, cut, time_ms)?;
             let result = change(&mut loaded)?;
             let is_stored = !loaded.is_changed || self.store(name, &mut loaded)?;
             Ok(is_stored.then_some((loaded, result)))
         };
-        let result = (0..ATTEMPTS).find_map(|_| attempt().transpose());
-        let result = result.unwrap_or(Err(HistoryError::Contended));
-        let may_recover = |error: &HistoryError| {
-            !error.is_unreadable() && !matches!(error, HistoryError::TooLarge(_))
+        let attempts = |time_ms| {
+            let result = (0..ATTEMPTS).find_map(|_| attempt(time_ms).transpose());
+            result.unwrap_or(Err(HistoryError::Contended))
         };
-        if let Some(period) = period.filter(|_| result.as_ref().is_err_and(may_recover)) {
+        let stopped = &self.builds.stopped_histories;
+        let result = match attempts(Some(period.map_or_else(now_ms, |it| it.last_ms))) {
+            Err(error) if error.is_lasting() => {
+                let cause = error.to_string();
+                stopped.stop(name, &cause);
+                self.erase(name).and_then(|()| {
+                    if matches!(cut, Cut::Final | Cut::Open) {
+                        return Err(error);
+                    }
+                    let (mut loaded, result) = attempts(None)?;
+                    loaded.stopped = Some(cause);
+                    Ok((loaded, result))
+                })
+            }
+            Err(HistoryError::Store(error)) if cut != Cut::IfErased => {
+                stopped.stop(name, &error.to_string());
+                Err(error.into())
+            }
+            Ok(done) if cut != Cut::IfErased => {
+                stopped.resume(name);
+                Ok(done)
+            }
+            result => result,
+        };
+        let is_transient = result.as_ref().is_err_and(|it| !it.is_lasting());
+        if let Some(period) = period.filter(|_| is_transient) {
             self.edits.put_back(name, period);
         }
         result
     }
 
-    /// Reads the history, and records the document's new changes in it.
-    fn load(&self, name: &DocumentName, cut: Cut, time_ms: u64) -> Result<Loaded> {
+    /// Reads the history. With a time, it also records the document's new changes.
+    fn load(&self, name: &DocumentName, cut: Cut, time_ms: Option<u64>) -> Result<Loaded> {
         let id = PurgeId::of(name);
         let version = self.version(name)?;
         if deletion::is_discarded(&version) {
@@ -327,16 +358,14 @@ impl History {
             return Ok(Loaded::default());
         }
         let (ticket, head) = self.shelf.head(id)?;
-        let extra_bytes = head
-            .as_ref()
-            .map_or(0, |it| it.decoded_bytes * MEMORY_FACTOR);
-        let (log, reservation) = if head
-            .as_ref()
-            .is_some_and(|it| it.newest == version.digest())
-        {
-            (Vec::new(), self.builds.reserve_within(extra_bytes)?)
+        let history_bytes = head.as_ref().map_or(0, |it| it.decoded_bytes);
+        let is_current = head.as_ref().map(|it| it.newest) == Some(version.digest());
+        let (log, state, reservation) = if is_current || time_ms.is_none() {
+            let reservation = limits::reserve(&self.builds, history_bytes)?;
+            (Vec::new(), None, reservation)
         } else {
-            self.load_log(name, extra_bytes)?
+            let source = Source::load((&*self.store, &self.builds), name, history_bytes)?;
+            (source.log, source.state, source.reservation)
         };
         let stored = self
             .shelf
@@ -357,15 +386,9 @@ impl History {
             (cut != Cut::IfErased || Delta::is_erasing(record)) && is_new(record)
         };
         let mut is_changed = is_reused || log.iter().rev().any(is_needed);
-        if is_changed {
-            let mut doc = empty_document();
-            for record in log {
-                doc.merge_without_events(&record)
-                    .map_err(|_| StoreError::Corrupt {
-                        document: name.clone(),
-                        reason: "a delta in the log cannot be merged",
-                    })?;
-            }
+        let is_extended = is_changed;
+        if let Some(time_ms) = time_ms.filter(|_| is_extended) {
+            let doc = limits::merge(name, &state.map_or(log, |it| vec![it]))?;
             // The first version removes nothing, so it needs no deltas.
             let news = if recorded.is_empty() {
                 Vec::new()
@@ -376,39 +399,19 @@ impl History {
             self.store.flush()?;
             timeline = timeline.record(doc, &news, time_ms)?;
         }
-        if cut == Cut::Final {
+        if cut.ends_version() {
             let schedule = self.settings.schedule.checksum();
             is_changed |= head.is_some_and(|it| it.due_ms <= now_ms() || it.schedule != schedule);
             timeline.close();
         }
         Ok(Loaded {
             timeline,
+            stopped: None,
             ticket,
             is_changed,
+            is_extended,
             _reservation: Some(reservation),
         })
-    }
-
-    fn load_log(
-        &self,
-        name: &DocumentName,
-        extra_bytes: u64,
-    ) -> Result<(Vec<Arc<[u8]>>, Reservation)> {
-        let load = |extra_bytes| {
-            let needs = Needs {
-                extra_bytes,
-                exact: true,
-                ..Needs::default()
-            };
-            self.builds.load(&*self.store, name, needs)
-        };
-        let mut build = load(extra_bytes + LARGE_BYTES * MEMORY_FACTOR / 2)?;
-        let size = build.size.merged;
-        if size > LARGE_BYTES {
-            drop(build);
-            build = load(extra_bytes + size * MEMORY_FACTOR / 2)?;
-        }
-        Ok((build.log, build.reservation))
     }
 
     /// Thins a history and writes it. Returns `false` if another relay was faster.
@@ -423,7 +426,9 @@ impl History {
             *newest_listed |= loaded.timeline.is_open();
         }
         loaded.retain(&keep)?;
-        self.fit(loaded)?;
+        if loaded.is_extended {
+            limits::admit(loaded, &self.builds, self.bytes_max, now_ms)?;
+        }
         let due_ms = if loaded.timeline.is_open() {
             0
         } else {
@@ -431,27 +436,5 @@ impl History {
         };
         let bytes = Head::encode(name, &loaded.timeline, due_ms, schedule.checksum());
         self.shelf.write(name, loaded.ticket, &bytes)
-    }
-
-    /// Drops unnamed versions until the history is within its limits, and returns whether it is.
-    fn fit(&self, loaded: &mut Loaded) -> Result<bool> {
-        let decoded_max = self.builds.budget() / MEMORY_FACTOR / BUDGET_PARTS;
-        loop {
-            let (unnamed, decoded) = (loaded.unnamed(), loaded.timeline.decoded_bytes());
-            let is_small = decoded <= decoded_max
-                && (decoded <= self.bytes_max
-                    || loaded.timeline.to_bytes().len() as u64 <= self.bytes_max);
-            if is_small && unnamed.len() < UNNAMED_MAX || unnamed.is_empty() {
-                return Ok(is_small);
-            }
-            // Every second version of the older half goes, and the oldest one last.
-            let mut keep = vec![true; loaded.timeline.versions().len()];
-            let older = unnamed
-                .iter()
-                .take(unnamed.len() / 2 + 1)
-                .skip(usize::from(unnamed.len() > 1));
-            older.step_by(2).for_each(|&index| keep[index] = false);
-            loaded.retain(&keep)?;
-        }
     }
 }

@@ -73,6 +73,7 @@ pub struct Relay {
     access: Arc<Access>,
     attachments: Arc<Attachments>,
     history: Arc<History>,
+    builds: Arc<Builds>,
     requests: mpsc::Receiver<Request>,
     /// `None` while it runs.
     sweeper: Option<Sweeper>,
@@ -158,7 +159,7 @@ impl Relay {
             committer.ask(task);
         }
         let budgets = Budgets {
-            builds,
+            builds: Arc::clone(&builds),
             buffers: memory.buffers(true),
             unstored_bytes: memory.unstored_bytes(),
         };
@@ -174,6 +175,7 @@ impl Relay {
         event_loop.keep_history(&history.edits);
         Ok(Self {
             history,
+            builds,
             event_loop,
             threads,
             done,

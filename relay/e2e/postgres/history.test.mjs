@@ -1,10 +1,22 @@
 // Version history on relays that share a database.
 import assert from "node:assert/strict";
+import { erasesAfterMemoryIsLowered, stopsAloudAndStillErases } from "../history-limits.mjs";
 import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, routes } from "../history.mjs";
 import { scratch } from "../support.mjs";
-import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, suite } from "./support.mjs";
+import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, startServer, suite } from "./support.mjs";
 
 const FLAGS = [...AUTH.slice(0, 4), ...HISTORY];
+
+/** @param {import("../support.mjs").Test} t @param {Awaited<ReturnType<typeof startServer>>} server */
+async function site(t, server) {
+  const database = await server.createDatabase();
+  return {
+    flags: database.flags,
+    start: (/** @type {string[]} */ more) => readyRelay(t, [...database.flags, ...more]),
+    holds: async (/** @type {string} */ text) =>
+      Number(await database.sql(`SELECT count(*) FROM driftwood.histories WHERE position('${text}'::bytea IN content) > 0`)) > 0,
+  };
+}
 
 await suite("version history across relays", 3, (test) => {
   test("the author of every kind of write is named, also after restore and migrate", async (t, server) => {
@@ -44,6 +56,18 @@ await suite("version history across relays", 3, (test) => {
       await restored.sql(`delete from driftwood.histories; insert into driftwood.histories values (${row})`);
       return readyRelay(t, [...restored.flags, ...HISTORY]);
     });
+  });
+
+  test("a history stops aloud at the memory limit, still erases, and resumes", async (t, server) => stopsAloudAndStillErases(t, await site(t, server)));
+
+  test("a history that an erasure cannot reach leaves the database", async (t, server) => erasesAfterMemoryIsLowered(t, await site(t, server)));
+
+  test("--database-ignore-fsync covers histories", async (t) => {
+    const { flags } = await startServer(t, { settings: { fsync: "off" } });
+    const relay = await readyRelay(t, [...flags, ...HISTORY, "--database-ignore-fsync"]);
+    await relay.write(NAME, 1);
+    const named = await routes(relay).name("First");
+    assert.deepEqual(await routes(relay).list(), [named]);
   });
 
   test("no confirmed name is lost when relays are killed", async (t, server) => {

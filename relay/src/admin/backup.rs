@@ -32,6 +32,7 @@ use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 use super::revocations::RevocationStore;
 use super::{attachments, histories};
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
+use crate::builds::Builds;
 use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
@@ -87,7 +88,7 @@ impl Summary {
 /// Writes a backup, holding one document in memory at a time. Each document is consistent in itself, and has every change
 /// that its history has.
 pub(crate) fn write(
-    store: &dyn Store,
+    (store, builds): (&dyn Store, &Builds),
     (files, shelf): (&AttachmentStore, &Shelf),
     revocations: RevocationStore<'_>,
     out: &mut dyn Write,
@@ -120,6 +121,7 @@ pub(crate) fn write(
             body.raw(&delta);
             frame(out, &body.into_vec())?;
         }
+        let history = histories::without_erased(store, builds, history)?;
         match history {
             Some(Ok(bytes)) => {
                 summary.histories += 1;
@@ -463,6 +465,7 @@ pub(crate) fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::builds::set_aside::{Place, SetAside};
     use driftwood_store::MemoryStore;
 
     fn store() -> MemoryStore {
@@ -512,8 +515,9 @@ mod tests {
         let revocations = RevocationStore::Folder(folder.path());
         revocations.add(&[revoked("eve")]).expect("saved");
         let mut bytes = Vec::new();
+        let builds = Builds::new(1 << 30, 1 << 20, SetAside::open(Place::Memory));
         write(
-            store,
+            (store, &builds),
             (files, &Shelf::in_memory()),
             revocations,
             &mut bytes,

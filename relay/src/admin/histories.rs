@@ -1,9 +1,12 @@
 //! The history side of `backup`, `restore`, `migrate` and `verify`. All functions block.
 
 use anyhow::Result;
-use driftwood_store::Store;
+use driftwood_store::{Store, StoreError};
 use driftwood_sync::PurgeId;
 
+use crate::builds::Builds;
+use crate::history::erasure;
+use crate::history::error::HistoryError;
 use crate::history::shelf::{Head, Shelf};
 
 /// Returns a stored history, or a message if it is damaged. Returns `None` if there is none, or its document was purged.
@@ -19,6 +22,24 @@ pub(crate) fn read(
         Ok((head, _)) => store.document(&head.name)?.map(|_| Ok(bytes)),
         Err(error) => Some(Err(format!("history/{id}: {error}"))),
     })
+}
+
+/// Removes the content that the document has erased since from the result of [`read`]. A history that cannot be rewritten counts as damaged.
+pub(crate) fn without_erased(
+    store: &dyn Store,
+    builds: &Builds,
+    history: Option<Result<Vec<u8>, String>>,
+) -> Result<Option<Result<Vec<u8>, String>>> {
+    let Some(Ok(bytes)) = history else {
+        return Ok(history);
+    };
+    match erasure::redacted(store, builds, &bytes) {
+        Ok(copy) => Ok(Some(Ok(copy.unwrap_or(bytes)))),
+        Err(HistoryError::Store(error)) if !matches!(error, StoreError::Corrupt { .. }) => {
+            Err(error.into())
+        }
+        Err(error) => Ok(Some(Err(error.to_string()))),
+    }
 }
 
 /// Passes each intact history to `visit`, and returns one message for each damaged one.

@@ -1,6 +1,7 @@
 //! `driftwood-relay doctor`: checks settings, data and connectivity, and suggests remedies.
 
 mod database;
+mod histories;
 mod memory;
 mod peer;
 mod web;
@@ -81,6 +82,9 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = setup::retention(options) {
         findings.wrong(&error.to_string())?;
     }
+    if let Err(error) = setup::history(options) {
+        findings.wrong(&error.to_string())?;
+    }
     memory::settings(options, &mut findings)?;
     let outbound = setup::outbound(options).or_else(|error| {
         findings
@@ -114,6 +118,7 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             let kind = driftwood_store::kind_of(&config.data)?.map_or("none", Kind::name);
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;
+            histories::check(config, options, findings)?;
             let place = Place::Folder(config.data.clone());
             memory::set_aside(&place, config, options, findings)?;
             let is_hurt = |line: &&str| line.ends_with("DAMAGED") || line.ends_with("HEALING");

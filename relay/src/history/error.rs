@@ -7,6 +7,15 @@ use crate::builds::BuildError;
 
 pub(crate) type Result<T, E = HistoryError> = std::result::Result<T, E>;
 
+/// The limit at which a history has stopped.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Limit {
+    #[error("the history needs {used} decoded bytes, and the relay's --memory allows {max}; raise --memory, or forget old versions")]
+    Memory { used: u64, max: u64 },
+    #[error("the named versions and those of the last day exceed {max} bytes; raise the relay's --max-document-bytes, or forget old versions")]
+    Stored { max: u64 },
+}
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HistoryError {
     #[error("the history has no version `{0}`; it may have been thinned or forgotten, so list the versions again")]
@@ -19,6 +28,8 @@ pub(crate) enum HistoryError {
     Named(String),
     #[error("{0}")]
     TooLarge(BuildError),
+    #[error("{0}")]
+    Stopped(Limit),
     #[error("the stored history is damaged: {0}; restore it from a backup, or delete it")]
     Damaged(String),
     #[error("the stored history has format {0}, which this relay cannot read; upgrade the relay")]
@@ -37,6 +48,11 @@ impl HistoryError {
     /// Whether this relay can make no use of the stored bytes.
     pub(crate) fn is_unreadable(&self) -> bool {
         matches!(self, Self::Damaged(_) | Self::FormatTooNew(_))
+    }
+
+    /// Whether repeating the operation cannot help.
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.is_unreadable() || matches!(self, Self::TooLarge(_) | Self::Stopped(_))
     }
 }
 

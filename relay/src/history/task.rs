@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, Instant};
 
 use super::error::Result;
-use super::{now_ms, Cut, History};
+use super::{limits, now_ms, Cut, History};
 use crate::pipeline::handle::Handle;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(86_400);
@@ -49,7 +49,7 @@ impl History {
                 && self.edits.period(&stored.name).is_none()
                 && self.needs_cut(&stored)?
             {
-                self.cut_or_warn(&stored.name, Cut::Final);
+                self.cut_or_warn(&stored.name, Cut::IfPossible);
             }
         }
         match names.last() {
@@ -72,20 +72,44 @@ impl History {
         })
     }
 
+    /// Clears the stop of each history that another relay has brought up to date, or whose document is gone. Blocks.
+    fn review_stops(&self) -> Result<()> {
+        let stopped = &self.builds.stopped_histories;
+        for name in stopped.stopped().into_keys() {
+            let version = self.version(&name)?;
+            let head = self.shelf.head(PurgeId::of(&name)).ok().and_then(|it| it.1);
+            let is_current = head.is_some_and(|it| {
+                it.newest == version.digest()
+                    && limits::check_memory(&self.builds, it.decoded_bytes).is_ok()
+            });
+            if is_current || version.is_empty() {
+                stopped.resume(&name);
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the task of a relay with `--history`. Never returns.
     pub(crate) async fn run(self: Arc<Self>, handle: Handle) {
         if let Some(keeper) = &self.keeper {
             return keeper.report_for_ever(&self).await;
         }
         let (mut sweep, mut swept) = (self.start_sweep(), Instant::now());
+        let mut reviewed = Instant::now();
         loop {
             let mut pause = self.settings.idle / CHECKS_PER_PERIOD;
             for name in self.edits.due() {
                 let this = Arc::clone(&self);
-                let cut = spawn_blocking(move || this.cut_or_warn(&name, Cut::Final));
+                let cut = spawn_blocking(move || this.cut_or_warn(&name, Cut::IfPossible));
                 if !cut.await.unwrap_or(false) {
                     pause = pause.max(RETRY_PAUSE);
                 }
+            }
+            if self.builds.stopped_histories.count() > 0 && reviewed.elapsed() >= RETRY_PAUSE {
+                let this = Arc::clone(&self);
+                // The next cut reports a failure of the store.
+                let _ = spawn_blocking(move || this.review_stops()).await;
+                reviewed = Instant::now();
             }
             if !sweep.is_empty() {
                 let (this, mut rest, begun) = (Arc::clone(&self), sweep.clone(), Instant::now());

@@ -563,6 +563,8 @@ impl EventLoop {
                 Storage::Shared(shared) => Some(shared.report()),
             },
             set_aside: self.budgets.builds.set_aside.count(),
+            histories_stopped: self.budgets.builds.stopped_histories.count(),
+            histories_deleted: self.budgets.builds.stopped_histories.deletions(),
             build_bytes: self.budgets.builds.reserved(),
             buffer_bytes: self.budgets.buffers.used(),
             gossip_lag: self.unreplicated.lag(),

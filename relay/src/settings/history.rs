@@ -157,7 +157,11 @@ impl Schedule {
             let Some(&next) = times.get(index + 1).filter(|_| index > 0 || !is_for_ever) else {
                 return true;
             };
-            tier.is_some_and(|it| it.step_ms == 0 || time / it.step_ms != next / it.step_ms)
+            // A version beyond the schedule may have been the present until a moment ago, as before a restore.
+            let is_just_replaced = now_ms.saturating_sub(next) < self.0[0].until_ms;
+            tier.map_or(is_just_replaced, |it| {
+                it.step_ms == 0 || time / it.step_ms != next / it.step_ms
+            })
         });
         keeps.collect()
     }
@@ -167,6 +171,9 @@ impl Schedule {
         let older = times.iter().rev().skip(1);
         let changes =
             older.flat_map(|time| self.0.iter().map(|it| time.saturating_add(it.until_ms)));
+        let is_limited = self.0.last().is_some_and(|it| it.until_ms < u64::MAX);
+        let replaced = times.last().filter(|_| is_limited && times.len() > 1);
+        let changes = changes.chain(replaced.map(|it| it.saturating_add(self.0[0].until_ms)));
         changes.filter(|&it| it > now_ms).min().unwrap_or(u64::MAX)
     }
 }
@@ -199,6 +206,14 @@ mod tests {
             schedule.next_change_ms(&times[2..], 6 * DAY_MS),
             7 * DAY_MS - 2
         );
+    }
+
+    #[test]
+    fn a_version_beyond_the_schedule_stays_for_the_first_period_after_it_is_replaced() {
+        let (schedule, times) = (Schedule::parse("all=1d,1d=3d").unwrap(), [0, 9 * DAY_MS]);
+        assert_eq!(schedule.keeps(&times, 9 * DAY_MS), [true, true]);
+        assert_eq!(schedule.next_change_ms(&times, 9 * DAY_MS), 10 * DAY_MS);
+        assert_eq!(schedule.keeps(&times, 10 * DAY_MS), [false, true]);
     }
 
     #[test]

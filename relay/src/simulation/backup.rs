@@ -12,7 +12,7 @@ use driftwood_crdt::Timeline;
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, PurgeId};
 
-use super::AttachmentFolder;
+use super::{AttachmentFolder, Relay};
 use crate::admin::backup;
 use crate::admin::revocations::RevocationStore;
 use crate::history::shelf::Head;
@@ -50,9 +50,10 @@ pub struct LiveBackup {
 
 impl LiveBackup {
     /// Starts a backup, which pauses after its first line.
-    pub fn begin(store: Arc<dyn Store>, folder: &AttachmentFolder) -> Self {
+    pub fn begin(relay: &Relay, store: Arc<dyn Store>, folder: &AttachmentFolder) -> Self {
         let ((pause, paused), (resume, resumed)) = (channel(), channel());
         let (files, shelf) = (folder.store(), folder.shelf.clone());
+        let builds = Arc::clone(&relay.builds);
         let thread = thread::spawn(move || {
             let mut out = SlowFile {
                 bytes: Vec::new(),
@@ -60,7 +61,13 @@ impl LiveBackup {
                 resumed,
             };
             let (revocations, stop) = (RevocationStore::None, AtomicBool::new(false));
-            backup::write(&*store, (&files, &shelf), revocations, &mut out, &stop)?;
+            backup::write(
+                (&*store, &builds),
+                (&files, &shelf),
+                revocations,
+                &mut out,
+                &stop,
+            )?;
             Ok(out.bytes)
         });
         // If the thread has ended, the next step reports why.

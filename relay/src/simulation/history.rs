@@ -25,7 +25,7 @@ impl Relay {
     /// Ends the versions of the documents whose editing has paused, and refills the documents that are behind their history.
     pub fn end_versions(&mut self) {
         for name in self.history.edits.due() {
-            self.history.cut_or_warn(&name, Cut::Final);
+            self.history.cut_or_warn(&name, Cut::IfPossible);
         }
         for name in self.history.refills.due() {
             if let Some(commit) = self.history.take_refill(&name) {

@@ -87,6 +87,9 @@ pub(crate) struct Report {
     /// Documents that get no checkpoints, because merging them needs too much memory or crashed the relay. See
     /// `builds::set_aside`.
     pub(crate) set_aside: usize,
+    /// Histories that get no new versions, and those deleted because an erasure could not be applied to them.
+    pub(crate) histories_stopped: usize,
+    pub(crate) histories_deleted: u64,
     /// The bytes reserved for in-memory document merges (`build_bytes`), and for buffers (`buffer_bytes`).
     pub(crate) build_bytes: u64,
     pub(crate) buffer_bytes: u64,
@@ -182,6 +185,8 @@ impl Metrics {
             ("documents", "Stored documents", gauge(report.documents as u64)),
             ("documents_near_limit", "Documents at 75 % or more of a limit", gauges("kind", limits)),
             ("documents_set_aside", "Documents whose checkpoint is too large or was interrupted", gauge(report.set_aside as u64)),
+            ("histories_stopped", "Histories whose last version could not be recorded", gauge(report.histories_stopped as u64)),
+            ("histories_deleted", "Histories deleted since the start, because an erasure could not be applied", gauge(report.histories_deleted)),
             ("build_bytes", "Memory reserved for building documents", gauge(report.build_bytes)),
             ("buffer_bytes", "Memory in the buffers of connections and requests", gauge(report.buffer_bytes)),
             ("backlog_bytes", "Data queued for sending", gauge(report.backlog_bytes as u64)),

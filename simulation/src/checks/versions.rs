@@ -90,10 +90,8 @@ impl World {
         let server = &self.servers[relay];
         let found = match server.process.as_ref().map(|it| it.relay.versions(name)) {
             Some(Ok(timeline)) => self.wrong_versions(server, name, &timeline),
-            Some(Err(error)) if !self.monitor.setup.has_little_memory => {
-                Some(Kind::WrongHistory(format!("reading fails: {error}")))
-            }
-            _ => None,
+            Some(Err(error)) => Some(Kind::WrongHistory(format!("reading fails: {error}"))),
+            None => None,
         };
         if let Some(kind) = found {
             self.report(self.violation(kind, None, Some(name)));
@@ -151,9 +149,7 @@ impl World {
                 .discards(name, held)
                 .iter()
                 .any(|&it| !then.version().contains(it));
-            // A history that is too large to be rewritten is deleted.
-            let is_deleted = self.monitor.setup.has_little_memory && !erasures.is_empty();
-            return (!is_discarded && !is_deleted).then(|| "it is gone".into());
+            return (!is_discarded).then(|| "it is gone".into());
         };
         if versions[index].label.as_ref() != Some(&named.label) {
             return Some(format!("its name is {:?}", versions[index].label));

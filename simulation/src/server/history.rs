@@ -141,7 +141,7 @@ impl Server {
         let mut arrivals = self.histories.arrivals.iter();
         let overdue = arrivals.rfind(|(time, _)| time + ERASURE_MS <= now);
         self.histories.running = Some(Running {
-            backup: LiveBackup::begin(process.store.clone(), &self.files.folder),
+            backup: LiveBackup::begin(&process.relay, process.store.clone(), &self.files.folder),
             frame_ms,
             due: now,
             names: self.histories.names.clone(),

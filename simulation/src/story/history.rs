@@ -5,7 +5,7 @@ use crate::rng::Rng;
 use crate::secrets::PLACES;
 
 /// The size of a secret in a story with little memory. A history has room for only a few.
-const LARGE_SECRET_BYTES: usize = 12_000;
+const LARGE_SECRET_BYTES: usize = 60_000;
 
 /// Inserts runs of steps at random places. `notes` is the number of documents in use.
 pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: usize) {

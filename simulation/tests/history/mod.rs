@@ -152,7 +152,7 @@ fn ten_years_leave_few_versions_and_every_name_and_the_oldest_can_be_restored() 
 }
 
 #[test]
-fn a_full_history_drops_unnamed_versions_and_then_refuses_names() {
+fn a_full_history_drops_old_unnamed_versions_and_then_refuses_names_and_stops() {
     let mut team = Team::new(Some("64KiB"));
     let write = |team: &mut Team| {
         let noise: Vec<u8> = (0..10_000).map(|_| team.site.below(256) as u8).collect();
@@ -162,6 +162,7 @@ fn a_full_history_drops_unnamed_versions_and_then_refuses_names() {
                 .unwrap();
         });
         team.site.pass(61_000);
+        team.site.pass(DAY_MS);
     };
     (0..20).for_each(|_| write(&mut team));
     let (timeline, _) = team.site.relay().history(&team.name).unwrap();
@@ -179,7 +180,7 @@ fn a_full_history_drops_unnamed_versions_and_then_refuses_names() {
     assert!(results[6..].iter().all(|it| it
         .as_ref()
         .is_err_and(|it| it.contains("no room for another name"))));
-    let (timeline, _) = team.site.relay().history(&team.name).unwrap();
+    let timeline = team.site.relay().versions(&team.name).unwrap();
     assert_eq!(
         timeline
             .versions()
@@ -188,8 +189,6 @@ fn a_full_history_drops_unnamed_versions_and_then_refuses_names() {
             .count(),
         6
     );
-    assert_eq!(
-        timeline.version(),
-        *team.clients[0].doc(&team.name).version()
-    );
+    let stopped = team.site.relay().history(&team.name).map(drop).unwrap_err();
+    assert!(stopped.to_string().contains("--max-document-bytes"));
 }

@@ -271,6 +271,9 @@ impl Call {
             }
             Route::Restore(_) => unreachable!("the caller restores"),
         };
+        if text.len() > history.response_bytes_max() {
+            return Err(Rejection::ResponseTooLarge(history.response_bytes_max()));
+        }
         Ok(json_body_response(
             document_body::charged(text, charge)?,
             None,
@@ -286,15 +289,23 @@ impl Call {
 
     fn list(&self) -> Result<Vec<u8>, Rejection> {
         let before = self.parameters.before.as_deref();
-        let loaded = self
-            .history
-            .read(&self.name, before.map_or(Cut::Final, |_| Cut::IfErased))?;
+        let cut = match (before, self.parameters.limit) {
+            (Some(_), _) => Cut::IfErased,
+            // Released clients send this before a restore, which must fail if the present cannot be kept.
+            (None, Some(1)) => Cut::Final,
+            (None, _) => Cut::IfPossible,
+        };
+        let loaded = self.history.read(&self.name, cut)?;
         let end = before.map_or(Ok(loaded.timeline.versions().len()), |id| loaded.find(id))?;
         let limit = self.parameters.limit.unwrap_or(PAGE).clamp(1, PAGE_MAX);
         let authors = self.history.authors(&self.name)?;
         let versions = loaded.timeline.versions()[..end].iter().rev().take(limit);
         let versions: Vec<_> = versions.map(|it| json::version(it, &authors)).collect();
-        Ok(json::line(&json!({ "versions": versions })))
+        let mut list = json!({ "versions": versions });
+        if let Some(cause) = &loaded.stopped {
+            list["stopped"] = json!(cause);
+        }
+        Ok(json::line(&list))
     }
 
     fn read(&self, id: &str, charge: Charge) -> Result<Answer, Rejection> {
@@ -379,7 +390,7 @@ impl Call {
             &comparison,
             &self.history.authors(&self.name)?,
             (self.unit(), tags),
-            charge,
+            (charge, self.history.response_bytes_max()),
         )
     }
 

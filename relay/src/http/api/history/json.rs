@@ -250,16 +250,19 @@ impl Serialize for AuthoredJson<'_> {
 struct ChargedBuffer<'a> {
     text: Vec<u8>,
     charge: &'a mut Charge,
+    bytes_max: usize,
     refusal: Option<Rejection>,
 }
 
 impl io::Write for ChargedBuffer<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let len = self.text.len() + bytes.len();
-        if len > DIFF_BYTES_MAX {
-            self.refusal = Some(Rejection::DiffTooLarge(DIFF_BYTES_MAX));
+        if len > self.bytes_max {
+            self.refusal = Some(Rejection::DiffTooLarge(self.bytes_max));
         } else if len as u64 > self.charge.bytes() {
-            let resized = self.charge.resize((len + len / 4) as u64);
+            let resized = self
+                .charge
+                .resize((len + len / 4).min(self.bytes_max) as u64);
             self.refusal = resized.err().map(|it| Problem::from(it).into());
         }
         if self.refusal.is_some() {
@@ -278,11 +281,12 @@ pub(super) fn diff(
     comparison: &Comparison,
     authors: &Authors,
     (unit, tags): (Unit, Tags),
-    charge: &mut Charge,
+    (charge, bytes_max): (&mut Charge, usize),
 ) -> Result<Vec<u8>, Rejection> {
     let mut out = ChargedBuffer {
         text: b"{\"changes\":[".to_vec(),
         charge,
+        bytes_max: bytes_max.min(DIFF_BYTES_MAX),
         refusal: None,
     };
     let (mut separator, mut marks) = (None, PageMarks::default());

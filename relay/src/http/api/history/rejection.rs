@@ -21,6 +21,8 @@ pub(super) enum Rejection {
     Unsupported,
     #[error("the differences exceed {} MiB of JSON; compare versions that are closer together", .0 >> 20)]
     DiffTooLarge(usize),
+    #[error("the response exceeds {} MiB; raise the relay's --memory", .0 >> 20)]
+    ResponseTooLarge(usize),
     #[error("route not found; the routes of the history are listed in the manual")]
     NoRoute,
     #[error("method not allowed; use {0}")]
@@ -64,7 +66,7 @@ impl Rejection {
                 }
                 HistoryError::Full => (409, "HISTORY_FULL"),
                 HistoryError::Named(_) => (409, "ALREADY_NAMED"),
-                HistoryError::TooLarge(_) => (507, "HISTORY_TOO_LARGE"),
+                HistoryError::TooLarge(_) | HistoryError::Stopped(_) => (507, "HISTORY_TOO_LARGE"),
                 HistoryError::Damaged(_) | HistoryError::Store(StoreError::Corrupt { .. }) => {
                     (500, "STORE_CORRUPT")
                 }
@@ -76,7 +78,7 @@ impl Rejection {
             },
             Self::Forbidden(_) => (403, "HISTORY_FORBIDDEN"),
             Self::Unsupported => (501, "HISTORY_UNSUPPORTED"),
-            Self::DiffTooLarge(_) => (507, "HISTORY_TOO_LARGE"),
+            Self::DiffTooLarge(_) | Self::ResponseTooLarge(_) => (507, "HISTORY_TOO_LARGE"),
             Self::NoRoute => (404, "BAD_REQUEST"),
             Self::Method(_) => (405, "BAD_REQUEST"),
         }

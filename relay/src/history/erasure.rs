@@ -1,0 +1,100 @@
+//! Removes erased content from a history without recording a version: from one that has stopped, and from the copy in a backup.
+
+use std::sync::Arc;
+
+use driftwood_crdt::Delta;
+use driftwood_store::Store;
+use driftwood_sync::{DocumentName, PurgeId};
+
+use super::error::{HistoryError, Result};
+use super::shelf::Head;
+use super::{discard, limits, History, ATTEMPTS};
+use crate::builds::{Builds, Needs};
+
+/// The memory of a redaction besides its document, as a multiple of the history's decoded size.
+const REDACTION_FACTOR: u64 = 3;
+
+/// A redaction may exceed the budget for builds, because the alternative is to delete the history. It accepts a history of this many
+/// times the limit, which leaves room for a lowered `--memory`.
+const OVERSIZE_MAX: u64 = 3;
+
+/// Returns a stored history without the content that its document has erased since, or `None` if it holds no such content.
+pub(crate) fn redacted(
+    store: &dyn Store,
+    builds: &Builds,
+    bytes: &[u8],
+) -> Result<Option<Vec<u8>>> {
+    let (head, timeline) = Head::decode(bytes)?;
+    let (name, recorded) = (&head.name, timeline.version());
+    if recorded.includes(&store.version(name)?.unwrap_or_default()) {
+        return Ok(None);
+    }
+    let is_pending = |record: &Arc<[u8]>| {
+        Delta::is_erasing(record) && Delta::span(record).is_ok_and(|it| !recorded.includes(&it.1))
+    };
+    if !store.load_since(name, &recorded)?.iter().any(is_pending) {
+        return Ok(None);
+    }
+    if head.decoded_bytes > limits::decoded_max(builds) * OVERSIZE_MAX {
+        limits::check_memory(builds, head.decoded_bytes)?;
+    }
+    let needs = Needs {
+        bytes_min: builds.needs_for_any_document().bytes_min
+            + head.decoded_bytes * REDACTION_FACTOR,
+        ..Needs::default()
+    };
+    let build = builds.load(store, name, needs)?;
+    let doc = limits::merge(name, &build.log)?;
+    let mut news = build.log;
+    news.retain(|it| Delta::span(it).is_ok_and(|it| !recorded.includes(&it.1)));
+    let (timeline, is_changed) = timeline.redact(doc, &news)?;
+    Ok(is_changed.then(|| Head::encode(name, &timeline, head.due_ms, head.schedule)))
+}
+
+impl History {
+    /// Applies the document's erasures and discards to a history that cannot be extended. Deletes the history if that can never succeed. The caller
+    /// holds the document's lock.
+    pub(super) fn erase(&self, name: &DocumentName) -> Result<()> {
+        match self.rewrite(name) {
+            Err(error) if error.is_lasting() && self.has_recent_erasure(name)? => {
+                self.shelf.remove(PurgeId::of(name))?;
+                let stopped = &self.builds.stopped_histories;
+                stopped.note_deletion(name, &error.to_string());
+                // A new history starts with the present.
+                self.edits.on_committed(name);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn rewrite(&self, name: &DocumentName) -> Result<()> {
+        let id = PurgeId::of(name);
+        for _ in 0..ATTEMPTS {
+            let (ticket, _) = self.shelf.head(id)?;
+            let Some(bytes) = self.shelf.read(id)? else {
+                return Ok(());
+            };
+            let recorded = Head::decode(&bytes)?.1.version();
+            if discard::is_in(&self.store.load(name)?, &recorded) {
+                self.edits.on_committed(name);
+                return self.shelf.remove(id);
+            }
+            let Some(bytes) = redacted(&*self.store, &self.builds, &bytes)? else {
+                return Ok(());
+            };
+            // The history must lose nothing to an erasure that a crash could still take from the document.
+            self.store.flush()?;
+            if self.shelf.write(name, ticket, &bytes)? {
+                return Ok(());
+            }
+        }
+        Err(HistoryError::Contended)
+    }
+
+    /// Whether the log has an erasure that no checkpoint has processed. Each earlier one has had its cut.
+    fn has_recent_erasure(&self, name: &DocumentName) -> Result<bool> {
+        let log = self.store.load(name)?;
+        Ok(log.iter().skip(1).any(|it| Delta::is_erasing(it)))
+    }
+}
