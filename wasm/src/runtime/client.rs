@@ -12,6 +12,7 @@ pub(crate) mod documents;
 pub(crate) mod driver;
 pub(crate) mod durability;
 pub(crate) mod early_changes;
+mod erasures;
 pub(crate) mod eviction;
 pub(crate) mod inbox;
 pub(crate) mod lifetime;

@@ -125,7 +125,7 @@ pub(crate) struct Document {
     /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].
     pub(crate) compaction: Timer,
     pub(crate) compacting: Cell<bool>,
-    weak: Weak<Document>,
+    pub(crate) weak: Weak<Document>,
     /// The receiver of the document's events in TypeScript. `None` if the document is open only for background sync.
     pub(crate) sink: Option<Sink>,
 }
@@ -499,6 +499,7 @@ impl Document {
         let mut stored = self.stored.borrow_mut();
         stored.listed |= !loaded.merged.is_empty();
         for (key, size) in loaded.merged {
+            stored.damaged.retain(|other| *other != key);
             stored.records.insert(key, size);
         }
         true

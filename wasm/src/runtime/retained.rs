@@ -10,7 +10,7 @@ use std::rc::Rc;
 use driftwood_client_core::account::Destination;
 use driftwood_sync::{DocumentName, Level};
 
-use crate::runtime::client::recovery;
+use crate::runtime::client::{recovery, stashing};
 use crate::runtime::document::Document;
 use crate::setup::{Owner, Setup};
 use crate::storage::removal::Removal;
@@ -51,6 +51,7 @@ impl Retained {
 
 /// Keeps a closing document in memory if it has unsent changes, or if reopening it would otherwise add a replica ID.
 pub(crate) fn keep(document: &Document) {
+    stashing::on_closing(document);
     let setup = document.client.setup.borrow().clone();
     let (is_unsent, is_cached) = if setup.relays.is_empty() {
         // IndexedDB has not answered yet. The next `open` stores these changes.
@@ -123,16 +124,6 @@ fn unsent_where(wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Destin
 /// The kept documents that a connection should upload.
 pub(crate) fn unsent_for(setup: &Setup) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.is_for(setup))
-}
-
-/// The name, owner and state of each document of [`unsent_for`].
-pub(crate) fn unsent_states(setup: &Setup) -> Vec<(DocumentName, Owner, Rc<[u8]>)> {
-    RETAINED.with_borrow(|all| {
-        let unsent = all.iter().filter(|it| it.is_unsent && it.is_for(setup));
-        unsent
-            .map(|it| (it.name.clone(), it.owner.clone(), it.state.clone()))
-            .collect()
-    })
 }
 
 /// The closed documents of a database that are kept in memory with unsent changes. `is_visible` filters them by owner.

@@ -15,6 +15,7 @@
 //! ["rel", name]            the relays that the copy was last synced with        (optional)
 //! ["cmp", user, relays]    the state of the comparison with these relays        (optional)
 //! ["exp", name]            a snapshot from before the document expired          (optional)
+//! ["erased", name]         the records still hold erased content                (optional)
 //! ["view", name]           the revision marker and the stored view              (optional)
 //! ["hidden", prefix]       the indexed copies that a workspace does not list    (optional)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
@@ -52,12 +53,14 @@ const TOMBSTONES: &str = "gc";
 pub(super) const ORIGINS: &str = "rel";
 pub(super) const COMPARISONS: &str = "cmp";
 const EXPIRED: &str = "exp";
+const ERASED: &str = "erased";
 const VIEWS: &str = "view";
 pub(super) const USERS: &str = "user";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";
 const ATTACHMENT_OUTBOX: &str = "att-out";
-const ALL_SECTIONS: [&str; 13] = [
+const ALL_SECTIONS: [&str; 14] = [
+    ERASED,
     VIEWS,
     EXPIRED,
     ORIGINS,
@@ -95,6 +98,8 @@ pub(crate) enum Key {
     Origin(DocumentName),
     /// The snapshot from which an expired document can be recovered.
     Expired(DocumentName),
+    /// A marker that exists from an erasure until the compaction that follows it.
+    Erased(DocumentName),
     /// The stored view, for previews.
     View(DocumentName),
     /// The state of a comparison. It belongs to no document, so a fingerprint of the user takes the place of the name.
@@ -112,6 +117,7 @@ impl Key {
             Self::Outbox(name, key) => (OUTBOX, name, Some(key)),
             Self::Origin(name) => (ORIGINS, name, None),
             Self::Expired(name) => (EXPIRED, name, None),
+            Self::Erased(name) => (ERASED, name, None),
             Self::View(name) => (VIEWS, name, None),
             Self::Comparison(user, relays) => (COMPARISONS, user, Some(relays)),
         }
@@ -408,6 +414,14 @@ pub(crate) async fn expired(
     user: Option<&str>,
 ) -> Result<Vec<String>, Failure> {
     names_in(EXPIRED, database, user).await
+}
+
+/// As [`list`], for the documents whose records still hold erased content. Names may repeat.
+pub(crate) async fn erased(
+    database: &Database,
+    user: Option<&str>,
+) -> Result<Vec<String>, Failure> {
+    names_in(ERASED, database, user).await
 }
 
 async fn names_in(

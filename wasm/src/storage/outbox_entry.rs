@@ -13,7 +13,11 @@ pub(crate) fn encode(entry: &Destination) -> Vec<u8> {
 }
 
 pub(crate) fn decode(value: &JsValue) -> Option<Destination> {
-    let text = String::from_utf8(crate::storage::layout::bytes_of(value)?).ok()?;
+    from_bytes(&crate::storage::layout::bytes_of(value)?)
+}
+
+pub(crate) fn from_bytes(bytes: &[u8]) -> Option<Destination> {
+    let text = std::str::from_utf8(bytes).ok()?;
     let mut lines = text.splitn(4, '\n').map(str::to_owned);
     lines.next().filter(|format| format == FORMAT)?;
     Some(Destination {

@@ -17,6 +17,8 @@ const FORMAT: u8 = 1;
 const HEADER: usize = 6;
 /// The key prefix of snapshots. They sort before deltas, so they are loaded first.
 pub(crate) const SNAPSHOT: char = 'a';
+/// The key prefix of a delta that cannot be merged until a relay has supplied earlier changes; see [`crate::storage::stash`].
+pub(crate) const AWAITS_RELAY: &str = "e";
 /// The key prefix of backup snapshots; see [`crate::runtime::document::gc`]. They sort first, so version 0.1.0 loads their tombstones.
 const BACKUP: char = '0';
 

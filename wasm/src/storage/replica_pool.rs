@@ -13,6 +13,7 @@ use crate::platform::locks::{Lock, LockResult};
 use crate::platform::{host, local_storage};
 use crate::setup::Setup;
 use crate::storage::database::{prefix, Database};
+use crate::storage::indexeddb::page_cache;
 use crate::storage::record::{self, Kind};
 
 /// The prefix of the `localStorage` keys that mark IDs as retired. The value is empty, unless the ID only awaits a replay.
@@ -61,10 +62,14 @@ impl Lease {
 
 /// Leases `wanted` if it is free, else any free ID of the pool, else a new ID.
 pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lease {
-    match lease_pooled(database, wanted).await {
-        Ok(Some(lease)) => lease,
-        // Without locks or a working pool, only a single-session ID is safe.
-        Ok(None) | Err(_) => Lease::for_session(),
+    loop {
+        let hidings = page_cache::hidings();
+        match lease_pooled(database, wanted).await {
+            Ok(Some(_)) if hidings != page_cache::hidings() => {}
+            Ok(Some(lease)) => return lease,
+            // Without locks or a working pool, only a single-session ID is safe.
+            Ok(None) | Err(_) => return Lease::for_session(),
+        }
     }
 }
 
@@ -101,10 +106,16 @@ pub(crate) fn retire_until_replay(database: &str, replicas: &[ReplicaId]) {
     }
 }
 
-pub(crate) fn end_replay(database: &str) {
+/// Returns the IDs of [`retire_until_replay`] to the pool, or retires them for good if some of their changes are not stashed.
+pub(crate) fn end_replay(database: &str, is_complete: bool) {
     for (key, value) in local_storage::entries(RETIRED) {
-        if value == host::fingerprint(&[database]) {
+        if value != host::fingerprint(&[database]) {
+            continue;
+        }
+        if is_complete {
             local_storage::remove(&key);
+        } else {
+            local_storage::set(&key, "");
         }
     }
 }

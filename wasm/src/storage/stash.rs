@@ -1,16 +1,18 @@
-//! The stash: the changes that IndexedDB had not stored at `pagehide`, kept in `localStorage` until a tab replays them.
+//! The stash: the changes that IndexedDB had not stored when their page was hidden or their document closed. They are kept in
+//! `localStorage` until a tab replays them.
 //!
-//! WebKit drops the transactions of a page that unloads, and any browser's IndexedDB may be failing at that moment. Each
-//! client writes one entry, which is a [`record`] with one byte per character.
+//! WebKit drops the transactions of a page that unloads, and any browser's IndexedDB may be failing. An entry is a [`record`]
+//! with one byte per character.
 //!
 //! The replica IDs of stashed changes are retired until the database has no entry left. A tab that leased such an ID could
 //! otherwise reuse the dots of changes that it has not read.
 
 use std::future::Future;
+use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::{Delta, ReplicaId};
+use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use driftwood_sync::DocumentName;
 use js_sys::Uint8Array;
 
@@ -26,7 +28,7 @@ use crate::storage::{indexeddb, replica_pool};
 
 const PREFIX: &str = "driftwood-stash:";
 /// The limit for all entries of a site. Browsers give `localStorage` about 5 MiB, which the app needs too.
-const BYTES_MAX: usize = 1 << 20;
+pub(crate) const BYTES_MAX: usize = 1 << 20;
 /// The [`Changes::removals_seen`] of a document that was never read from the database.
 pub(crate) const ALL_REMOVALS: u64 = u64::MAX;
 
@@ -42,6 +44,10 @@ pub(crate) struct Changes {
     /// The encoded outbox entry. It is empty without a relay.
     pub(crate) outbox: Vec<u8>,
     pub(crate) delta: Vec<u8>,
+    /// The version that the delta leads to.
+    pub(crate) version: VersionVector,
+    /// Whether the delta builds on a download that was not stored.
+    pub(crate) needs_relay: bool,
 }
 
 impl Changes {
@@ -52,6 +58,8 @@ impl Changes {
         for field in [&self.revision, &self.outbox, &self.delta] {
             out.bytes(field);
         }
+        self.version.write(out);
+        out.byte(self.needs_relay.into());
     }
 
     fn read(input: &mut Reader<'_>) -> Option<Self> {
@@ -63,7 +71,32 @@ impl Changes {
             revision: input.bytes().ok()?.to_vec(),
             outbox: input.bytes().ok()?.to_vec(),
             delta: input.bytes().ok()?.to_vec(),
+            version: VersionVector::read(input).ok()?,
+            needs_relay: input.byte().ok()? != 0,
         })
+    }
+
+    /// Whether `user` may open the copy that the changes belong to.
+    pub(crate) fn is_visible_to(&self, user: Option<&str>) -> bool {
+        self.owner.is_none() || self.owner.as_deref() == user
+    }
+
+    /// The key and the bytes of the record that stores the changes, unless there are none.
+    pub(crate) fn record(&self) -> Option<(Rc<str>, Vec<u8>)> {
+        let delta = Delta::decode(&self.delta)
+            .ok()
+            .filter(|it| !it.is_empty())?;
+        let mut key = record::key(Kind::Delta, delta.from(), delta.to(), &self.delta);
+        if self.needs_relay {
+            key.replace_range(..1, record::AWAITS_RELAY);
+        }
+        Some((key.into(), record::encode(Kind::Delta, &self.delta)))
+    }
+
+    fn replaces(&self, older: &Self) -> bool {
+        self.name == older.name
+            && older.is_visible_to(self.owner.as_deref())
+            && self.version.includes(&older.version)
     }
 
     /// The keys of the metadata and of the revision marker.
@@ -89,8 +122,7 @@ impl Changes {
         if is_removed || revision.as_ref() == Some(&self.revision) {
             return None;
         }
-        let delta = Delta::decode(&self.delta).ok()?;
-        let key = record::key(Kind::Delta, delta.from(), delta.to(), &self.delta);
+        let (key, record) = self.record()?;
         let mut put = |key: Key, bytes: Option<&[u8]>| {
             operations.push((
                 key.to_js(owner),
@@ -99,8 +131,10 @@ impl Changes {
         };
         put(Key::View(name()), None);
         put(Key::Revision(name()), Some(key.as_bytes()));
-        let record = record::encode(Kind::Delta, &self.delta);
-        put(Key::Record(name(), key.into()), Some(&record));
+        put(Key::Record(name(), key), Some(&record));
+        if Delta::is_erasing(&self.delta) {
+            put(Key::Erased(name()), Some(&[]));
+        }
         if !self.outbox.is_empty() {
             let key = host::random_u64().to_string().into();
             put(Key::Outbox(name(), key), Some(&self.outbox));
@@ -191,15 +225,26 @@ pub(crate) fn write(
     if kept.is_empty() || local_storage::set(&key, &encode(&kept)) {
         local_storage::remove(previous);
     } else {
-        left_out = kept.first();
-    }
-    if let Some(Changes { name, .. }) = left_out {
-        host::warn(&format!(
-            "driftwood-sync: the page is closing, and the unsaved edits of \"{name}\" do not fit into localStorage; wait for saved(\"local\") before leaving"
-        ));
+        left_out = documents.first();
+        kept.clear();
     }
     replica_pool::retire_until_replay(database, replicas);
-    release_ids(database);
+    if let Some(Changes { name, .. }) = left_out {
+        replica_pool::end_replay(database, false);
+        host::warn(&format!(
+            "driftwood-sync: the unsaved edits of \"{name}\" do not fit into localStorage; wait for saved(\"local\") before leaving the page"
+        ));
+    }
+    // Erased content must leave the older entries even if its replacement did not fit.
+    kept.extend(
+        documents
+            .iter()
+            .filter(|it| Delta::is_erasing(&it.delta))
+            .cloned(),
+    );
+    remove_where(database, &key, &|old| {
+        kept.iter().any(|new| new.replaces(old))
+    });
     key
 }
 
@@ -240,11 +285,23 @@ pub(crate) fn replay(database: &Database, name: &str) -> impl Future<Output = Re
 
 /// Removes the stashed changes of deleted copies.
 pub(crate) fn remove(database: &str, removal: &Removal) {
+    if removal.is_wipe() {
+        for (key, _) in entries(database) {
+            local_storage::remove(&key);
+        }
+    }
+    remove_where(database, "", &|it| {
+        removal.covers(&it.name, it.owner.as_deref())
+    });
+}
+
+/// Removes changes from all entries but the one at `except`.
+fn remove_where(database: &str, except: &str, is_obsolete: &dyn Fn(&Changes) -> bool) {
     for (key, value) in entries(database) {
-        let Some(mut documents) = decode(&value).or(removal.is_wipe().then(Vec::new)) else {
+        let Some(mut documents) = decode(&value).filter(|_| key != except) else {
             continue;
         };
-        documents.retain(|it| !removal.covers(&it.name, it.owner.as_deref()));
+        documents.retain(|it| !is_obsolete(it));
         if documents.is_empty() || !local_storage::set(&key, &encode(&documents)) {
             local_storage::remove(&key);
         }
@@ -254,6 +311,6 @@ pub(crate) fn remove(database: &str, removal: &Removal) {
 
 fn release_ids(database: &str) {
     if indexeddb::exists() && entries(database).is_empty() {
-        replica_pool::end_replay(database);
+        replica_pool::end_replay(database, true);
     }
 }

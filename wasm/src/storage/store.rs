@@ -112,6 +112,8 @@ pub(crate) struct Store {
     database: Rc<Database>,
     /// Whether the connection was lost, and the documents have not been queued again yet.
     is_stale: Cell<bool>,
+    /// Whether a write has been repeated without a report since the last one that succeeded.
+    is_repeating: Cell<bool>,
     /// The number of records that must be written before the open documents are whole again.
     whole_at: Cell<u64>,
     next: RefCell<Batch>,
@@ -154,6 +156,7 @@ impl Store {
             Self {
                 database: Rc::new(database),
                 is_stale: Cell::new(false),
+                is_repeating: Cell::new(false),
                 whole_at: Cell::new(0),
                 next: RefCell::default(),
                 uncommitted: RefCell::default(),
@@ -253,6 +256,20 @@ impl Store {
     /// The number of entries of the removal log that this store has applied.
     pub(crate) fn removals_seen(&self) -> usize {
         self.removals.borrow().len()
+    }
+
+    /// Whether an entry of the removal log from `index` on has deleted a copy.
+    pub(crate) fn is_removed_since(
+        &self,
+        index: u64,
+        name: &DocumentName,
+        owner: Option<&str>,
+    ) -> bool {
+        let removals = self.removals.borrow();
+        let mut later = removals
+            .iter()
+            .skip(usize::try_from(index).unwrap_or(usize::MAX));
+        later.any(|removal| removal.covers(name, owner))
     }
 
     /// Records that the queued records contain the whole document, so they do not depend on any stored record.
@@ -442,6 +459,7 @@ impl Store {
                     self.delay_ms.set(RETRY_MS_MIN);
                     (self.emit)(StoreEvent::Recovered);
                 }
+                self.is_repeating.set(false);
                 self.written.set(batch.count);
                 (self.emit)(if is_whole {
                     StoreEvent::Flushed(batch.versions)
@@ -466,7 +484,13 @@ impl Store {
                 if failure.code == FENCED {
                     return self.retry_after_removals();
                 }
-                self.fail(failure);
+                // A lost connection is a failure only if the next connection fails too.
+                let is_first = failures != self.failures.get() || !self.is_repeating.replace(true);
+                if self.is_stale.get() && is_first && self.last_failure.borrow().is_none() {
+                    self.failures.set(self.failures.get() + 1);
+                } else {
+                    self.fail(failure);
+                }
             }
         }
         self.commit();

@@ -10,7 +10,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.storage.lease().is_none()
+        !document.client.storage.holds_lock()
     })
     .await;
     assert_eq!(
@@ -37,7 +37,7 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.storage.lease().is_none()
+        !document.client.storage.holds_lock()
     })
     .await;
     sleep(50.0).await;
@@ -76,7 +76,7 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
     let replica = document.replica();
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        document.client.storage.lease().is_none()
+        !document.client.storage.holds_lock()
     })
     .await;
     page_lifecycle::resume(&document.client);

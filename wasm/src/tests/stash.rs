@@ -14,13 +14,16 @@ fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
     edit.text("body")
         .insert(0, text)
         .expect("the edit is valid");
+    let delta = edit.commit();
     Changes {
         name: DocumentName::new(name).expect("the name is valid"),
         owner: owner.map(Rc::from),
         removals_seen: ALL_REMOVALS,
         revision: Vec::new(),
         outbox: Vec::new(),
-        delta: edit.commit().encode(),
+        delta: delta.encode(),
+        version: delta.to().clone(),
+        needs_relay: false,
     }
 }
 

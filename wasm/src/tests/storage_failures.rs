@@ -195,7 +195,8 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
     write(&document, "b");
     assert!(opening::close(&document).await.is_err());
     let again = open_plain(&name).await;
-    assert_eq!(body(&again), "a");
+    assert_eq!(body(&again), "ba", "the edit comes from the stash");
+    assert!(again.unsaved(Level::Local) > 0);
     drop(full);
     other
         .client
@@ -203,8 +204,8 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
         .store()
         .expect("the client has a store")
         .try_again();
-    until("the retried edit is merged", || body(&again) == "ba").await;
-    assert_eq!(again.unsaved(Level::Local), 0);
+    stored(&again).await;
+    assert_is_stored(&again, "ba").await;
     close(&again).await;
     close(&other).await;
 }

@@ -12,8 +12,10 @@ export type ReadRange = (start: number, end: number) => Promise<Uint8Array<Array
 
 export function readerOf(blob: Blob): ReadRange {
   return async (start, end) => {
+    const read = (): Promise<ArrayBuffer> => blob.slice(start, end).arrayBuffer();
     try {
-      return new Uint8Array(await blob.slice(start, end).arrayBuffer());
+      // WebKit fails a read that was running when the page entered the back/forward cache.
+      return new Uint8Array(await read().catch(read));
     } catch (cause) {
       throw new DriftwoodError("FILE_UNREADABLE", `the file could not be read; it may have been changed or deleted (${String(cause)})`, { cause });
     }

@@ -69,8 +69,8 @@ export interface UpdateOptions {
 /** The result of {@link Workspace.update}. Each name is in one of the two arrays, in the order in which it was passed. */
 export interface UpdateResult {
   readonly updated: string[];
-  /** Each `error` is a {@link DriftwoodError}, or the error that the callback threw. */
-  readonly failed: { readonly name: string; readonly error: Error }[];
+  /** Each `error` is a {@link DriftwoodError}, or the error that the callback threw. With `edited`, only storing the edit failed, so do not repeat it. */
+  readonly failed: { readonly name: string; readonly error: Error; readonly edited?: true }[];
 }
 
 /** All documents whose names start with a prefix. Every name in this interface includes the prefix. */

@@ -27,6 +27,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   if (onProgress !== undefined) checkedFunction(onProgress, "onProgress");
 
   const [all, errors] = [[...new Set(names)], new Map<string, Error>()];
+  const unstored = new Set<string>();
   let [done, busyMs] = [0, 0];
   let pause: Promise<void> | undefined;
   const checkSignal = (): void => {
@@ -35,6 +36,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   const updateOne = async (name: string): Promise<void> => {
     checkSignal();
     const document = await host.open(name);
+    let isEdited = false;
     try {
       // Many documents open in the same task, so slow callbacks would add up to one long task.
       while (busyMs > SLICE_MS) await (pause ??= nextTask().then(() => { [busyMs, pause] = [0, undefined]; }));
@@ -45,8 +47,12 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
       const result = hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
       busyMs += performance.now() - startMs;
       await result;
+      isEdited = true;
     } finally {
-      await host.close(document);
+      await host.close(document).catch((error: unknown) => {
+        if (isEdited) unstored.add(name);
+        throw error;
+      });
     }
   };
   await forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
@@ -61,6 +67,6 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   });
   return {
     updated: all.filter((name) => !errors.has(name)),
-    failed: all.filter((name) => errors.has(name)).map((name) => ({ name, error: errors.get(name) as Error })),
+    failed: all.filter((name) => errors.has(name)).map((name) => ({ name, error: errors.get(name) as Error, ...(unstored.has(name) && { edited: true as const }) })),
   };
 }

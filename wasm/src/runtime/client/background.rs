@@ -8,11 +8,11 @@ use driftwood_sync::{DocumentName, Input, Level};
 
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{documents, durability, opening, recovery, Client};
+use crate::runtime::client::{documents, durability, opening, recovery, stashing, Client};
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::runtime::{retained, workspace};
-use crate::storage::layout;
+use crate::storage::{layout, outbox_entry};
 
 /// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
 const CONTINUED_UPLOAD_BYTES_MAX: usize = 32 << 10;
@@ -64,6 +64,9 @@ pub(crate) async fn outbox_entries(client: &Client) -> Vec<OutboxEntry> {
     // The user may have changed during the read.
     let setup = client.setup.borrow();
     entries.extend(retained::unsent_for(&setup));
+    for changes in stashing::visible(client, owner.as_deref()) {
+        entries.extend(outbox_entry::from_bytes(&changes.outbox).map(|it| (changes.name, it)));
+    }
     let connection = setup.destination();
     let mut own = Vec::new();
     for (document, entry) in entries {

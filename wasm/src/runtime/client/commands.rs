@@ -119,7 +119,7 @@ fn notify(client: &Client, notice: Notice) {
                 return;
             };
             if client.links.socket_of(link).is_some() {
-                document.forget_damaged();
+                document.clone().repair();
                 document.verify_leased_id();
                 document.put_origin();
             }

@@ -130,6 +130,8 @@ pub(crate) fn on_store_event(client: &Client, news: StoreEvent) {
             });
         }
         StoreEvent::Emptied => {
+            // This also subscribes WebKit to `storage` events again, after it has lost its storage process.
+            stashing::take_over(client, Vec::new());
             client.workspaces.rescan();
             account::remember_user(client);
             let mut documents = client.documents.all();

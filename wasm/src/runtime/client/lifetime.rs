@@ -10,7 +10,7 @@ use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
-use crate::runtime::client::{account, links, page_lifecycle, siblings, storage, Client};
+use crate::runtime::client::{account, erasures, links, page_lifecycle, siblings, storage, Client};
 use crate::runtime::{identity, retained};
 use crate::setup::Setup;
 use crate::storage::replica_pool::{self, Lease};
@@ -156,6 +156,7 @@ async fn start(client: &Client) -> Result<(), Failure> {
         .listeners
         .replace(page_lifecycle::watch_page(client));
     siblings::join(client);
+    erasures::finish(client);
     Ok(())
 }
 

@@ -8,12 +8,13 @@ use driftwood_sync::{DocumentName, Level};
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::runtime::client::account::{self, account_changed};
-use crate::runtime::client::{background, driver, durability, recovery, Client};
+use crate::runtime::client::{background, driver, durability, recovery, stashing, Client};
 use crate::runtime::document::events::{Event, Sink};
 use crate::runtime::document::Document;
 use crate::runtime::{identity, retained};
 use crate::storage::layout::StoredCopy;
 use crate::storage::loading::{self, Metadata};
+use crate::storage::record;
 
 /// How long `close` waits for a stalled upload of a document that is not stored.
 const CLOSE_UPLOAD_MS: f64 = 5_000.0;
@@ -46,7 +47,7 @@ pub(crate) async fn load_document(
         identity::leased(&client.storage, metadata.salt),
         &copy.records,
     )?;
-    let (damaged, has_erased) = (loaded.damaged.len(), loaded.has_erased);
+    let (damage, has_erased) = (corrupt(&loaded.damaged), loaded.has_erased);
     let previous = identity::take_previous(&client.setup.borrow(), copy.owner.as_deref(), &name);
     let remembers_ids = sink.is_some() || previous.is_some();
     let ids = identity::open(
@@ -82,6 +83,7 @@ pub(crate) async fn load_document(
     account::declare_owner(&document);
     driver::pump(client);
     retained::restore(&document);
+    stashing::restore(&document);
     if let Some(failure) = last_failure {
         document.emit(Event::Storage(failure));
         recovery::schedule(&client.setup, &client.lifetime, &client.storage);
@@ -89,8 +91,8 @@ pub(crate) async fn load_document(
     if let Some(failure) = client.links.refusal() {
         document.emit(Event::Error(failure));
     }
-    if damaged > 0 {
-        document.emit(Event::Storage(corrupt(damaged)));
+    if let Some(failure) = damage {
+        document.emit(Event::Storage(failure));
     }
     if has_erased {
         document.note_erasure();
@@ -225,9 +227,13 @@ pub(crate) fn detach(document: &Document) {
     });
 }
 
-/// The failure that reports damaged records.
-pub(crate) fn corrupt(count: usize) -> Failure {
+/// The failure that reports the records which could not be loaded, unless they only wait for a relay.
+pub(crate) fn corrupt(keys: &[Rc<str>]) -> Option<Failure> {
+    let damaged = keys
+        .iter()
+        .filter(|it| !it.starts_with(record::AWAITS_RELAY));
+    let count = damaged.count();
     let mut message = count.to_string();
     message.push_str(" stored records of this document are damaged and were skipped");
-    Failure::new("STORE_CORRUPT", message)
+    (count > 0).then(|| Failure::new("STORE_CORRUPT", message))
 }

@@ -1,8 +1,8 @@
 //! Handles `pagehide`, `pageshow` and network events.
 //!
-//! A page in the back/forward cache must hold no lock or connection, so another tab may use its replica ID meanwhile. A
-//! suspended page stores its changes and releases the ID. On resuming it leases an ID and rereads the store before
-//! writing under it. Earlier edits use a private ID.
+//! A page in the back/forward cache must hold no lock or connection, and WebKit takes its locks away. Another tab may
+//! therefore use its replica ID meanwhile. A suspended page stores its changes and gives up the ID. On resuming it leases an
+//! ID and rereads the store before writing under it. Edits in between use a private ID.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -21,6 +21,7 @@ use crate::runtime::client::storage::Storage;
 use crate::runtime::client::{durability, siblings, stashing, Client};
 use crate::runtime::identity;
 use crate::setup::Setup;
+use crate::storage::indexeddb::page_cache;
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool;
 
@@ -73,6 +74,7 @@ pub(crate) fn suspend(client: &Client) {
     }
     client.lifetime.set_suspended(true);
     stashing::save(client);
+    client.storage.expire_lease();
     identity::return_ids(client);
     links::disconnect_relays(client);
     for document in client.documents.all() {
@@ -119,11 +121,10 @@ pub(crate) fn resume(client: &Client) {
     }
     stashing::resume(client);
     siblings::rejoin(client);
-    // The page still has its replica ID if it resumed before its changes were stored. Otherwise it must lease one again.
-    if client.storage.lease().is_none() {
-        let client = client.lifetime.shared();
-        host::spawn(async move { renew_lease(&client).await });
-    }
+    // The stash protects the previous ID from here on, if changes under it are still unstored.
+    client.storage.set_lease(None);
+    let client = client.lifetime.shared();
+    host::spawn(async move { renew_lease(&client).await });
 }
 
 async fn renew_lease(client: &Client) {
@@ -133,6 +134,7 @@ async fn renew_lease(client: &Client) {
     let documents = client.documents.all();
     let wanted = documents.first();
     let wanted = wanted.map(|document| document.salted(document.replica()));
+    let hidings = page_cache::hidings();
     let lease = replica_pool::lease(&store.database(), wanted).await;
     let mut loads = Vec::new();
     for document in documents
@@ -152,7 +154,7 @@ async fn renew_lease(client: &Client) {
             loads.push((document, salt, loaded));
         }
     }
-    if client.lifetime.is_suspended() {
+    if client.lifetime.is_suspended() || hidings != page_cache::hidings() {
         return;
     }
     let mut stale = client.documents.all();

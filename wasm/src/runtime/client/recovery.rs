@@ -140,8 +140,8 @@ pub(crate) async fn attach_storage(document: &Rc<Document>) -> Result<(), Failur
     durability::flushed(client, &document.name, &version);
     let message = "storage is available; the stored copy was merged";
     document.emit(Event::Storage(Failure::new("STORAGE_RECOVERED", message)));
-    if !damaged.is_empty() {
-        document.emit(Event::Storage(corrupt(damaged.len())));
+    if let Some(failure) = corrupt(&damaged) {
+        document.emit(Event::Storage(failure));
     }
     document.stored.borrow_mut().damaged = damaged;
     Ok(())

@@ -1,6 +1,7 @@
-//! Stashes a hidden page's unstored changes, and takes over those of other pages; see [`crate::storage::stash`].
+//! Stashes unstored changes, and takes over those of other pages; see [`crate::storage::stash`].
 
 use std::cell::RefCell;
+use std::rc::Rc;
 
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::Level;
@@ -8,8 +9,9 @@ use wasm_bindgen::JsValue;
 
 use crate::platform::host;
 use crate::runtime::client::{siblings, Client};
-use crate::runtime::retained;
-use crate::storage::stash::{self, Changes, ALL_REMOVALS};
+use crate::runtime::document::Document;
+use crate::storage::stash::{self, Changes, ALL_REMOVALS, BYTES_MAX};
+use crate::storage::store::Store;
 use crate::storage::{indexeddb, outbox_entry};
 
 /// What a client has stashed since its page was hidden.
@@ -23,49 +25,143 @@ struct Entry {
     replicas: Vec<ReplicaId>,
 }
 
+fn has_stash(client: &Client) -> bool {
+    let setup = client.setup.borrow();
+    !setup.memory && setup.adapter.is_none() && indexeddb::exists()
+}
+
+/// The stashed changes of the copies that `user` may open, without those that the removal log has deleted.
+pub(crate) fn visible(client: &Client, user: Option<&str>) -> Vec<Changes> {
+    if !has_stash(client) {
+        return Vec::new();
+    }
+    let (mut documents, store) = (
+        stash::documents(&client.setup.borrow().database()),
+        client.storage.store(),
+    );
+    documents.retain(|it| {
+        let is_removed = |store: &Rc<Store>| {
+            store.is_removed_since(it.removals_seen, &it.name, it.owner.as_deref())
+        };
+        it.is_visible_to(user) && !store.as_ref().is_some_and(is_removed)
+    });
+    documents
+}
+
+fn stashed_of(document: &Document) -> Vec<Changes> {
+    let mut documents = visible(&document.client, document.owner.borrow().as_deref());
+    documents.retain(|it| it.name == document.name);
+    documents
+}
+
+/// Whether a document has changes that neither the database nor a relay is known to hold.
+fn is_at_risk(document: &Document) -> bool {
+    let (doc, progress) = (document.doc.borrow(), document.progress());
+    let is_saved = |level| progress.saved(level).includes(doc.version());
+    !is_saved(Level::Local) && !is_saved(Level::Relay)
+}
+
+fn unstored(document: &Document) -> Changes {
+    let (client, doc, progress) = (&document.client, document.doc.borrow(), document.progress());
+    let mut since = progress.saved(Level::Local).clone();
+    let mut delta = doc.encode_since(&since);
+    // An unstored download must not crowd out the user's edits.
+    let needs_relay = delta.len() > BYTES_MAX / 8 && !since.includes(progress.saved(Level::Relay));
+    if needs_relay {
+        since.merge(progress.saved(Level::Relay));
+        delta = doc.encode_since(&since);
+    }
+    let (owner, mut destination) = (
+        document.owner.borrow().clone(),
+        client.setup.borrow().destination(),
+    );
+    if let Some(owner) = &owner {
+        destination.user = owner.to_string();
+    }
+    let store = client.storage.store().filter(|_| document.persistent.get());
+    let outbox = (!destination.is_local()).then(|| outbox_entry::encode(&destination));
+    Changes {
+        name: document.name.clone(),
+        owner,
+        removals_seen: store.map_or(ALL_REMOVALS, |it| it.removals_seen() as u64),
+        revision: document.stored.borrow().revision.as_str().into(),
+        outbox: outbox.unwrap_or_default(),
+        delta,
+        version: doc.version().clone(),
+        needs_relay,
+    }
+}
+
+/// The pooled replica IDs under which this tab may hold unstored changes.
+fn replicas(client: &Client) -> Vec<ReplicaId> {
+    let mut replicas = client.siblings.guards().needed_ids(&client.storage);
+    replicas.extend(client.storage.locked_id());
+    replicas
+}
+
 /// Brings the client's entry up to date. Call it after every change while the page is hidden.
 pub(super) fn save(client: &Client) {
-    let setup = client.setup.borrow();
-    if setup.memory || setup.adapter.is_some() || !indexeddb::exists() {
+    if !has_stash(client) {
         return;
     }
-    let outbox = (!setup.relays.is_empty()).then(|| outbox_entry::encode(&setup.destination()));
-    let mut documents = Vec::new();
-    let mut add = |name, owner, removals_seen, revision: &str, delta| {
-        documents.push(Changes {
-            name,
-            owner,
-            removals_seen,
-            revision: revision.into(),
-            outbox: outbox.clone().unwrap_or_default(),
-            delta,
-        });
-    };
-    for document in client.documents.all() {
-        let (doc, progress) = (document.doc.borrow(), document.progress());
-        let is_saved = |level| progress.saved(level).includes(doc.version());
-        if is_saved(Level::Local) || is_saved(Level::Relay) {
-            continue;
-        }
-        let store = client.storage.store().filter(|_| document.persistent.get());
-        add(
-            document.name.clone(),
-            document.owner.borrow().clone(),
-            store.map_or(ALL_REMOVALS, |it| it.removals_seen() as u64),
-            &document.stored.borrow().revision,
-            doc.encode_since(progress.saved(Level::Local)),
-        );
-    }
-    for (name, owner, state) in retained::unsent_states(&setup) {
-        add(name, owner, ALL_REMOVALS, "", state.to_vec());
-    }
+    let open = client.documents.all();
+    let documents: Vec<_> = open
+        .iter()
+        .filter(|it| is_at_risk(it))
+        .map(|it| unstored(it))
+        .collect();
     let entry = &mut *client.stashed.0.borrow_mut();
     if entry.documents != documents {
-        let guarded = client.siblings.guards().needed_ids(&client.storage);
-        entry.replicas.extend(guarded);
-        entry.replicas.extend(client.storage.locked_id());
-        entry.key = stash::write(&setup.database(), &entry.key, &documents, &entry.replicas);
+        entry.replicas.extend(replicas(client));
+        let database = client.setup.borrow().database();
+        entry.key = stash::write(&database, &entry.key, &documents, &entry.replicas);
         entry.documents = documents;
+    }
+}
+
+/// Writes an entry for one document.
+fn save_alone(document: &Document) {
+    let (client, database) = (&document.client, document.client.setup.borrow().database());
+    stash::write(&database, "", &[unstored(document)], &replicas(client));
+}
+
+/// Stashes the changes of a document that closes while storage is failing.
+pub(crate) fn on_closing(document: &Document) {
+    let client = &document.client;
+    let store = client.storage.store().filter(|_| document.persistent.get());
+    let is_failing = store.is_none_or(|it| it.failure().is_some());
+    if has_stash(client)
+        && is_failing
+        && client.documents.contains(document)
+        && is_at_risk(document)
+    {
+        save_alone(document);
+    }
+}
+
+/// Replaces the document's stashed changes, which may hold the erased content.
+pub(crate) fn on_erasure(document: &Document) {
+    let document = document.weak.upgrade();
+    host::spawn(async move {
+        let open = document.filter(|it| it.client.documents.contains(it));
+        if let Some(document) = open.filter(|it| !stashed_of(it).is_empty()) {
+            document.commit();
+            save_alone(&document);
+        }
+    });
+}
+
+/// Merges the stashed changes that could not be replayed into an open document, which then tries to store them itself.
+pub(crate) fn restore(document: &Document) {
+    let mut waiting = stashed_of(document);
+    // Entries have no order, and one may build on another.
+    for _ in 0..waiting.len() {
+        waiting.retain(|it| {
+            let is_due = document.client.documents.contains(document)
+                && !document.doc.borrow().version().includes(&it.version);
+            is_due && document.import(&it.delta).is_err()
+        });
+        document.commit();
     }
 }
 
@@ -96,8 +192,12 @@ pub(super) fn take_over(client: &Client, mut documents: Vec<Changes>) {
     documents.extend(stash::documents(&name));
     let (replay, client) = (stash::replay(&database, &name), client.lifetime.shared());
     host::spawn(async move {
-        if replay.await.is_ok() && !documents.is_empty() && !client.lifetime.is_suspended() {
+        let is_stored = replay.await.is_ok();
+        if !documents.is_empty() && !client.lifetime.is_suspended() {
             for changes in documents {
+                if let Some(document) = client.documents.get(&changes.name).filter(|_| !is_stored) {
+                    restore(&document);
+                }
                 siblings::on_stored(&client, changes.name.as_str());
             }
             client.update(driftwood_client_core::Core::upload);

@@ -17,6 +17,8 @@ pub(crate) struct Storage {
     store: RefCell<Option<Rc<Store>>>,
     open_failure: RefCell<Option<Failure>>,
     lease: RefCell<Option<Lease>>,
+    /// The lease of a hidden page. It only keeps other tabs from the ID until its changes are stored.
+    expired_lease: RefCell<Option<Lease>>,
     recovery: Recovery,
 }
 
@@ -27,6 +29,7 @@ impl Storage {
             store: RefCell::default(),
             open_failure: RefCell::default(),
             lease: RefCell::default(),
+            expired_lease: RefCell::default(),
             recovery,
         }
     }
@@ -82,6 +85,19 @@ impl Storage {
 
     pub(super) fn set_lease(&self, lease: Option<Lease>) {
         self.lease.replace(lease);
+        self.expired_lease.take();
+    }
+
+    /// Ends the writing under the leased ID. Its lock is held until [`Self::set_lease`].
+    pub(super) fn expire_lease(&self) {
+        if let Some(lease) = self.lease.take() {
+            self.expired_lease.replace(Some(lease));
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn holds_lock(&self) -> bool {
+        self.lease().is_some() || self.expired_lease.borrow().is_some()
     }
 
     /// Records that the leased ID has left the pool. Returns `false` if `replica` is not the leased ID.

@@ -12,7 +12,7 @@ use driftwood_sync::deletion;
 
 use crate::platform::host;
 use crate::platform::locks::{try_lock, LockResult};
-use crate::runtime::client::durability;
+use crate::runtime::client::{durability, stashing};
 use crate::runtime::document::{Document, Stored};
 use crate::storage::layout::Key;
 use crate::storage::loading::Metadata;
@@ -49,6 +49,7 @@ impl Document {
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
         let is_erasing = may_erase && Delta::is_erasing(payload);
         if is_erasing {
+            store.put(Key::Erased(self.name.clone()), Vec::new());
             self.note_erasure();
         }
         // Every record invalidates the view. These may also remove content that must not stay on the disk.
@@ -133,10 +134,21 @@ impl Document {
         }
     }
 
-    /// Allows compaction to delete the damaged records that a relay has replaced.
-    pub(crate) fn forget_damaged(&self) {
-        self.stored.borrow_mut().repaired = true;
-        self.schedule_compaction();
+    /// After a sync with a relay, merges the records that lacked their predecessors, and allows compaction to delete the rest.
+    pub(crate) fn repair(self: Rc<Self>) {
+        host::spawn(async move {
+            stashing::restore(&self);
+            if !self.stored.borrow().damaged.is_empty() {
+                self.client.storage.commit_before_reading();
+                if !durability::merge_stored(&self).await {
+                    return;
+                }
+            }
+            if self.client.documents.contains(&self) {
+                self.stored.borrow_mut().repaired = true;
+                self.schedule_compaction();
+            }
+        });
     }
 
     /// Schedules a compaction that further edits cannot postpone.
@@ -144,6 +156,7 @@ impl Document {
         if !std::mem::replace(&mut self.stored.borrow_mut().has_erased, true) {
             self.compaction.set(DELAY_MS);
         }
+        stashing::on_erasure(self);
     }
 
     /// Schedules a compaction if one is needed.
@@ -271,6 +284,9 @@ impl Document {
         for (key, bytes) in backups {
             records.push((Key::Record(self.name.clone(), key), bytes));
         }
+        if gone.has_erased {
+            records.push((Key::Erased(self.name.clone()), None));
+        }
         let is_written = store.write_best_effort(records).await.is_ok();
         if !is_written {
             self.stored.borrow_mut().roll_back(&key, gone);
@@ -296,7 +312,7 @@ impl Stored {
         for key in std::mem::take(&mut self.damaged) {
             let covered =
                 record::last_of(&key).is_some_and(|(replica, seq)| version.get(replica) >= seq);
-            if self.repaired && covered {
+            if self.repaired && covered && !key.starts_with(record::AWAITS_RELAY) {
                 gone.damaged.push(key);
             } else {
                 self.damaged.push(key);

@@ -13,7 +13,7 @@ use driftwood_sync::{ErrorCode, Level};
 use crate::platform::host;
 use crate::runtime::document::Document;
 use crate::storage::layout::Key;
-use crate::storage::outbox_entry;
+use crate::storage::{outbox_entry, record};
 
 impl Document {
     /// Queues an outbox entry, which marks the document as having unsent changes. Call it before the store commits those changes.
@@ -121,7 +121,9 @@ impl Document {
 
     /// Queues the deletion of the document's outbox entries, if a relay has acknowledged all of its changes.
     pub(crate) fn clear_sent(&self) {
-        if let Some(store) = self.client.storage.store().filter(|_| !self.has_unsent()) {
+        let awaits_relay = |key: &Rc<str>| key.starts_with(record::AWAITS_RELAY);
+        let is_sent = !self.has_unsent() && !self.stored.borrow().damaged.iter().any(awaits_relay);
+        if let Some(store) = self.client.storage.store().filter(|_| is_sent) {
             for key in self.outbox.take() {
                 store.delete(Key::Outbox(self.name.clone(), key));
             }

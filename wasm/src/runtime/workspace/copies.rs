@@ -10,8 +10,8 @@ use wasm_bindgen::JsValue;
 use super::{Workspace, Workspaces};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::account;
 use crate::runtime::client::opening::corrupt;
+use crate::runtime::client::{account, stashing};
 use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
@@ -19,6 +19,7 @@ use crate::storage::database::Rows;
 use crate::storage::layout::{self, Key, StoredCopy};
 use crate::storage::loading::{self, Metadata};
 use crate::storage::record::{self, Kind};
+use crate::storage::stash::Changes;
 
 /// The replica ID of documents that are only read.
 const READER: ReplicaId = ReplicaId::new(0);
@@ -35,10 +36,14 @@ impl Workspace {
 
     async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
         let client = &self.client;
-        Ok(match self.store() {
+        let mut copy = match self.store() {
             Some(store) => account::read_copy(&client.setup, &store, name).await?.0,
             None => client.workspaces.memory_copy(name, None),
-        })
+        };
+        let stashed = stashing::visible(client, self.user.borrow().as_deref());
+        let own = stashed.iter().filter(|it| it.name == *name);
+        copy.records.extend(own.filter_map(Changes::record));
+        Ok(copy)
     }
 
     /// The names of all local copies, also outside the prefix. A name is repeated if it has several copies.
@@ -52,6 +57,9 @@ impl Workspace {
         }
         for (name, _) in self.client.workspaces.memory_copies.borrow().iter() {
             names.push(&name.as_str().into());
+        }
+        for changes in stashing::visible(&self.client, user.as_deref()) {
+            names.push(&changes.name.as_str().into());
         }
         for document in self.client.documents.all() {
             names.push(&document.name.as_str().into());
@@ -81,8 +89,7 @@ impl Workspace {
         }
         let copy = self.read_copy(name).await?;
         let loaded = loading::load(READER, &copy.records)?;
-        if !loaded.damaged.is_empty() {
-            let mut failure = corrupt(loaded.damaged.len());
+        if let Some(mut failure) = corrupt(&loaded.damaged) {
             failure.message = format!("\"{name}\": {}", failure.message);
             self.sink.error(failure.into(), false);
         }

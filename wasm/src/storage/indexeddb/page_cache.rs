@@ -4,7 +4,7 @@
 //! blocks the database for every tab. `pagehide` therefore aborts these transactions, and their callers repeat them after
 //! `pageshow`.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use js_sys::{Function, Promise, Set, WeakSet};
@@ -22,6 +22,7 @@ struct Page {
     /// The transactions that wait for this page.
     waiting: Set,
     aborted: WeakSet,
+    hidings: Cell<u32>,
     /// While the page is hidden: a promise of `pageshow`, and the function that resolves it.
     hidden: RefCell<Option<(Promise, Function)>>,
     _listeners: [Option<Listener>; 2],
@@ -32,6 +33,7 @@ impl Page {
         Self {
             waiting: Set::default(),
             aborted: WeakSet::new(),
+            hidings: Cell::new(0),
             hidden: RefCell::default(),
             _listeners: [
                 Listener::global("pagehide", |_| PAGE.with(|page| page.hide())),
@@ -42,6 +44,7 @@ impl Page {
 
     fn hide(&self) {
         if self.hidden.borrow().is_none() {
+            self.hidings.set(self.hidings.get() + 1);
             let mut show = None;
             let shown = Promise::new(&mut |resolve, _| show = Some(resolve));
             self.hidden.replace(show.map(|show| (shown, show)));
@@ -68,6 +71,11 @@ impl Page {
 /// Starts to listen for `pagehide`. Call it before the first transaction.
 pub(super) fn watch() {
     PAGE.with(|_| ());
+}
+
+/// How often the page has been hidden. A lock that was taken before the last time may be gone.
+pub(crate) fn hidings() -> u32 {
+    PAGE.with(|page| page.hidings.get())
 }
 
 /// Registers a transaction that has not been told to commit. If the page is hidden already, this aborts it.
