@@ -6,6 +6,7 @@ import { DriftwoodError } from "../error.js";
 /** Web Crypto is faster and runs off the main thread, but needs the whole input in memory. */
 const WEB_CRYPTO_BYTES_MAX = 16 << 20;
 const STEP_BYTES = 1 << 20;
+const RETRY_MS = 250;
 
 /** Reads the bytes from `start` to before `end`. */
 export type ReadRange = (start: number, end: number) => Promise<Uint8Array<ArrayBuffer>>;
@@ -14,8 +15,8 @@ export function readerOf(blob: Blob): ReadRange {
   return async (start, end) => {
     const read = (): Promise<ArrayBuffer> => blob.slice(start, end).arrayBuffer();
     try {
-      // WebKit fails a read that was running when the page entered the back/forward cache.
-      return new Uint8Array(await read().catch(read));
+      // WebKit fails reads while the page enters the back/forward cache. The timer fires once it has returned.
+      return new Uint8Array(await read().catch(() => new Promise((resolve) => { setTimeout(resolve, RETRY_MS); }).then(read)));
     } catch (cause) {
       throw new DriftwoodError("FILE_UNREADABLE", `the file could not be read; it may have been changed or deleted (${String(cause)})`, { cause });
     }

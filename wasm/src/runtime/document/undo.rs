@@ -5,6 +5,7 @@ use js_sys::Array;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
+use crate::runtime::client::stashing;
 use crate::runtime::document::Document;
 
 impl Document {
@@ -20,9 +21,12 @@ impl Document {
             .ok_or_else(|| Failure::new("CLOSED", "the undo manager was closed"))
     }
 
-    /// Removes erased content from the undo managers.
+    /// Removes erased content from the undo managers and the stash. For a stored document, [`Self::note_erasure`] does the latter.
     pub(crate) fn forget_erased(&self) {
         self.undo.borrow_mut().forget_erased(&self.doc.borrow());
+        if !self.persistent.get() {
+            stashing::on_erasure(self);
+        }
     }
 
     /// Runs an undo or redo and returns `[data, changes]`.
