@@ -1,9 +1,11 @@
-/** The main job in WebKit, on the demo page. The Playwright tests cover it in the other engines. */
+/** The demo page in WebKit. The tests in the parent folder cover it in the other engines. */
 import { DEMO_PATH } from "./harness/site";
 import type { Tab } from "./harness/tab";
 import { expect, test } from "./harness/test";
 import { until } from "./harness/until";
+import { evict } from "./helpers";
 
+const NEW_NOTE = "[aria-label='New note']";
 const TITLE = "[aria-label='Title']";
 const EDITOR = "[aria-label='Text']";
 const BADGE = "[aria-label='Saved where']";
@@ -47,7 +49,7 @@ test("two devices and a second tab edit a note, also offline and across reloads"
   const address = await newDevice();
   const [one, sibling, two] = [await device.newTab(address), await device.newTab(address), await device.newTab(await newDevice())];
 
-  await click(one, "[aria-label='New note']");
+  await click(one, NEW_NOTE);
   await type(one, TITLE, "Plan");
   await type(one, EDITOR, "middle");
   await expectText(one, BADGE, "Saved on a relay");
@@ -75,4 +77,18 @@ test("two devices and a second tab edit a note, also offline and across reloads"
     await expectText(tab, EDITOR, "start-middle-end");
     await expectText(tab, BADGE, "Saved on a relay");
   }
+});
+
+test("the demo reports an eviction, and keeps the open note", { tag: "@webkit" }, async ({ device, newSite }) => {
+  const tab = await device.newTab(`${(await newSite()).origin}${DEMO_PATH}?relay=none`);
+  await click(tab, NEW_NOTE);
+  await type(tab, TITLE, "Plan");
+  await type(tab, EDITOR, "kept");
+  await expectText(tab, BADGE, "Saved on this device");
+  await evict(tab);
+  await expect.poll(() => textOf(tab, "[role='alert']")).toContain("The browser has deleted the notes on this device");
+  await expectText(tab, BADGE, "Saved on this device");
+  await tab.reload();
+  await expectText(tab, EDITOR, "kept");
+  await expectText(tab, "[data-note] .name", "Plan");
 });

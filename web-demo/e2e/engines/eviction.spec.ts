@@ -1,10 +1,6 @@
 /** The browser deletes the site's storage while a document is open. */
-import { CLEAR_PATH } from "./harness/site";
-import type { Tab } from "./harness/tab";
 import { expect, test } from "./harness/test";
-import { attach, attached } from "./helpers";
-
-const evict = (tab: Tab): Promise<string> => tab.run(async (_, path) => (await fetch(path)).text(), CLEAR_PATH);
+import { attach, attached, evict } from "./helpers";
 
 test("an evicted note that is open is stored again without another edit", async ({ tab, newTab, device }) => {
   await tab.read("note");

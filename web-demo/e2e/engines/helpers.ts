@@ -1,6 +1,10 @@
-/** Actions on attachments and workspaces that several of the storage tests share. */
+/** Actions that several of the storage tests share. */
 import type { AttachmentRef, OpenOptions } from "driftwood-sync";
+import { CLEAR_PATH } from "./harness/site";
 import type { Tab } from "./harness/tab";
+
+/** Files above 16 MiB are stored in parts. */
+export const LARGE_BYTES: number = 17 << 20;
 
 /** Attaches a text file to the tab's document, under this key of the map `files`. */
 export const attach = (tab: Tab, key: string, content: string): Promise<void> => tab.run(async ({ attachments, doc }, [key, content]) => {
@@ -13,6 +17,16 @@ export const attached = (tab: Tab, key: string): Promise<string> => tab.run(asyn
   await attachments();
   return (await doc.attachment(doc.map("files").get(key) as AttachmentRef, { wait: false })).text();
 }, key);
+
+/** The size and the last three characters of such a file. */
+export const attachedEnd = (tab: Tab, key: string): Promise<[number, string]> => tab.run(async ({ attachments, doc }, key) => {
+  await attachments();
+  const blob = await doc.attachment(doc.map("files").get(key) as AttachmentRef, { wait: false });
+  return [blob.size, await blob.slice(-3).text()] as [number, string];
+}, key);
+
+/** Has the browser delete the site's storage. */
+export const evict = (tab: Tab): Promise<string> => tab.run(async (_, path) => (await fetch(path)).text(), CLEAR_PATH);
 
 /** Stores a document with this text, and closes it. */
 export async function store(tab: Tab, name: string, text: string, options: OpenOptions = {}): Promise<void> {

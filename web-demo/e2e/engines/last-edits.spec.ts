@@ -48,12 +48,35 @@ for (const [moment, edit] of Object.entries(moments)) {
   });
 }
 
+// Chromium's headless shell sends no `pagehide` to a closing page, and Firefox may interrupt its listeners.
+test("an edit in pagehide survives window.close()", { tag: "@webkit" }, async ({ tab, newTab, device }) => {
+  await tab.read("note");
+  await tab.write("a");
+  await tab.run(({ append }) => addEventListener("pagehide", () => append("b")));
+  await device.closeTab(tab);
+  const next = await newTab();
+  await next.open("note");
+  // The closed page may still be unloading.
+  await expect.poll(next.text).toBe("ab");
+});
+
 test("the copy is removed once the next page has stored it", async ({ tab }) => {
   await reloadWithUnstoredEdit(tab, {});
   expect(await tab.read("note")).toBe(`stored, ${SECRET}`);
   await expect.poll(() => copies(tab)).toEqual([]);
   await tab.reload();
   expect(await tab.read("note")).toBe(`stored, ${SECRET}`);
+});
+
+test("a tab that has the document open takes the copy over", async ({ tab, newTab }) => {
+  const sibling = await newTab();
+  await sibling.read("note");
+  await tab.read("note");
+  await tab.reload(({ append }) => addEventListener("pagehide", () => append("last words")));
+  await expect.poll(sibling.text).toBe("last words");
+  await expect.poll(() => copies(sibling)).toEqual([]);
+  await sibling.write("!");
+  expect(await tab.read("note")).toBe("last words!");
 });
 
 test("the copy reaches the relay although the document stays closed", async ({ tab, device, newSite, relay }) => {
@@ -72,6 +95,23 @@ test("the copies of all namespaces together leave most of localStorage to the ap
   for (const namespace of ["a", "b", "c", "d"]) await reloadWithUnstoredEdit(tab, { namespace }, noise);
   expect((await copies(tab)).map(([, value]) => value).join("").length).toBeLessThanOrEqual(LIMIT_CHARACTERS);
   expect((await tab.read("note", { namespace: "a" })) === `stored, ${noise}`, "the first edit has survived").toBe(true);
+});
+
+test("a large download that is not stored yet does not crowd an edit out of the copy", async ({ tab, device, newSite, relay }) => {
+  const options = { relay: relay.url };
+  const author = await device.newTab((await newSite()).origin);
+  await author.open("note", { ...options, storage: "memory" });
+  await author.run(({ doc }, noise) => doc.text("large").insert(0, noise).saved("relay"), randomBytes(1.5 * LIMIT_CHARACTERS).toString("base64"));
+
+  await tab.reload(async (app, options) => {
+    const note = await (await app.package()).open("note", options);
+    // From here on, no write of this page commits.
+    IDBObjectStore.prototype.put = () => { throw new DOMException("the disk is busy", "UnknownError"); };
+    await note.synced();
+    addEventListener("pagehide", () => note.text("body").insert(0, "small"));
+  }, options);
+  await tab.open("note", options);
+  await expect.poll(tab.text).toBe("small");
 });
 
 test("another namespace does not see the copy", async ({ tab }) => {
@@ -109,3 +149,21 @@ for (const [name, remove] of Object.entries(removals)) {
     expect(await tab.read("note")).toBe("");
   });
 }
+
+test("text that is erased just before a reload leaves IndexedDB on the next visit", async ({ tab }) => {
+  const isInDatabase = (): Promise<boolean> => tab.run((_, text) => new Promise<boolean>((resolve) => {
+    const opening = indexedDB.open("driftwood");
+    opening.onsuccess = () => {
+      const values = opening.result.transaction("records").objectStore("records").getAll();
+      values.onsuccess = () => resolve(values.result.some((value) => value instanceof Uint8Array && new TextDecoder().decode(value).includes(text)));
+      opening.result.close();
+    };
+  }), SECRET);
+  await tab.read("notes/diary");
+  await tab.write(SECRET);
+  expect(await isInDatabase()).toBe(true);
+  await tab.reload(({ doc }) => doc.erase(doc.text("body")).saved("local"));
+  // The document stays closed.
+  await tab.run(async (app) => { await (await app.package()).workspace("notes/"); });
+  await expect.poll(isInDatabase).toBe(false);
+});

@@ -1,10 +1,7 @@
 /** A private window keeps IndexedDB in memory, and WebKit refuses Blobs there. */
-import type { AttachmentRef } from "driftwood-sync";
 import { expect, test } from "./harness/test";
-import { attach, attached } from "./helpers";
+import { attach, attached, attachedEnd, LARGE_BYTES } from "./helpers";
 
-/** Files above 16 MiB are stored in parts. */
-const LARGE_BYTES = 17 << 20;
 /** Each namespace has its own database, and therefore its own first Blob. */
 const NAMESPACES = ["first", "second", "third"];
 
@@ -26,9 +23,5 @@ test("a private window stores a large file, and keeps storing edits", { tag: "@w
   await tab.reload();
   expect(await tab.read("note", { namespace: "third" })).toBe("third");
   expect(await attached(tab, "small")).toBe("a small file");
-  const large = await tab.run(async ({ doc }) => {
-    const blob = await doc.attachment(doc.map("files").get("large") as AttachmentRef, { wait: false });
-    return [blob.size, await blob.slice(-3).text()];
-  });
-  expect(large).toEqual([LARGE_BYTES, "end"]);
+  expect(await attachedEnd(tab, "large")).toEqual([LARGE_BYTES, "end"]);
 });

@@ -72,13 +72,18 @@ export class Browser {
     return [...this.#uncaught.splice(0), ...used.flatMap((tab) => tab.uncaught.splice(0))];
   }
 
+  /** Has a tab's page call `window.close()`. */
+  async closeTab(tab: Tab): Promise<void> {
+    await tab.run(() => void setTimeout(() => close()));
+    await this.#ended(tab);
+  }
+
   /** Kills the process of a tab, so that its page gets no event. `before` runs after the slow search for that process. */
   async killTab(tab: Tab, before?: () => Promise<void>): Promise<void> {
     const pid = await this.#processOf(tab);
     await before?.();
     await this.#processes.killMember(pid);
-    await until(`tab ${tab.id} has lost its connection`, () => !tab.connection);
-    this.#forget(tab);
+    await this.#ended(tab);
   }
 
   /** Kills WebKit's network process, which holds IndexedDB, `localStorage`, Blobs and sockets. The pages keep running. */
@@ -126,6 +131,11 @@ export class Browser {
     const tab = new Tab(String(this.#lastTab++));
     this.#tabs.set(tab.id, tab);
     return tab;
+  }
+
+  async #ended(tab: Tab): Promise<void> {
+    await until(`tab ${tab.id} has lost its connection`, () => !tab.connection);
+    this.#forget(tab);
   }
 
   #forget(tab: Tab): void {
