@@ -4,7 +4,7 @@ use super::{DeviceEvent, Op, RelayEvent, Setup, Step, Use};
 use crate::rng::Rng;
 use crate::secrets::PLACES;
 
-/// The size of a secret in a story with little memory. A history has room for only a few.
+/// The size of a large secret in a story with little memory. A history has room for about three, and a document for six.
 const LARGE_SECRET_BYTES: usize = 60_000;
 
 /// Inserts runs of steps at random places. `notes` is the number of documents in use.
@@ -22,8 +22,8 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
     for _ in 0..rng.within(4..=12) {
         let place = rng.below(PLACES);
         let usage = rng.pick(&[
-            Use::WriteSecret(place, bytes),
-            Use::WriteSecret(place, bytes),
+            Use::WriteSecret(place, 0),
+            Use::WriteSecret(place, 0),
             Use::EraseSecret(place),
             Use::NameVersion,
             Use::NameVersion,
@@ -42,7 +42,7 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
     // Named versions hold secrets, of which one is erased.
     if setup.has_little_memory || rng.one_in(2) {
         let (place, mut run) = (rng.below(PLACES), vec![(secret(rng.below(PLACES)), 0)]);
-        for _ in 0..rng.within(1..=if setup.has_little_memory { 6 } else { 2 }) {
+        for _ in 0..rng.within(1..=if setup.has_little_memory { 4 } else { 2 }) {
             run.extend([(secret(place), 600), (name, 0)]);
         }
         run.extend([
