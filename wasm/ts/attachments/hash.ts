@@ -16,7 +16,8 @@ export function readerOf(blob: Blob): ReadRange {
     const read = (): Promise<ArrayBuffer> => blob.slice(start, end).arrayBuffer();
     try {
       // WebKit fails reads while the page enters the back/forward cache. The timer fires once it has returned.
-      return new Uint8Array(await read().catch(() => new Promise((resolve) => { setTimeout(resolve, RETRY_MS); }).then(read)));
+      const bytes: ArrayBuffer = await read().catch(() => new Promise((resolve) => { setTimeout(resolve, RETRY_MS); }).then(read));
+      return new Uint8Array(bytes);
     } catch (cause) {
       throw new DriftwoodError("FILE_UNREADABLE", `the file could not be read; it may have been changed or deleted (${String(cause)})`, { cause });
     }
