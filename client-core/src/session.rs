@@ -5,6 +5,7 @@
 
 mod deferral;
 mod discarded;
+mod late_references;
 mod outputs;
 mod sending;
 mod withdrawal;

@@ -1,13 +1,13 @@
 /** The calls from the core to attachments. They do nothing until an app imports `driftwood-sync/attachments`. */
 import type { DocumentAttachments, Host } from "./attachments/document.js";
 import type { WorkspaceAttachments, WorkspaceHost } from "./attachments/workspace.js";
-import type { ClientInfo, RawClient, RawWorkspace, RowKey, Setup } from "./core.js";
+import type { ClientInfo, LateReferences, RawClient, RawWorkspace, RowKey, Setup } from "./core.js";
 
 export interface AttachmentHooks {
   forDocument?: (host: Host) => DocumentAttachments;
   forWorkspace?: (raw: RawWorkspace, prefix: string, keepsFiles: boolean, host: WorkspaceHost) => WorkspaceAttachments;
   /** A client can reach a relay, or has found that the relay has lost data. */
-  upload?: (client: RawClient, hasLostData: boolean) => void;
+  upload?: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */
   unsent?: (setup: Setup) => Promise<string[]>;
   /** Waits for the files that are being copied between documents. */
@@ -24,10 +24,10 @@ export function lossKey({ user, relays }: ClientInfo): RowKey {
 }
 
 /** The loss is stored even on a page that has not imported attachments, so that a later page uploads the files. */
-export function startUploads(client: RawClient, hasLostData: boolean): void {
+export function startUploads(client: RawClient, hasLostData: boolean, late?: LateReferences): void {
   // If storage fails, the client core cannot store that it has seen the loss either, and reports it again.
-  if (hasLostData) Promise.resolve().then(() => recordLoss(client)).catch(() => undefined);
-  attachmentHooks.upload?.(client, hasLostData);
+  if (hasLostData || (late && !attachmentHooks.upload)) Promise.resolve().then(() => recordLoss(client)).catch(() => undefined);
+  attachmentHooks.upload?.(client, hasLostData, late);
 }
 
 async function recordLoss(client: RawClient): Promise<void> {

@@ -87,7 +87,9 @@ export function checkLinks(): void;
 export function setAdapterOpener(open: (database: string) => Promise<unknown>): void;
 export function setSharedSocketOpener(open: (url: string, database: string) => EventTarget | undefined): void;
 /** `listener` is called from inside the module. */
-export function onUpload(listener: (client: RawClient, hasLostData: boolean) => void): void;
+export function onUpload(listener: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void): void;
+/** The files that a relay may have freed before their references arrived. The hashes are concatenated. */
+export type LateReferences = [document: string, hashes: string];
 
 export interface ClientInfo {
   readonly namespace: string | undefined;

@@ -15,9 +15,6 @@ use super::{
     Retry, StoredFile, Summary, Written,
 };
 
-/// The most files that are remembered between their upload and their first reference.
-const UNREFERENCED_MAX: usize = 1_024;
-
 /// The attachment queue of one client. `E` is the shell's error type.
 #[derive(Debug)]
 pub struct Queue<E> {
@@ -26,8 +23,6 @@ pub struct Queue<E> {
     open: BTreeMap<DocumentName, Tracker>,
     commands: VecDeque<Command<E>>,
     last_wait: u32,
-    /// The files that were uploaded before any reference to them was seen, oldest first.
-    unreferenced: VecDeque<FileId>,
 }
 
 impl<E: Clone> Default for Queue<E> {
@@ -38,7 +33,6 @@ impl<E: Clone> Default for Queue<E> {
             open: BTreeMap::new(),
             commands: VecDeque::new(),
             last_wait: 0,
-            unreferenced: VecDeque::new(),
         }
     }
 }
@@ -154,11 +148,7 @@ impl<E: Clone> Queue<E> {
         for sha256 in written.hashes.keys() {
             if let Some(size) = current.remove(sha256) {
                 let (document, sha256) = (document.clone(), Arc::clone(sha256));
-                let file = FileId { document, sha256 };
-                match self.unreferenced.iter().position(|it| *it == file) {
-                    Some(index) => drop(self.unreferenced.remove(index)),
-                    None => added.push((file, size)),
-                }
+                added.push((FileId { document, sha256 }, size));
             }
         }
         added
@@ -201,18 +191,6 @@ impl<E: Clone> Queue<E> {
     /// Answers [`Command::Upload`].
     pub fn attempted(&mut self, now: Time, file: &FileId, attempt: Attempt<E>) {
         let (tracker, out) = (self.open.get_mut(&file.document), &mut self.commands);
-        let is_new =
-            |it: &StoredFile| it.sha256 == file.sha256 && it.reference == Reference::Unseen;
-        if matches!(attempt, Attempt::Done)
-            && tracker
-                .as_ref()
-                .is_some_and(|it| it.files.iter().any(is_new))
-        {
-            if self.unreferenced.len() == UNREFERENCED_MAX {
-                self.unreferenced.pop_front();
-            }
-            self.unreferenced.push_back(file.clone());
-        }
         let refusal = self
             .uploads
             .attempted(now, file, attempt, tracker.is_some(), out);

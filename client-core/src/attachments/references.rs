@@ -53,6 +53,10 @@ impl Written {
         }
     }
 
+    pub(crate) fn hashes(&self) -> Vec<Arc<str>> {
+        self.hashes.keys().cloned().collect()
+    }
+
     /// Returns whether no change has written a hash or erased content.
     pub fn is_empty(&self) -> bool {
         self.hashes.is_empty() && !self.has_erased

@@ -76,6 +76,7 @@ impl Session {
         deltas: Vec<Arc<[u8]>>,
     ) {
         self.on_exported(name, link, &deltas);
+        self.report_references(name, link, &deltas);
         if let Some(document) = self.documents.get_mut(name) {
             document.exports.push(Export {
                 link,

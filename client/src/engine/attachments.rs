@@ -229,6 +229,14 @@ impl Attachments {
         self.is_stale = true;
     }
 
+    /// Makes some files of a document unsent, because the relay may have freed them.
+    pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
+        let marked = self.store.mark_unsent(name, hashes);
+        // After a failure, all files are checked as soon as storage works.
+        self.has_lost_data |= marked.is_err();
+        self.is_stale |= marked.unwrap_or(true);
+    }
+
     /// Reads the outbox in this turn, because more documents may sync now.
     pub(crate) fn rescan(&mut self) {
         self.is_stale = true;

@@ -114,6 +114,9 @@ impl Engine {
                 }
             }
             Notice::Event(driftwood_sync::Event::Liveness) => self.documents.touch_all(),
+            Notice::Event(driftwood_sync::Event::LateReferences { document, hashes }) => {
+                self.attachments.queue_again(&document, &hashes);
+            }
             Notice::RelayLostData => self.attachments.relay_lost_data(self.client.core()),
             Notice::AcksWithdrawn(document) => {
                 comparison::store_withdrawal(&mut self.client, &document);

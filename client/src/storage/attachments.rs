@@ -196,24 +196,41 @@ impl AttachmentStore {
         };
         self.advance_revision();
         let mut result = Ok(());
-        for section in [
-            section(FileState::Unreplicated),
-            section(FileState::Settled),
-            COPIED,
-        ] {
+        for section in sent_sections() {
             for folder in list(&self.root.join(section))? {
-                result = result.and(self.mark_folder_unsent(&folder, is_purged));
+                result = result.and(
+                    list(&folder).and_then(|it| self.mark_paths_unsent(&folder, it, is_purged)),
+                );
             }
         }
         result
     }
 
-    fn mark_folder_unsent(
+    /// Makes a document's files with these hashes unsent, except for removed ones. Returns whether it has any.
+    pub(crate) fn mark_unsent(&self, document: &DocumentName, hashes: &[Arc<str>]) -> Result<bool> {
+        let Some(_guard) = self.lock()? else {
+            return Ok(false);
+        };
+        let mut has_any = false;
+        for section in sent_sections() {
+            let folder = self.folder(section, document);
+            let mut paths = list(&folder)?;
+            paths.retain(|path| hashes.iter().any(|it| file_name(path).starts_with(&**it)));
+            if !paths.is_empty() {
+                has_any = true;
+                self.advance_revision();
+                self.mark_paths_unsent(&folder, paths, &|_| false)?;
+            }
+        }
+        Ok(has_any)
+    }
+
+    fn mark_paths_unsent(
         &self,
         folder: &Path,
+        mut paths: Vec<PathBuf>,
         is_purged: &dyn Fn(&DocumentName) -> bool,
     ) -> Result<()> {
-        let mut paths = list(folder)?;
         paths.retain(|it| is_sha256(file_name(it)) || wanted_file(it).is_some());
         if paths.is_empty() {
             return Ok(());
@@ -419,6 +436,15 @@ fn file_name(path: &Path) -> &str {
 }
 
 /// Lists a folder. A missing one is empty, and so is a stray file in its place.
+/// The sections with the files that a relay has acknowledged or copied.
+fn sent_sections() -> [&'static str; 3] {
+    [
+        section(FileState::Unreplicated),
+        section(FileState::Settled),
+        COPIED,
+    ]
+}
+
 fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     match fs::read_dir(folder).and_then(|entries| entries.map(|it| Ok(it?.path())).collect()) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {

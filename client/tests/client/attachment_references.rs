@@ -205,3 +205,33 @@ fn a_copy_that_the_relay_has_made_and_lost_is_requested_again() -> Result<()> {
         fetch(&relay.repo("c").await?, "copy", &reference).await
     })
 }
+
+#[test]
+fn a_file_is_uploaded_again_if_its_reference_arrives_after_the_relay_has_freed_it() -> Result<()> {
+    run(async |dir| {
+        let mut relay = Relay::start(dir).await?;
+        let flags = [
+            "--max-document-bytes",
+            "64KiB",
+            "--expire",
+            ":attachments=1s",
+        ];
+        relay.restart_with(&flags).await?;
+        let author = relay.repo("a").await?;
+        let doc = author.doc("album").await?;
+        let noise = (0..20_000_u64).map(|it| it.wrapping_mul(0x9e37_79b9_7f4a_7c15).to_string());
+        // The relay refuses this change, and all that follow it.
+        prepend(&doc, &noise.collect::<String>())?;
+        let reference = attach(&author, "album", b"scan".to_vec()).await?;
+        let notes = relay.config.data.join("expiry.json");
+        while !fs::read_to_string(&notes).is_ok_and(|it| it.contains("freed")) {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+
+        relay.restart().await?;
+        while doc.saved(Level::Relay).await.is_err() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+        fetch(&relay.repo("b").await?, "album", &reference).await
+    })
+}

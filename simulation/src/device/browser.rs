@@ -351,6 +351,9 @@ impl Browser {
             Notice::UploadFailed(name, error) | Notice::DownloadFailed(name, error) => {
                 self.errors.insert(name, (error.code, Some(error.code)));
             }
+            Notice::Event(driftwood_sync::Event::LateReferences { document, hashes }) => {
+                host.queue_again(&document, &hashes);
+            }
             Notice::RelayLostData => host.has_lost_data = true,
             Notice::AcksWithdrawn(name) => self.store_withdrawal(host, &name),
             Notice::Workspace => self.storage.wakes_workspace = true,

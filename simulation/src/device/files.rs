@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
+use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
     Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
@@ -121,6 +122,20 @@ impl Host {
         Ok(())
     }
 
+    /// Makes the files of late references unsent. If the disk fails, all files are checked later.
+    pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
+        let late = self.files(name).filter(|(id, file)| {
+            hashes.contains(&id.sha256)
+                && file.reference != Reference::Removed
+                && file.state != FileState::Unsent
+        });
+        for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            let marked = self.update_file(&id, |it| it.state = FileState::Unsent);
+            self.has_lost_data |= marked.is_err();
+            self.has_requeued |= marked.is_ok();
+        }
+    }
+
     fn right_of_token(&self) -> Option<Right> {
         self.last_login.as_ref()?.right
     }
@@ -201,7 +216,8 @@ impl Files {
             self.queue.retry_all();
         }
         self.has_lost_data |= take(&mut host.has_lost_data);
-        if self.has_lost_data && host.disk.fault(host.now).is_none() {
+        if take(&mut host.has_requeued) || self.has_lost_data && host.disk.fault(host.now).is_none()
+        {
             self.read_outbox(host);
         }
         for name in take(&mut host.discarded) {

@@ -65,6 +65,8 @@ pub(crate) struct Host {
     pub(super) retries_files: bool,
     /// Whether the core has reported that the relay has lost data, and the attachment queue has not heard it yet.
     pub(super) has_lost_data: bool,
+    /// Whether files became unsent since the attachment queue last ran.
+    pub(super) has_requeued: bool,
     /// The documents that the workspace has discarded since the attachment queue last ran.
     pub(super) discarded: Vec<DocumentName>,
     /// The hashes that edits have written since the attachment queue last ran.
@@ -89,6 +91,7 @@ impl Host {
             effects: Vec::new(),
             retries_files: false,
             has_lost_data: false,
+            has_requeued: false,
             discarded: Vec::new(),
             written: BTreeMap::new(),
         }

@@ -367,6 +367,12 @@ impl Native {
             Notice::Synced { .. } | Notice::Event(Event::LoginAccepted { .. }) => {
                 self.uplink.accepted();
             }
+            Notice::Event(Event::LateReferences {
+                ref document,
+                ref hashes,
+            }) => {
+                host.queue_again(document, hashes);
+            }
             Notice::RelayLostData => host.has_lost_data = true,
             Notice::Workspace => {
                 let status = self.core.node().workspace_status(host.notebook().prefix);

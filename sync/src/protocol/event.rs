@@ -191,6 +191,14 @@ pub enum Event {
     },
     /// [`Node::liveness`](crate::Node::liveness) may have changed. The end of a connection can change it too.
     Liveness,
+    /// The client core is about to send changes late that may refer to attachments, which the relay may have freed meanwhile.
+    /// The shell must queue the stored files with these hashes again. A node does not emit this event itself.
+    LateReferences {
+        /// The document.
+        document: DocumentName,
+        /// SHA-256 hashes in hexadecimal. Some may be other data.
+        hashes: Vec<Arc<str>>,
+    },
 }
 
 /// A downloaded document, as delivered by [`Event::Fetched`].

@@ -39,14 +39,18 @@ pub fn check_links() {
 }
 
 /// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox. The second argument is whether the
-/// relay has lost data.
+/// relay has lost data. If it may have freed some files, the third is their document and their concatenated hashes.
 #[wasm_bindgen(js_name = onUpload)]
 pub fn on_upload(listener: Function) {
-    background::LISTENER.set(Some(Box::new(move |client, has_lost_data| {
-        let _ = listener.call2(
+    background::LISTENER.set(Some(Box::new(move |client, has_lost_data, files| {
+        let files = files.map_or(JsValue::UNDEFINED, |(name, hashes)| {
+            Array::of2(&name.into(), &hashes.into()).into()
+        });
+        let _ = listener.call3(
             &JsValue::UNDEFINED,
             &RawClient::of(client),
             &has_lost_data.into(),
+            &files,
         );
     })));
 }

@@ -9,7 +9,7 @@ import { WorkspaceAttachments } from "./workspace.js";
 /** Connects attachments to the core. Calling it again changes nothing. */
 export function installAttachments(): void {
   attachmentHooks.forDocument = (host) => new DocumentAttachments(host);
-  attachmentHooks.upload = (client, hasLostData) => uploaderOf(client).scan(hasLostData);
+  attachmentHooks.upload = (client, hasLostData, late) => (late ? uploaderOf(client).queueAgain(...late) : uploaderOf(client).scan(hasLostData));
   attachmentHooks.forWorkspace = (...parameters) => new WorkspaceAttachments(...parameters);
   attachmentHooks.unsent = async (setup) => {
     const outboxes = memoryTables(setup).map((table) => readOutbox(table, table.ownersVisibleTo(setup.login?.user)));

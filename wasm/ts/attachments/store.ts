@@ -154,10 +154,10 @@ export class AttachmentStore {
     return exists;
   }
 
-  /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy, except removed ones. */
-  enqueueAll(destination: Destination): Promise<void> {
+  /** Queues all complete files that a relay has acknowledged, and those that it was asked to copy, except removed ones. `hashes` limits that to the files which it contains. */
+  enqueueAll(destination: Destination, hashes?: string): Promise<void> {
     return this.table.update([this.#key(FILES)], (rows) => [...filesIn(rows)].flatMap(([sha256, file]): Row[] => {
-      if (file.reference === "removed") return [];
+      if (file.reference === "removed" || hashes?.includes(sha256) === false) return [];
       if (isComplete(file)) return isUnsent(file) ? [] : this.#queued(sha256, file, destination);
       return file.wasWanted ? [[this.#key(FILES, sha256), { ...file, isWanted: true }], ...this.#entry(sha256, destination)] : [];
     }));

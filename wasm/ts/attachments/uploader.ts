@@ -109,6 +109,28 @@ export class Uploader {
     this.#inBackground(() => this.update((queue) => queue.retryAll()));
   }
 
+  /** Queues the files of references that reach the relay late, because it may have freed them. */
+  queueAgain(document: string, hashes: string): void {
+    const requeue = async (): Promise<void> => {
+      const info = this.client.info();
+      if (info === undefined) return;
+      const store = new AttachmentStore(this.table, document, () => ownerOfClient(info));
+      if (![...await store.files()].some(([sha256, file]) => hashes.includes(sha256) && !isUnsent(file))) return;
+      await store.enqueueAll(destinationOf(info), hashes);
+      await this.#listUnsent(false);
+      await this.observers.get(document)?.refresh();
+    };
+    // The module is still running, so the work starts later. After a failure, the next scan checks all files.
+    const earlier = Promise.allSettled([this.requeuing]);
+    const requeuing: Promise<void> = earlier.then(() => this.whileBusy(requeue)).catch(() => this.scan(true)).finally(() => {
+      this.#busy -= 1;
+      if (this.requeuing === requeuing) this.requeuing = undefined;
+      this.#notify();
+    });
+    this.#busy += 1;
+    this.requeuing = requeuing;
+  }
+
   /** Runs a task that may queue files. No workspace counts as synced meanwhile. */
   async whileBusy(task: () => Promise<void>): Promise<void> {
     this.#busy += 1;

@@ -17,8 +17,8 @@ use crate::storage::{layout, outbox_entry};
 /// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
 const CONTINUED_UPLOAD_BYTES_MAX: usize = 32 << 10;
 
-/// The second argument is whether the relay has lost data.
-type UploadListener = Box<dyn Fn(&Client, bool)>;
+/// The second argument is whether the relay has lost data. The third is a document and the hashes of files that it may have freed.
+type UploadListener = Box<dyn Fn(&Client, bool, Option<(&str, &str)>)>;
 
 thread_local! {
     /// Starts the upload of attachments, which TypeScript does.
@@ -26,7 +26,19 @@ thread_local! {
 }
 
 pub(super) fn upload_attachments(client: &Client, has_lost_data: bool) {
-    LISTENER.with_borrow(|it| it.as_ref().map(|listener| listener(client, has_lost_data)));
+    LISTENER.with_borrow(|it| {
+        it.as_ref()
+            .map(|listener| listener(client, has_lost_data, None))
+    });
+}
+
+pub(super) fn upload_again(client: &Client, name: &DocumentName, hashes: &[std::sync::Arc<str>]) {
+    let mut all = String::new();
+    for hash in hashes {
+        all.push_str(hash);
+    }
+    let files = Some((name.as_str(), &*all));
+    LISTENER.with_borrow(|it| it.as_ref().map(|listener| listener(client, false, files)));
 }
 
 pub(super) fn read_outbox(client: &Client) {

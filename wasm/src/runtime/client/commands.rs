@@ -158,6 +158,9 @@ fn notify(client: &Client, notice: Notice) {
         }
         Notice::Workspace => client.workspaces.wake(),
         Notice::RelayLostData => background::upload_attachments(client, true),
+        Notice::Event(driftwood_sync::Event::LateReferences { document, hashes }) => {
+            background::upload_again(client, &document, &hashes);
+        }
         Notice::AcksWithdrawn(name) => comparison::on_withdrawal(client, &name),
         Notice::Event(driftwood_sync::Event::Lent { document, last }) => {
             identity::on_lent(client, &document, last);
