@@ -1,7 +1,7 @@
 // Long-lived workspaces on real relays, seen from the npm package: replica IDs, expiry and freed space.
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
-import { readFileSync } from "node:fs";
+import { readFileSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, expired, freesOnlyUnusedFiles, hasFile, recoversAnOfflineEdit } from "./expiry.mjs";
@@ -68,6 +68,8 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     await Promise.all([ada.notes.close(), near.stop(), far.stop()]);
     assert.ok(await backupHasSecret(folders[1]));
 
+    // The first relay would wait for the second one, which this file lists.
+    rmSync(`${folders[0]}/expiry-clock.json`, { force: true });
     [near, far] = await Promise.all([start(0, EXPIRE), start(1, EXPIRE)]);
     for (const relay of [near, far]) await expired(relay, "notes/old");
     await far.stop();

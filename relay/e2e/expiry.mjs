@@ -6,7 +6,7 @@ import { WebSocket } from "ws";
 import "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { workspace } from "../../wasm/dist/index.node.js";
-import { scratch, until } from "./support.mjs";
+import { run, scratch, until } from "./support.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 
@@ -28,6 +28,34 @@ export async function device(t, relay, storage = fileStorage(scratch())) {
 
 export async function expired(relay, name) {
   await until(`${name} expires`, async () => (await relay.read(name)).text.trim() === "{}");
+}
+
+/** Writes "Milk" into a note and deletes it. Returns the device. */
+export async function deleteNote(t, relay, name = "notes/old") {
+  const ada = await device(t, relay);
+  await ada.edit(name, (note) => note.text("body").insert(0, "Milk").saved("relay"));
+  await ada.notes.delete(name);
+  await ada.notes.synced();
+  return ada;
+}
+
+/** Waits until the output of `inspect` matches, and returns the match. */
+export function inspects(flags, pattern) {
+  return until(`inspect prints ${pattern}`, async () => pattern.exec((await run(["inspect", ...flags])).output));
+}
+
+/** `flags` select the store. `start` starts a relay on it with `--expire notes/:deleted=1s`. */
+export async function pausesAndResumes(t, flags, start) {
+  const first = await start();
+  assert.ok((await run(["expiry", "pause", ...flags])).ok);
+  await deleteNote(t, first);
+  await inspects(flags, /next run +deleted document notes\/old\n +\d+ bytes would be freed by the next run\nexpiry is paused/);
+  await first.stop();
+  const second = await start();
+  await until("the warning", () => second.log().includes("expiry is paused"));
+  assert.match((await second.read("notes/old")).text, /Milk/);
+  assert.ok((await run(["expiry", "resume", ...flags])).ok);
+  await expired(second, "notes/old");
 }
 
 export async function hasFile(relay, name, { sha256 }) {

@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
+use crate::builds::set_aside::Place;
 use crate::builds::Builds;
-use crate::expiry::notes::Notes;
 use crate::history::health;
 use crate::history::shelf::Shelf;
 
@@ -62,7 +62,7 @@ pub(crate) fn execute(
     request: Request,
     store: &dyn Store,
     (files, shelf): (&AttachmentStore, &Shelf),
-    (revocations, notes): (RevocationStore<'_>, &dyn Fn() -> anyhow::Result<Notes>),
+    (revocations, notes): (RevocationStore<'_>, &Place),
     builds: &Builds,
     out: &mut dyn Write,
     stop: &AtomicBool,

@@ -406,6 +406,7 @@ impl Attachments {
                 .set_unused(id, std::collections::BTreeMap::new());
             let removed = self.catalog().remove_document(id);
             if let Some(document) = removed {
+                self.handle.due.watch(&document, std::iter::empty());
                 block_on(self.update_quota(document));
             }
         }

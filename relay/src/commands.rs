@@ -2,6 +2,7 @@
 
 mod database;
 mod doctor;
+mod expiry;
 mod maintenance;
 mod migrate;
 mod purge;
@@ -12,6 +13,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 
+pub use self::expiry::ExpiryCommand;
 use crate::settings::{Config, Options};
 
 /// A maintenance command.

@@ -7,7 +7,7 @@ use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use driftwood_store::Kind;
 use serde::Deserialize;
 
-use crate::commands::Command;
+use crate::commands::{Command, ExpiryCommand};
 use crate::settings::capacity;
 pub use crate::settings::{Config, Options, Rates};
 
@@ -45,7 +45,29 @@ pub struct Args {
     settings: Settings,
 
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<AnyCommand>,
+}
+
+// Programs match on `Command` exhaustively, so it cannot get more variants.
+#[derive(Debug, clap::Subcommand)]
+enum AnyCommand {
+    #[command(flatten)]
+    Maintenance(Command),
+    /// Pause or resume expiry, or stop it from waiting for a peer; the relay may be running
+    #[command(subcommand)]
+    Expiry(ExpiryCommand),
+}
+
+impl AnyCommand {
+    fn into_command(self) -> Result<Command, ConfigError> {
+        match self {
+            Self::Maintenance(command) => Ok(command),
+            Self::Expiry(_) => Err(invalid(
+                "expiry",
+                "this program lacks the command; use `driftwood-relay`".into(),
+            )),
+        }
+    }
 }
 
 /// The values of `--store`.
@@ -363,12 +385,24 @@ impl Args {
         self.settings.print_config
     }
 
+    /// Removes the command if it is `expiry`, which [`split`](Self::split) and [`into_parts`](Self::into_parts) refuse.
+    pub fn take_expiry_command(&mut self) -> Option<ExpiryCommand> {
+        match self
+            .command
+            .take_if(|it| matches!(it, AnyCommand::Expiry(_)))?
+        {
+            AnyCommand::Expiry(command) => Some(command),
+            AnyCommand::Maintenance(_) => None,
+        }
+    }
+
     /// The configuration, and the command if there is one.
     ///
     /// # Errors
     /// In the same cases as [`into_config`](Self::into_config).
     pub fn split(self) -> Result<(Config, Option<Command>), ConfigError> {
-        Ok((self.settings.into_config()?, self.command))
+        let command = self.command.map(AnyCommand::into_command).transpose()?;
+        Ok((self.settings.into_config()?, command))
     }
 
     /// All settings, including those from `PORT` and `OTEL_*`, and the command if there is one.
@@ -377,14 +411,12 @@ impl Args {
     /// When the file cannot be read or has an unknown key, or `PORT` is not a port number.
     pub fn into_parts(self) -> Result<(Config, Options, Option<Command>), ConfigError> {
         let port = std::env::var("PORT").ok().filter(|port| !port.is_empty());
+        let command = self.command.map(AnyCommand::into_command).transpose()?;
         // `migrate` gets its stores from `--from` and `--to`, and `token` needs none.
-        let uses_store = !matches!(
-            self.command,
-            Some(Command::Migrate { .. } | Command::Token(_))
-        );
+        let uses_store = !matches!(command, Some(Command::Migrate { .. } | Command::Token(_)));
         let (config, mut options) = self.settings.resolve(port, uses_store)?;
         options.read_otel_variables();
-        Ok((config, options, self.command))
+        Ok((config, options, command))
     }
 }
 

@@ -1,9 +1,14 @@
 //! Frees the space of discarded documents, and under `--expire` that of deleted documents and unused attachments.
 //!
 //! One task examines a document when it is deleted or restored, when one of its periods ends, and in a periodic pass over the store.
-//! Every step can be repeated, and several relays may take it at once.
+//! Every step can be repeated, and several relays may take it at once. Periods run on the stored [`clock`], and nothing is freed
+//! without current [`evidence`].
 
+pub(crate) mod clock;
 pub(crate) mod content;
+pub(crate) mod controls;
+mod elsewhere;
+pub(crate) mod evidence;
 pub(crate) mod notes;
 mod visit;
 
@@ -12,18 +17,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use driftwood_net::clock;
+use driftwood_net::clock::{monotonic, system};
 use driftwood_store::Store;
 use driftwood_sync::{deletion, DocumentName, PurgeId};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use self::notes::{Note, Notebook};
-use crate::attachments::Attachments;
+use self::clock::Clock;
+use self::evidence::Evidence;
+use self::notes::Notebook;
+use crate::attachments::{Attachments, Sha256};
 use crate::builds::Builds;
 use crate::history::History;
 use crate::pipeline::handle::Handle;
+use crate::pipeline::purge_status::PeerStates;
 use crate::settings::expiry::Retention;
+use crate::telemetry::metrics::Metrics;
 
 /// The longest time between two passes. There are at least four within the shortest retention period.
 const PASS_INTERVAL_MAX: Duration = Duration::from_secs(86_400);
@@ -34,7 +43,7 @@ const START_DELAY: Duration = Duration::from_secs(10 * 60);
 /// The longest sleep. On a shared database, the notes of other relays are read at this interval.
 const WAKE_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The files of discarded documents count towards no quota, so the oldest go early when all of them together exceed this.
+/// The files of discarded documents count towards no quota, as long as all of them together stay below this.
 const RELEASED_BYTES_MAX: u64 = 1 << 30;
 
 const PAGE_DOCUMENTS: usize = 256;
@@ -53,20 +62,55 @@ pub(crate) struct Sweeper {
     handle: Handle,
     attachments: Option<Arc<Attachments>>,
     interval: Duration,
-    next_pass_ms: u64,
-    /// When each document must be examined again.
+    evidence: Evidence,
+    metrics: Arc<Metrics>,
+    /// The monotonic times of the next pass, and of the next reading of the clock.
+    next_pass: Duration,
+    next_tick: Duration,
+    /// Whether the latest reading has failed.
+    has_failed: bool,
+    /// Why something that is due has not been freed, as it was logged.
+    postponed: Option<String>,
+    /// The files of discarded documents that are due, unless another document refers to them.
+    unsearched: BTreeMap<DocumentName, BTreeSet<Sha256>>,
+    /// The released files beyond [`RELEASED_BYTES_MAX`].
+    charged: BTreeSet<(PurgeId, Sha256)>,
+    /// When each document must be examined again, on the stored clock.
     timers: BTreeMap<DocumentName, u64>,
+    /// The documents to examine again after the next reading of the clock.
+    retries: BTreeSet<DocumentName>,
     /// A hash of the version and the files that each document had when it was last examined.
     seen: BTreeMap<PurgeId, u64>,
     /// The documents whose notes have been applied to their attachments.
     applied: BTreeSet<PurgeId>,
 }
 
-fn now_ms() -> u64 {
-    clock::system().as_millis()
-}
-
 impl Parts {
+    /// Starts the calendar of the histories, which must not wait for the task. Blocks.
+    pub(crate) fn open(
+        store: Arc<dyn Store>,
+        builds: Arc<Builds>,
+        notebook: Arc<Notebook>,
+        history: Arc<History>,
+    ) -> Self {
+        // The task reports a failure, and no version is dropped for its age meanwhile.
+        if let Ok(text) = notebook.controls.read_clock() {
+            let stored = text.and_then(|it| Clock::parse(&it).ok());
+            let passed_ms = stored.map_or(system().as_millis(), |it| it.calendar.passed_ms);
+            history.calendar.set(passed_ms, monotonic());
+        }
+        Self {
+            store,
+            builds,
+            notebook,
+            history,
+        }
+    }
+
+    fn thins_histories(&self) -> bool {
+        !self.history.settings.kept_prefixes().is_empty()
+    }
+
     /// Lists the deleted documents that may have something to free. Blocks.
     fn deleted(&self) -> Result<Vec<DocumentName>> {
         let (mut found, mut from) = (Vec::new(), String::new());
@@ -95,20 +139,41 @@ impl Sweeper {
         retention: Retention,
         handle: Handle,
         attachments: Option<Arc<Attachments>>,
+        metrics: &Arc<Metrics>,
     ) -> Self {
         let interval = retention.shortest().map_or(PASS_INTERVAL_MAX, |it| it / 4);
-        let interval = interval.min(PASS_INTERVAL_MAX);
+        let (interval, parts) = (interval.min(PASS_INTERVAL_MAX), Arc::new(parts));
         Self {
-            parts: Arc::new(parts),
+            evidence: Evidence::new(Arc::clone(&parts), handle.clone(), interval),
+            parts,
             retention,
             handle,
             attachments,
             interval,
-            next_pass_ms: now_ms() + interval.min(START_DELAY).as_millis() as u64,
+            metrics: Arc::clone(metrics),
+            next_pass: monotonic() + interval.min(START_DELAY),
+            next_tick: monotonic(),
+            has_failed: false,
+            postponed: None,
+            unsearched: BTreeMap::new(),
+            charged: BTreeSet::new(),
             timers: BTreeMap::new(),
+            retries: BTreeSet::new(),
             seen: BTreeMap::new(),
             applied: BTreeSet::new(),
         }
+    }
+
+    /// Sets the peers under `--peer`.
+    pub(crate) fn waiting_for(mut self, dialled: PeerStates) -> Self {
+        self.evidence.dialled = dialled;
+        self
+    }
+
+    /// Counts a gap of any length between two steps as running time.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn count_gaps(&mut self) {
+        self.evidence.step_max = Duration::MAX;
     }
 
     /// Never returns.
@@ -116,7 +181,7 @@ impl Sweeper {
         self.apply_notes().await;
         let mut reloaded = tokio::time::Instant::now();
         loop {
-            let pause = Duration::from_millis(self.next_ms().saturating_sub(now_ms()));
+            let pause = self.next_step().saturating_sub(monotonic());
             let _ = timeout(pause.min(WAKE_INTERVAL), self.handle.due.wait()).await;
             let is_shared = self.attachments.is_some() && self.parts.notebook.database().is_some();
             if is_shared && reloaded.elapsed() >= WAKE_INTERVAL {
@@ -129,33 +194,45 @@ impl Sweeper {
         }
     }
 
-    /// When [`Self::step`] next has work.
-    pub(crate) fn next_ms(&self) -> u64 {
+    /// The monotonic time at which [`Self::step`] next has work.
+    pub(crate) fn next_step(&self) -> Duration {
         if !self.handle.due.is_empty() {
-            return 0;
+            Duration::ZERO
+        } else if self.has_periods()
+            || self.parts.thins_histories()
+            || self.has_failed
+            || !(self.retries.is_empty() && self.timers.is_empty())
+        {
+            self.next_pass.min(self.next_tick)
+        } else {
+            self.next_pass
         }
-        self.timers
-            .values()
-            .fold(self.next_pass_ms, |next, &it| next.min(it))
+    }
+
+    fn has_periods(&self) -> bool {
+        self.parts.notebook.read(|all| !all.is_empty())
     }
 
     /// Examines the documents that are due.
     pub(crate) async fn step(&mut self) {
-        let (now, mut names) = (now_ms(), self.handle.due.take());
+        self.keep_time().await;
+        if self.postponed.is_some() {
+            self.postpone(self.evidence.hold());
+        }
+        let ((_, now), mut names) = (self.evidence.time(), self.handle.due.take());
         self.timers.retain(|name, time| {
             names.extend((*time <= now).then(|| name.clone()));
             *time > now
         });
-        // The second condition holds after the clock was set back.
-        let interval_ms = self.interval.as_millis() as u64;
-        if now >= self.next_pass_ms || now + interval_ms < self.next_pass_ms {
+        let is_pass = monotonic() >= self.next_pass;
+        if is_pass {
             match self.list().await {
                 Ok(all) => names.extend(all),
                 Err(error) => tracing::warn!(%error, "cannot list the documents that may expire"),
             }
-            self.next_pass_ms = now_ms() + interval_ms;
+            self.next_pass = monotonic() + self.interval;
         }
-        if names.is_empty() {
+        if names.is_empty() && !is_pass {
             return;
         }
         for name in &names {
@@ -165,9 +242,60 @@ impl Sweeper {
                 self.try_visit(&name, None).await;
             }
         }
+        // The search reads the whole store, so it runs once for all files of a pass.
+        if is_pass && !self.unsearched.is_empty() {
+            self.free_released().await;
+        }
         self.limit_released().await;
         let notebook = Arc::clone(&self.parts.notebook);
         let _ = spawn_blocking(move || notebook.save()).await;
+    }
+
+    /// Advances the clock if that is due, and records new peers.
+    async fn keep_time(&mut self) {
+        if !self.handle.due.take_announcement() && monotonic() < self.next_tick {
+            return;
+        }
+        let error = self.refresh(self.has_periods()).await.err();
+        if let Some(error) = error.as_ref().filter(|_| !self.has_failed) {
+            let error = format!("{error:#}");
+            tracing::warn!(
+                error,
+                "cannot advance the expiry clock; nothing expires meanwhile"
+            );
+        }
+        self.has_failed = error.is_some();
+        self.next_tick = monotonic() + self.evidence.tick;
+        self.timers.extend(
+            std::mem::take(&mut self.retries)
+                .into_iter()
+                .map(|it| (it, 0)),
+        );
+    }
+
+    /// See [`Evidence::refresh`].
+    async fn refresh(&mut self, is_needed: bool) -> Result<()> {
+        let (before, _) = self.evidence.time();
+        self.evidence.refresh(is_needed).await?;
+        if before > 0 && before != self.evidence.time().0 && self.has_periods() {
+            // A pass restarts the periods.
+            self.next_pass = Duration::ZERO;
+        }
+        Ok(())
+    }
+
+    /// Reports why something that is due is kept. `None` ends the delay with a pass.
+    fn postpone(&mut self, reason: Option<String>) {
+        match &reason {
+            _ if reason == self.postponed => {}
+            Some(reason) => tracing::warn!("{reason}"),
+            None => {
+                tracing::info!("expiry continues");
+                self.next_pass = Duration::ZERO;
+            }
+        }
+        self.metrics.expiry_held.set(reason.is_some().into());
+        self.postponed = reason;
     }
 
     /// Lists the documents of a pass, and drops the notes of all others.
@@ -181,25 +309,24 @@ impl Sweeper {
         names.extend(self.attachments.iter().flat_map(|it| it.documents()));
         let ids: BTreeSet<PurgeId> = names.iter().map(PurgeId::of).collect();
         self.seen.retain(|id, _| ids.contains(id));
-        let notebook = &self.parts.notebook;
-        let others: Vec<_> = notebook.read(|all| {
+        self.unsearched.clear();
+        let others: Vec<_> = self.parts.notebook.read(|all| {
             let others = all.iter().filter(|(id, _)| !ids.contains(id));
             others.map(|(&id, note)| (id, note.clone())).collect()
         });
-        for (id, mut note) in others {
+        if !others.is_empty() {
+            self.refresh(true).await?;
+        }
+        let (notebook, (clock, now)) = (&self.parts.notebook, self.evidence.time());
+        for (id, note) in others {
+            let mut note = note.on_clock(clock, self.evidence.start_ms());
             // A relay on a shared database may not have listed the bucket yet.
             let is_shared = notebook.database().is_some();
-            note.unused.retain(|_, it| {
-                is_shared && it.due_ms + PASS_INTERVAL_MAX.as_millis() as u64 > now_ms()
-            });
-            note.freed.retain(|_, until| *until > now_ms());
-            notebook.set(
-                id,
-                Note {
-                    deleted: None,
-                    ..note
-                },
-            );
+            let oldest = now.saturating_sub(PASS_INTERVAL_MAX.as_millis() as u64);
+            note.unused.retain(|_, it| is_shared && it.due_ms > oldest);
+            note.freed.retain(|_, until| *until > now);
+            note.deleted = None;
+            notebook.set(id, note);
         }
         self.apply_notes().await;
         Ok(names)
@@ -210,8 +337,11 @@ impl Sweeper {
         let Some(attachments) = &self.attachments else {
             return;
         };
+        self.charged = self.excess();
         let mut all: BTreeMap<_, _> = self.parts.notebook.read(|all| {
-            let files = all.iter().map(|(&id, note)| (id, note.disuse()));
+            let files = all
+                .iter()
+                .map(|(&id, note)| (id, note.disuse(|it| self.charged.contains(&(id, it)))));
             files.filter(|(_, it)| !it.is_empty()).collect()
         });
         for id in std::mem::replace(&mut self.applied, all.keys().copied().collect()) {
@@ -222,39 +352,52 @@ impl Sweeper {
         }
     }
 
-    /// Deletes the oldest files of discarded documents, if those take too much space.
-    async fn limit_released(&mut self) {
-        let mut released: Vec<(u64, u64, PurgeId)> = self.parts.notebook.read(|all| {
-            let files = all
-                .iter()
-                .flat_map(|(&id, note)| note.unused.values().map(move |it| (id, it)));
-            let files = files.filter(|(_, it)| it.is_released);
-            files.map(|(id, it)| (it.since_ms, it.size, id)).collect()
+    /// Returns the newest files of discarded documents, for which the older ones leave no room outside the quotas.
+    fn excess(&self) -> BTreeSet<(PurgeId, Sha256)> {
+        let mut released = Vec::new();
+        self.parts.notebook.read(|all| {
+            for (&id, note) in all {
+                let files = note.unused.iter().filter(|(_, it)| it.is_exempt());
+                released.extend(files.map(|(&hash, it)| (it.since_ms, it.size, (id, hash))));
+            }
         });
         released.sort_unstable();
-        let mut bytes = 0u64;
-        while let Some(&(_, size, _)) = released.last() {
-            bytes = bytes.saturating_add(size);
-            if bytes > RELEASED_BYTES_MAX {
-                break;
-            }
-            released.pop();
+        let mut room = RELEASED_BYTES_MAX;
+        released.retain(|&(_, size, _)| room.checked_sub(size).map(|it| room = it).is_none());
+        released.into_iter().map(|(.., file)| file).collect()
+    }
+
+    async fn limit_released(&mut self) {
+        if self.excess() != self.charged {
+            self.apply_notes().await;
         }
-        let Some(&(early_ms, ..)) = released.last() else {
-            return;
-        };
-        let ids: BTreeSet<PurgeId> = released.into_iter().map(|(.., id)| id).collect();
-        let names = self.attachments.as_ref().map(|it| it.documents());
-        for name in names.unwrap_or_default() {
-            if ids.contains(&PurgeId::of(&name)) {
-                self.try_visit(&name, Some(early_ms)).await;
+    }
+
+    /// Frees the files of discarded documents that are due, except those to which another document refers.
+    async fn free_released(&mut self) {
+        let due = std::mem::take(&mut self.unsearched);
+        let files: BTreeSet<Sha256> = due.values().flatten().copied().collect();
+        match self.search_all(files.clone()).await {
+            Ok(unreferenced) => {
+                let is_borrowed = files
+                    .into_iter()
+                    .map(|it| (it, !unreferenced.contains(&it)));
+                let is_borrowed = is_borrowed.collect();
+                for name in due.keys() {
+                    self.try_visit(name, Some(&is_borrowed)).await;
+                }
+            }
+            Err(error) => {
+                let error = format!("{error:#}");
+                tracing::warn!(error, "keeping the attachments of discarded documents, because another document may refer to them");
             }
         }
     }
 
     /// The next pass repeats a visit that fails.
-    async fn try_visit(&mut self, name: &DocumentName, early_ms: Option<u64>) {
-        if let Err(error) = self.visit(name, early_ms).await {
+    async fn try_visit(&mut self, name: &DocumentName, search: Option<&visit::Search>) {
+        self.keep_time().await;
+        if let Err(error) = self.visit(name, search).await {
             tracing::warn!(document = name.as_str(), %error, "cannot check what may expire in a document");
         }
     }

@@ -3,6 +3,7 @@
 //! Each document has one [`Timeline`], which a *cut* extends by the document's current state. Sync never waits for a cut, and every
 //! cut can be repeated. The functions of [`History`] block.
 
+mod calendar;
 mod discard;
 pub(crate) mod erasure;
 pub(crate) mod error;
@@ -20,6 +21,7 @@ use driftwood_net::clock;
 use driftwood_store::Store;
 use driftwood_sync::{deletion, Authors, Credit, DocumentName, PurgeId};
 
+use self::calendar::Calendar;
 use self::error::{HistoryError, Result};
 use self::keeper::Keeper;
 use self::limits::Source;
@@ -109,6 +111,7 @@ impl Loaded {
 pub(crate) struct History {
     pub(crate) settings: Arc<HistorySettings>,
     pub(crate) edits: Arc<Edits>,
+    pub(crate) calendar: Calendar,
     /// The relay that keeps the history, if it is not this one.
     pub(crate) keeper: Option<Keeper>,
     pub(crate) refills: Refills,
@@ -154,6 +157,7 @@ impl History {
         let settings = Arc::new(settings);
         let history = Arc::new(Self {
             edits: Arc::new(Edits::new(Arc::clone(&settings))),
+            calendar: Calendar::default(),
             settings,
             keeper,
             refills: Refills::default(),
@@ -218,7 +222,7 @@ impl History {
             loaded.timeline.set_label(index, label.map(Into::into));
             loaded.is_changed = true;
             let version = loaded.timeline.versions()[index].clone();
-            if is_new && !limits::fit(loaded, self.bytes_max, now_ms())? {
+            if is_new && !limits::fit(loaded, self.bytes_max, self.calendar.certain_ms())? {
                 return Err(HistoryError::Full);
             }
             Ok(version)
@@ -317,7 +321,8 @@ impl History {
             result.unwrap_or(Err(HistoryError::Contended))
         };
         let stopped = &self.builds.stopped_histories;
-        let result = match attempts(Some(period.map_or_else(now_ms, |it| it.last_ms))) {
+        let time_ms = period.map_or_else(now_ms, |it| it.last_ms);
+        let result = match attempts(Some(self.calendar.stamp_ms(time_ms))) {
             Err(error) if error.is_lasting() => {
                 let cause = error.to_string();
                 stopped.stop(name, &cause);
@@ -401,7 +406,9 @@ impl History {
         }
         if cut.ends_version() {
             let schedule = self.settings.schedule.checksum();
-            is_changed |= head.is_some_and(|it| it.due_ms <= now_ms() || it.schedule != schedule);
+            is_changed |= head.is_some_and(|it| {
+                it.due_ms <= self.calendar.certain_ms() || it.schedule != schedule
+            });
             timeline.close();
         }
         Ok(Loaded {
@@ -416,7 +423,7 @@ impl History {
 
     /// Thins a history and writes it. Returns `false` if another relay was faster.
     fn store(&self, name: &DocumentName, loaded: &mut Loaded) -> Result<bool> {
-        let (schedule, now_ms) = (&self.settings.schedule, now_ms());
+        let (schedule, now_ms) = (&self.settings.schedule, self.calendar.certain_ms());
         let mut keep = schedule.keeps(&loaded.times(), now_ms);
         for (keep, version) in keep.iter_mut().zip(loaded.timeline.versions()) {
             *keep |= version.label.is_some();

@@ -29,11 +29,15 @@ fn start() -> anyhow::Result<bool> {
     if launcher_outlives_terminal() {
         ignore_hangup().context("cannot ignore SIGHUP")?;
     }
-    let args = Args::read();
-    let print = args.print_config();
+    let mut args = Args::read();
+    let (print, expiry) = (args.print_config(), args.take_expiry_command());
     let (config, options, command) = args.into_parts()?;
     if print {
         let _ = std::io::stdout().write_all((config.to_toml() + &options.to_toml()).as_bytes());
+        return Ok(true);
+    }
+    if let Some(command) = expiry {
+        command.run(&config, &options, &mut std::io::stdout().lock())?;
         return Ok(true);
     }
     if let Some(command) = command {

@@ -237,7 +237,13 @@ impl Server {
         let parts = opened.expiry(data, &budgets.builds, history).await?;
         let (writer, done) =
             Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
-        let sweeper = Sweeper::new(parts, retention, handle.clone(), attachments.clone());
+        let sweeper = Sweeper::new(
+            parts,
+            retention,
+            handle.clone(),
+            attachments.clone(),
+            &metrics,
+        );
         tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), memory_mib = memory.total >> 20, "listening");
         let attachments =
             attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
@@ -337,7 +343,6 @@ impl Server {
         if let (Some(webhook), Some(changed)) = (self.webhook, changed) {
             tasks.spawn(async move { webhook.run(&changed, &metrics).await });
         }
-        tasks.spawn(self.sweeper.run());
         // The exporter outlives the other tasks, so that it can report the shutdown.
         let exporter = self.exporter.map(Exporter::start);
         let replicator = http.attachments.as_ref().map(|api| &api.replicator);
@@ -346,6 +351,8 @@ impl Server {
         }
         self.peers
             .connect(&mut tasks, &http.links, replicator, &peer_states, &stopped);
+        // The peers must be registered first.
+        tasks.spawn(self.sweeper.waiting_for(peer_states).run());
         follow_keys(&mut tasks, http.access.clone(), self.identity);
         // From here on, only listeners and connections hold senders of the event channel, so it closes once they have all
         // ended.

@@ -77,6 +77,7 @@ pub struct Relay {
     requests: mpsc::Receiver<Request>,
     /// `None` while it runs.
     sweeper: Option<Sweeper>,
+    peers: PeerStates,
     /// It runs only while an attachment request is being answered, or the expiry task runs.
     runtime: Runtime,
 }
@@ -142,14 +143,18 @@ impl Relay {
         ))?;
         let stored = (Arc::clone(&store), &builds, files.shelf.clone());
         let history = History::open(setup::history(options)?, None, stored, document_bytes)?;
-        let parts = Parts {
-            history: Arc::clone(&history),
-            store: Arc::clone(&store),
-            builds: Arc::clone(&builds),
-            notebook: Arc::clone(&files.notebook),
-        };
+        let (stored, notebook) = (Arc::clone(&store), Arc::clone(&files.notebook));
+        let parts = Parts::open(stored, Arc::clone(&builds), notebook, Arc::clone(&history));
         let (due, retention) = (Arc::clone(&handle.due), setup::retention(options)?);
-        let sweeper = Sweeper::new(parts, retention, handle, Some(Arc::clone(&attachments)));
+        let sweeper = Sweeper::new(
+            parts,
+            retention,
+            handle,
+            Some(Arc::clone(&attachments)),
+            &metrics,
+        );
+        let peers = PeerStates::default();
+        let sweeper = sweeper.waiting_for(peers.clone());
         let access = Arc::clone(&sessions.access);
         let (mut threads, committer, done) =
             Inline::start(store, Arc::clone(&builds), Arc::clone(&metrics));
@@ -184,6 +189,7 @@ impl Relay {
             attachments,
             requests,
             sweeper: Some(sweeper),
+            peers,
             runtime: Builder::new_current_thread()
                 .max_blocking_threads(1)
                 .enable_time()
@@ -270,7 +276,18 @@ impl Relay {
 
     /// Returns when the expiry task next has work, in Unix milliseconds.
     pub fn next_sweep_ms(&self) -> u64 {
-        self.sweeper.as_ref().expect("the task is idle").next_ms()
+        let sweeper = self.sweeper.as_ref().expect("the task is idle");
+        sweeper.next_step().as_millis() as u64
+    }
+
+    /// Makes the relay count a jump of the simulated time as running time. Otherwise it takes the jump for a suspension.
+    pub fn count_time_jumps(&mut self) {
+        self.sweeper.iter_mut().for_each(Sweeper::count_gaps);
+    }
+
+    /// Gives the relay a `--peer`, which the caller dials. The link's state then follows from the connections.
+    pub fn add_peer(&mut self) {
+        self.peers.note("the peer".into(), None);
     }
 
     /// Runs the expiry task until it waits. The store's threads run meanwhile, but no message arrives.

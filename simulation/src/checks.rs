@@ -8,10 +8,10 @@ mod history;
 mod status;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use driftwood_client_core::attachments::{FileId, FileState};
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, LinkId};
 
 use crate::ledger::Ledger;
@@ -49,8 +49,10 @@ pub(crate) struct Monitor {
     /// The versions of discarded documents that a device need not upload, because a quota has refused them.
     abandoned: BTreeMap<(usize, User, DocumentName), VersionVector>,
     pub(crate) violations: Vec<Violation>,
-    /// The files that a device may still report as saved, because it cannot know that its relay has freed them.
-    freed: BTreeSet<(usize, User, FileId)>,
+    /// The files that a device's relay has freed, each with whether the device had an unsent reference to it then.
+    freed: BTreeMap<(usize, User, FileId), bool>,
+    /// The change with which a device last referred to each file, unless it has removed that reference.
+    references: BTreeMap<(usize, User, FileId), Dot>,
     pub(crate) tally: Tally,
 }
 
@@ -64,7 +66,8 @@ impl Monitor {
             first_release: Versions::default(),
             abandoned: BTreeMap::new(),
             violations: Vec::new(),
-            freed: BTreeSet::new(),
+            freed: BTreeMap::new(),
+            references: BTreeMap::new(),
             tally: Tally::default(),
         }
     }
@@ -126,7 +129,7 @@ impl World {
         self.monitor.abandoned.retain(|(index, _, name), version| {
             !server_of(*index).holds.of(name).includes(version)
         });
-        self.monitor.freed.retain(|(index, user, id)| {
+        self.monitor.freed.retain(|(index, user, id), _| {
             let file = devices[*index].host.disk.files.get(&(*user, id.clone()));
             file.is_some_and(|it| it.state != FileState::Unsent)
                 && !server_of(*index).files.holds.contains(id)

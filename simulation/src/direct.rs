@@ -56,8 +56,10 @@ impl Site {
         let files = AttachmentFolder::default();
         let config = Config::new(Role::Relay, NodeId(1));
         let relay = Relay::start(config, options, store, &files, None, false);
+        let mut relay = relay.expect("the relay starts");
+        relay.count_time_jumps();
         Self {
-            relay: relay.expect("the relay starts"),
+            relay,
             files,
             rng: Rng::new(1),
             now: START_MS,

@@ -1,5 +1,6 @@
 //! The machine of a relay: its disk, its backup, and the relay while it runs.
 
+mod ages;
 pub(crate) mod history;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +14,7 @@ use driftwood_store::{LogStore, SimulatedDisk, Store};
 use driftwood_sync::{Authors, Backoff, Config, DocumentName, NodeId, RelayId, Role, Time};
 use serde_json::json;
 
+use self::ages::Ages;
 use self::history::Histories;
 use crate::device::Request;
 use crate::dialler::Dialler;
@@ -26,7 +28,8 @@ const STORAGE_LATENCY_MAX_MS: u64 = 8;
 const SWEEP_LATENCY_MAX_MS: u64 = 200;
 
 /// The retention periods of a story with expiry. They are shorter than many outages.
-const RETENTION: &str = ":deleted=10s,attachments=20s";
+pub(crate) const DELETED_MS: u64 = 10_000;
+pub(crate) const ATTACHMENTS_MS: u64 = 20_000;
 
 /// The effects of one run of the expiry task.
 pub(crate) struct Sweep {
@@ -109,6 +112,18 @@ pub(crate) struct Server {
     pub(crate) has_held: Versions,
     pub(crate) files: Files,
     pub(crate) histories: Histories,
+    pub(crate) ages: Ages,
+    /// `ages.knows_peer` at the last backup.
+    backup_knows_peer: bool,
+    /// The error of the system clock as the expiry and history tasks read it, and until when it lasts.
+    pub(crate) clock_error: (i64, u64),
+}
+
+/// Runs a task of a relay while its system clock has an error, unless that has ended.
+fn with_clock_error((error_ms, until): (i64, u64), now: u64, task: impl FnOnce()) {
+    driftwood_net::clock::simulate_error(if now < until { error_ms } else { 0 });
+    task();
+    driftwood_net::clock::simulate_error(0);
 }
 
 impl Server {
@@ -130,6 +145,9 @@ impl Server {
             has_held: Versions::default(),
             files: Files::default(),
             histories: Histories::default(),
+            ages: Ages::default(),
+            backup_knows_peer: false,
+            clock_error: (0, 0),
         }
     }
 
@@ -139,10 +157,14 @@ impl Server {
             Quota::Bytes(bytes) => format!("*/:bytes={bytes}"),
             Quota::Documents(count) => format!("*/:documents={count}"),
         }));
-        options
-            .expire
-            .extend(self.setup.expires.then(|| RETENTION.to_owned()));
         history::configure(&mut options, &self.setup);
+        options.expire.extend(self.setup.expires.then(|| {
+            format!(
+                ":deleted={}s,attachments={}s",
+                DELETED_MS / 1_000,
+                ATTACHMENTS_MS / 1_000
+            )
+        }));
         let docs = json!([{ "prefix": "", "right": "admin" }]);
         let peer = token(json!({ "sub": "peer", "role": "relay", "exp": u32::MAX, "docs": docs }));
         let config = Config {
@@ -154,10 +176,14 @@ impl Server {
         let store = Arc::new(self.disk.open().expect("the log opens after any power cut"));
         let files = &self.files.folder;
         let relay = Relay::start(config, &options, store.clone(), files, self.rollback, true);
+        let mut relay = relay.expect("the relay starts");
+        if self.dials {
+            relay.add_peer();
+        }
         self.files.is_replicated = false;
         let dialler = || Dialler::new(Backoff::between_relays(rng.next()), now);
         self.process = Some(Process {
-            relay: relay.expect("the relay starts"),
+            relay,
             store,
             dialler: self.dials.then(dialler),
             storage_due: None,
@@ -187,6 +213,7 @@ impl Server {
             return;
         };
         let before = self.disk.operations() as u64;
+        self.ages.cut_power();
         relay.kill_during_commit();
         let point = self.rng.within(before..=self.disk.operations() as u64);
         self.disk = self.disk.after_power_cut(point as usize, self.rng.next());
@@ -198,6 +225,7 @@ impl Server {
         self.histories.back_up();
         self.backup = self.disk.copy();
         self.files.backup = self.files.folder.copy();
+        self.backup_knows_peer = self.ages.knows_peer;
     }
 
     pub(crate) fn restore(&mut self, now: u64) {
@@ -205,6 +233,7 @@ impl Server {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (self.backup.copy(), Some(Time::from_millis(now)));
         self.files.replace(self.files.backup.copy());
+        self.ages = Ages::restarted(self.backup_knows_peer);
         self.held_before_loss = Some(self.has_held.clone());
     }
 
@@ -214,6 +243,7 @@ impl Server {
         (self.process, self.holds) = (None, Versions::default());
         (self.disk, self.rollback) = (SimulatedDisk::default(), None);
         self.files.replace(AttachmentFolder::default());
+        self.ages = Ages::restarted(false);
         self.id = RelayId(self.rng.next());
         self.held_before_loss = Some(self.has_held.clone());
     }
@@ -266,6 +296,7 @@ impl Server {
 
     /// Schedules the store's work. Call it after each event of the relay.
     pub(crate) fn schedule(&mut self, now: u64) {
+        self.record_ages(now);
         if let Some(process) = &mut self.process {
             if process.storage_due.is_none() && process.relay.has_storage_work() {
                 process.storage_due = Some(now + self.rng.within(0..=STORAGE_LATENCY_MAX_MS));
@@ -310,7 +341,12 @@ impl Server {
         }
         self.read_versions();
         let (versions, files) = (self.holds.clone(), self.files.holds.clone());
-        self.process.as_mut()?.relay.sweep();
+        self.record_ages(now);
+        let relay = &mut self.process.as_mut()?.relay;
+        let links = relay.node().peer_links();
+        self.ages.knows_peer |= links.iter().any(|it| it.relay.is_some());
+        with_clock_error(self.clock_error, now, || relay.sweep());
+        self.ages.confirm();
         self.read_versions();
         self.files.read();
         let all = self.holds.0.iter();
@@ -326,7 +362,7 @@ impl Server {
         let Some(process) = &mut self.process else {
             return self.start(now);
         };
-        process.relay.end_versions();
+        with_clock_error(self.clock_error, now, || process.relay.end_versions());
         let deadline = process.relay.node().next_deadline();
         if deadline.is_some_and(|due| due.as_millis() <= now) {
             process.relay.tick();

@@ -174,6 +174,10 @@ pub(crate) enum RelayEvent {
     DiskFull(u64),
     /// The link to the other relay is down.
     Partition(u64),
+    /// The system clock is a year ahead.
+    ClockAhead(u64),
+    /// The system clock is a year behind.
+    ClockBehind(u64),
     Backup,
     /// Restores the last backup, which is empty at first.
     Restore,

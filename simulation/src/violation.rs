@@ -22,6 +22,8 @@ pub enum Promise {
     NamedVersionsStay,
     /// Erased content is in no version, and in no backup that begins after the next version has ended.
     ErasedContentGoes,
+    /// Nothing expires unless it has really been deleted, or unreferenced, for the whole period.
+    NothingExpiresEarly,
 }
 
 /// A statement that a client makes to its app.
@@ -89,6 +91,10 @@ pub(crate) enum Kind {
     RefusedAfterDiscard(ErrorCode),
     /// A relay has expired a live document, or deleted a file that the document refers to.
     FreedInUse,
+    /// A relay has freed something this many milliseconds after it came into disuse, or after the relay was restored.
+    FreedEarly(u64),
+    /// A relay has freed something in a document of which its known peer had further changes.
+    FreedUnheard,
     /// The copy from before an expiry does not bring the content back.
     NotRecovered(String),
     /// A relay's history lacks the present, has a wrong version, or names a wrong author.
@@ -124,11 +130,12 @@ impl Violation {
     /// Returns the promise that was broken.
     pub fn promise(&self) -> Promise {
         match self.kind {
-            Kind::NotStored
-            | Kind::JournalGap
-            | Kind::FreedInUse
-            | Kind::NotRecovered(_)
-            | Kind::Crash(_) => Promise::NothingIsLost,
+            Kind::NotStored | Kind::JournalGap | Kind::NotRecovered(_) | Kind::Crash(_) => {
+                Promise::NothingIsLost
+            }
+            Kind::FreedInUse | Kind::FreedEarly(_) | Kind::FreedUnheard => {
+                Promise::NothingExpiresEarly
+            }
             Kind::NotUploaded(..)
             | Kind::FileNotUploaded(..)
             | Kind::FileNeverSaved

@@ -9,6 +9,7 @@
 //! | `DRIFTWOOD_TRACE` | 1: print every step and message | 0 |
 
 mod ageing;
+mod expiry;
 mod history;
 mod regressions;
 

@@ -113,7 +113,7 @@ pub use base::revocation::RevocationEntry;
 pub use base::rights::{Grant, Right, Rights, Scope, Token};
 pub use base::shares::Shares;
 pub use base::time::Time;
-pub use node::{AnchorCheck, LinkInfo, Node};
+pub use node::{AnchorCheck, LinkInfo, Node, PeerLink};
 pub use protocol::control::{Control, NOTICE_BYTES_MAX, PROTOCOL_VERSION_MAX};
 pub use protocol::event::{Event, FetchedDocument};
 pub use protocol::input::{Input, LinkKind};

@@ -6,6 +6,7 @@ mod epoch;
 mod ingest;
 mod memory;
 mod packed;
+mod peers;
 mod purge;
 mod shared;
 mod subscribe;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use driftwood_crdt::{Delta, VersionVector};
 
 pub use self::anchors::AnchorCheck;
+pub use self::peers::PeerLink;
 use crate::algo::rate_limit::RateLimiter;
 use crate::algo::reassembly::Reassembly;
 use crate::algo::timer::Alarm;

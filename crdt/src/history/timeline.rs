@@ -358,4 +358,20 @@ impl Timeline {
         }
         Ok(())
     }
+
+    /// Passes the document at each version to `visit`, oldest first, while that returns `true`. Unlike [`Self::scan`], this shows
+    /// a text in one piece, however it was typed. O(timeline).
+    ///
+    /// # Errors
+    /// If the timeline is damaged.
+    pub fn visit_states(&self, mut visit: impl FnMut(&Doc) -> bool) -> Result<(), JournalError> {
+        let mut doc = empty_document();
+        for version in &self.versions {
+            version.apply(&mut doc)?;
+            if !visit(&doc) {
+                break;
+            }
+        }
+        Ok(())
+    }
 }

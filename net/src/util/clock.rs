@@ -1,6 +1,6 @@
 //! Wall-clock time, and a monotonic variant for deadlines.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use driftwood_sync::Time;
@@ -11,13 +11,31 @@ static LATEST: Mutex<Option<(Duration, Instant)>> = Mutex::new(None);
 #[cfg(feature = "simulation")]
 thread_local! {
     static SIMULATED: std::cell::Cell<Option<Time>> = const { std::cell::Cell::new(None) };
+    static ERROR_MS: std::cell::Cell<i64> = const { std::cell::Cell::new(0) };
 }
 
-/// Makes [`now`] and [`system`] return `time` on this thread.
+/// Makes [`now`], [`system`] and [`monotonic`] return `time` on this thread.
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub fn simulate(time: Time) {
     SIMULATED.set(Some(time));
+}
+
+/// Makes the simulated [`system`] wrong by this many milliseconds.
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub fn simulate_error(error_ms: i64) {
+    ERROR_MS.set(error_ms);
+}
+
+/// The time since an arbitrary moment in this process. Setting the system clock does not affect it.
+pub fn monotonic() -> Duration {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    #[cfg(feature = "simulation")]
+    if let Some(time) = SIMULATED.get() {
+        return Duration::from_millis(time.as_millis());
+    }
+    START.elapsed()
 }
 
 /// The current time for protocol deadlines. It keeps advancing when the system clock is set back, so timers still
@@ -41,7 +59,7 @@ pub fn now() -> Time {
 pub fn system() -> Time {
     #[cfg(feature = "simulation")]
     if let Some(time) = SIMULATED.get() {
-        return time;
+        return Time::from_millis(time.as_millis().saturating_add_signed(ERROR_MS.get()));
     }
     millis(since_epoch())
 }

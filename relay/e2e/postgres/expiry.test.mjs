@@ -1,7 +1,8 @@
 // Expiry on relays that share a database and a bucket.
 import assert from "node:assert/strict";
-import { randomBytes } from "node:crypto";
-import { device, expired, freesOnlyUnusedFiles, hasFile, recoversAnOfflineEdit } from "../expiry.mjs";
+import { randomBytes, randomUUID } from "node:crypto";
+import { workspace } from "../../../wasm/dist/index.node.js";
+import { deleteNote, device, expired, freesOnlyUnusedFiles, hasFile, inspects, pausesAndResumes, recoversAnOfflineEdit } from "../expiry.mjs";
 import { until } from "../support.mjs";
 import { needsSeaweed, readyRelay, readyRelays, startSeaweed, suite } from "./support.mjs";
 
@@ -25,6 +26,35 @@ await suite("expiry across relays", 3, (test) => {
     await until("the content leaves the database", async () => !(await database.holds(secret))[0]);
     await until("the quota has room", async () => (await second.write("notes/new", 1)).status === 200);
     await ada.lists("notes/new");
+  });
+
+  test("a pause holds for a relay that starts later", async (t, server) => {
+    const { flags } = await server.createDatabase();
+    await pausesAndResumes(t, flags, () => readyRelay(t, [...flags, ...EXPIRE]));
+  });
+
+  test("periods start again when a dump is restored", async (t, server) => {
+    const database = await server.createDatabase();
+    // The second rule makes passes frequent.
+    const start = () => readyRelay(t, [...database.flags, "--expire", "notes/:deleted=30d", "--expire", "other/:deleted=1s"]);
+    const first = await start();
+    const ada = await deleteNote(t, first);
+    await inspects(database.flags, /30d +deleted document/);
+    await Promise.all([ada.notes.close(), first.stop()]);
+    await database.sql(`update driftwood.expiry set note = regexp_replace(note, '"now_ms":[0-9]+', '"now_ms":${31 * 86_400_000}')`);
+    await inspects(database.flags, /next run +deleted document/);
+    await (await database.dump())();
+    const second = await start();
+    await until("the warning", () => second.log().includes("retention periods start again"));
+    // A pass is over once a later deletion has expired.
+    await second.write("other/witness", 1);
+    const others = await workspace("other/", { relay: second.url, namespace: randomUUID(), storage: "memory" });
+    t.after(() => others.close());
+    await others.synced();
+    await others.delete("other/witness");
+    await expired(second, "other/witness");
+    await inspects(database.flags, /30d +deleted document notes\/old/);
+    assert.match((await second.read("notes/old")).text, /Milk/);
   });
 
   test("an unused file leaves the bucket, and the others stay", async (t, server) => {

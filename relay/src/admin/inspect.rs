@@ -2,21 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use driftwood_net::clock;
 use driftwood_store::{Store, Stored};
-use driftwood_sync::{DocumentName, PurgeId, Time};
+use driftwood_sync::{DocumentName, PurgeId};
 
 use crate::attachments::{block_on, AttachmentStore};
-use crate::expiry::notes::Notes;
+use crate::builds::set_aside::Place;
+use crate::expiry::clock::Clock;
+use crate::expiry::controls::Controls;
+use crate::expiry::evidence::describe_hold;
+use crate::expiry::notes::{self, Notes};
 use crate::util::duration;
 
 /// Lists all documents, or describes one. Returns `false` if one is damaged.
 pub(crate) fn run(
     store: &dyn Store,
     files: &AttachmentStore,
-    notes: &dyn Fn() -> Result<Notes>,
+    place: &Place,
     document: Option<&str>,
     out: &mut dyn Write,
 ) -> Result<bool> {
@@ -31,31 +35,73 @@ pub(crate) fn run(
         let bytes: u64 = files.iter().map(|file| file.size).sum();
         writeln!(out, "{bytes:>12} bytes in {} attachments", files.len())?;
     }
-    match notes() {
-        Ok(notes) if notes.is_empty() => {}
-        Ok(notes) => {
+    match Outlook::read(place) {
+        Ok(outlook) if outlook.notes.is_empty() => outlook.print_hold(out)?,
+        Ok(outlook) => {
             let mut names: BTreeSet<_> = files.into_iter().map(|it| it.document).collect();
             match document {
                 Some(document) => names.extend([DocumentName::new(document)?]),
                 None => names.extend(store.documents()?.into_iter().map(|it| it.name)),
             }
-            due(store, &notes, names, out)?;
+            due(store, &outlook, names, out)?;
+            outlook.print_hold(out)?;
         }
         Err(error) => writeln!(out, "cannot read what is due to expire: {error:#}")?,
     }
     Ok(intact)
 }
 
+/// The stored state of expiry.
+struct Outlook {
+    notes: Notes,
+    now_ms: u64,
+    hold: Option<String>,
+}
+
+impl Outlook {
+    fn read(place: &Place) -> Result<Self> {
+        let controls = Controls::new(place.clone());
+        let clock = controls.read_clock()?;
+        let clock = clock.as_deref().map(Clock::parse).transpose()?;
+        // No note has the ID `u64::MAX` of a missing clock.
+        let (id, now_ms) = clock.as_ref().map_or((u64::MAX, 0), Clock::time);
+        let notes = match place {
+            Place::Memory => Notes::new(),
+            Place::Folder(folder) => notes::read_folder(folder)?,
+            Place::Database(store) => notes::read_database(store, None)?,
+        };
+        // The relay keeps the list of peers current only while a period is running.
+        let unheard = clock.filter(|_| !notes.is_empty()).map(|it| it.unheard);
+        let notes = notes.into_iter();
+        Ok(Self {
+            notes: notes
+                .map(|(it, note)| (it, note.on_clock(id, now_ms)))
+                .collect(),
+            now_ms,
+            hold: describe_hold(controls.is_paused()?, &unheard.unwrap_or_default()),
+        })
+    }
+
+    /// The time that is left of a period. One that has just begun starts slightly in the future.
+    fn left_ms(&self, since_ms: u64, due_ms: u64) -> u64 {
+        due_ms.saturating_sub(since_ms.max(self.now_ms))
+    }
+
+    fn print_hold(&self, out: &mut dyn Write) -> std::io::Result<()> {
+        self.hold.iter().try_for_each(|it| writeln!(out, "{it}"))
+    }
+}
+
 /// Lists the documents and attachments that are waiting to expire, soonest first.
 fn due(
     store: &dyn Store,
-    notes: &Notes,
+    outlook: &Outlook,
     names: BTreeSet<DocumentName>,
     out: &mut dyn Write,
 ) -> Result<()> {
     let mut lines = Vec::new();
     for name in names {
-        let Some(note) = notes.get(&PurgeId::of(&name)) else {
+        let Some(note) = outlook.notes.get(&PurgeId::of(&name)) else {
             continue;
         };
         let shown = name.as_str().escape_debug();
@@ -64,24 +110,32 @@ fn due(
             let stored = store.document(&name)?;
             if let Some(stored) = stored.filter(|it| it.version.digest() == deleted.digest) {
                 lines.push((
-                    deleted.due_ms,
+                    outlook.left_ms(deleted.since_ms, deleted.due_ms),
                     stored.bytes,
                     format!("deleted document {shown}"),
                 ));
             }
         }
-        for (sha256, file) in &note.unused {
+        for (sha256, file) in note.unused.iter().filter(|(_, it)| !it.is_borrowed) {
             let what = format!("unused attachment {sha256} of {shown}");
-            lines.push((file.due_ms, file.size, what));
+            lines.push((outlook.left_ms(file.since_ms, file.due_ms), file.size, what));
         }
     }
     lines.sort();
     if !lines.is_empty() {
         writeln!(out, "{:>12} {:>12}  what", "bytes", "expires in")?;
     }
-    for (due_ms, bytes, what) in lines {
-        let left = duration::format(Time::from_millis(due_ms) - clock::system());
+    for (left_ms, bytes, what) in &lines {
+        let left = match *left_ms {
+            0 => "next run".to_owned(),
+            left_ms => duration::format(Duration::from_millis(left_ms)),
+        };
         writeln!(out, "{bytes:>12} {left:>12}  {what}")?;
+    }
+    lines.retain(|it| it.0 == 0);
+    if !lines.is_empty() {
+        let bytes = lines.iter().fold(0u64, |sum, it| sum.saturating_add(it.1));
+        writeln!(out, "{bytes:>12} bytes would be freed by the next run")?;
     }
     Ok(())
 }

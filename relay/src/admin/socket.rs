@@ -18,8 +18,8 @@ use tokio::net::UnixListener;
 use super::revocations::RevocationStore;
 use super::{execute, Request};
 use crate::attachments::AttachmentStore;
+use crate::builds::set_aside::Place;
 use crate::builds::Builds;
-use crate::expiry::notes;
 use crate::history::shelf::Shelf;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::{warn_if_unknown, Lift};
@@ -183,7 +183,10 @@ fn answer(
             request,
             store,
             (files, &Shelf::in_folder(data)),
-            (RevocationStore::Folder(data), &|| notes::read_folder(data)),
+            (
+                RevocationStore::Folder(data),
+                &Place::Folder(data.to_owned()),
+            ),
             builds,
             &mut out,
             stop,

@@ -88,6 +88,11 @@ impl Catalog {
             .collect()
     }
 
+    pub(super) fn hashes(&self, name: &DocumentName) -> Vec<Sha256> {
+        let files = self.get(name).into_iter().flat_map(|it| it.files.keys());
+        files.copied().collect()
+    }
+
     /// The documents that have a file with this hash and size.
     pub(super) fn holders(&self, sha256: Sha256, size: u64) -> Vec<DocumentName> {
         let files = self

@@ -26,15 +26,30 @@ impl Attachments {
         self.catalog().documents()
     }
 
-    /// Lists a document's files, each with whether a client has uploaded it again since the last call.
+    /// Lists a document's files, each with whether a client has uploaded it again or referred to it since the last call.
     pub(crate) fn take_files(&self, document: &DocumentName) -> Vec<(Attachment, bool)> {
-        self.catalog().take_files(document)
+        let mut files = self.catalog().take_files(document);
+        for (file, is_renewed) in &mut files {
+            *is_renewed |= self
+                .handle
+                .due
+                .take_mention(document, &file.sha256.to_string());
+        }
+        files
+    }
+
+    /// The hashes of a document's files.
+    pub(crate) fn hashes(&self, document: &DocumentName) -> Vec<Sha256> {
+        self.catalog().hashes(document)
     }
 
     /// Replaces what is known about the unused files of a document, and updates its quotas.
     pub(crate) async fn set_unused(self: &Arc<Self>, id: PurgeId, files: BTreeMap<Sha256, Disuse>) {
+        let waiting = files.iter().filter(|(_, it)| **it != Disuse::Freed);
+        let waiting: Vec<_> = waiting.map(|(hash, _)| hash.to_string()).collect();
         let document = self.catalog().set_unused(id, files);
         if let Some(document) = document {
+            self.handle.due.watch(&document, waiting.into_iter());
             self.update_quota(document).await;
         }
     }
@@ -53,6 +68,9 @@ impl Attachments {
         let (store, stored) = (self.store.clone(), file.clone());
         spawn_blocking(move || store.remove_file(&stored)).await??;
         self.catalog().remove_file(file);
+        if self.hashes(&file.document).is_empty() {
+            self.handle.due.watch(&file.document, std::iter::empty());
+        }
         self.update_quota(file.document.clone()).await;
         Ok(true)
     }

@@ -96,6 +96,7 @@ impl Record {
 }
 
 /// Where the list of documents that are excluded from background merges is stored.
+#[derive(Clone)]
 pub(crate) enum Place {
     /// The list is not persisted, and is lost when the process exits.
     Memory,

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
 
 use anyhow::{bail, ensure, Context as _};
 use driftwood_store::files::create_private;
@@ -16,7 +17,6 @@ use crate::admin::{self, backup, Request};
 use crate::attachments::location;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
-use crate::expiry::notes;
 use crate::history::shelf::Shelf;
 use crate::server::setup;
 use crate::settings::{Config, Options};
@@ -195,9 +195,10 @@ pub(super) fn answer(
             request,
             &*open.store,
             (&files, &open.shelf()),
-            (open.revocations(), &|| {
-                notes::read_database(&open.store, None)
-            }),
+            (
+                open.revocations(),
+                &Place::Database(Arc::clone(&open.store)),
+            ),
             &builds(options)?,
             out,
             &AtomicBool::new(false),
@@ -224,7 +225,7 @@ pub(super) fn answer(
         request,
         &*store,
         (&location::open(data, options)?, &Shelf::in_folder(data)),
-        (RevocationStore::Folder(data), &|| notes::read_folder(data)),
+        (RevocationStore::Folder(data), &Place::Folder(data.clone())),
         &builds(options)?,
         out,
         &AtomicBool::new(false),

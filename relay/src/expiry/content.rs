@@ -32,6 +32,10 @@ pub(crate) fn outside_history(
     if !files.is_empty() && history.keeps(name) {
         let loaded = history.read(name, Cut::IfErased)?;
         loaded.timeline.scan(|bytes| in_bytes(bytes, &mut files))?;
+        loaded.timeline.visit_states(|doc| {
+            in_value(&doc.to_value(), &mut files);
+            !files.is_empty()
+        })?;
     }
     Ok(files)
 }

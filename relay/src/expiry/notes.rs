@@ -8,23 +8,33 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_store::postgres::PostgresStore;
 use driftwood_sync::PurgeId;
 use serde::{Deserialize, Serialize};
 
+use super::controls::Controls;
 use crate::attachments::{Disuse, Sha256};
 use crate::builds::set_aside::Place;
 
 const FILE: &str = "expiry.json";
-const FORMAT: u32 = 1;
+
+/// Format 1 has Unix times and no clock, so its periods start again.
+const FORMAT: u32 = 2;
+
+/// A freed file is not copied from other relays for this long, or for its retention period if that is longer.
+pub(super) const FREED_TIME: Duration = Duration::from_secs(30 * 86_400);
 
 pub(crate) type Notes = BTreeMap<PurgeId, Note>;
 
-/// The running retention periods of one document. Times are in Unix milliseconds.
+/// The running retention periods of one document. Times are in milliseconds on a [`Clock`](super::clock::Clock).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Note {
+    /// The ID of that clock.
+    #[serde(default)]
+    pub(crate) clock: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deleted: Option<Deleted>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -48,26 +58,79 @@ pub(crate) struct Unused {
     pub(crate) size: u64,
     /// Whether the document was discarded since the file was last used.
     pub(crate) is_released: bool,
+    /// Whether another document referred to the file at the latest search.
+    #[serde(default)]
+    pub(crate) is_borrowed: bool,
     pub(crate) since_ms: u64,
     pub(crate) due_ms: u64,
 }
 
-impl Note {
-    /// When the next period ends.
-    pub(super) fn next_ms(&self) -> Option<u64> {
-        let files = self.unused.values().map(|it| it.due_ms);
-        let times = files.chain(self.freed.values().copied());
-        times.chain(self.deleted.map(|it| it.due_ms)).min()
+impl Unused {
+    /// Whether the file may leave the quotas.
+    pub(super) fn is_exempt(&self) -> bool {
+        self.is_released && !self.is_borrowed
     }
 
-    pub(super) fn disuse(&self) -> BTreeMap<Sha256, Disuse> {
+    pub(super) fn restart(&mut self, start_ms: u64) {
+        restart((&mut self.since_ms, &mut self.due_ms), start_ms);
+    }
+}
+
+fn restart((since_ms, due_ms): (&mut u64, &mut u64), start_ms: u64) {
+    *due_ms = start_ms.saturating_add(due_ms.saturating_sub(*since_ms));
+    *since_ms = start_ms;
+}
+
+impl Note {
+    pub(super) fn is_empty(&self) -> bool {
+        self.deleted.is_none() && self.unused.is_empty() && self.freed.is_empty()
+    }
+
+    /// The ends of the periods after which something is freed.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = u64> + '_ {
+        let files = self.unused.values().map(|it| it.due_ms);
+        files.chain(self.deleted.map(|it| it.due_ms))
+    }
+
+    /// When the next period ends, of those that have not ended at `now_ms`.
+    pub(super) fn next_ms(&self, now_ms: u64) -> Option<u64> {
+        let times = self.deadlines().chain(self.freed.values().copied());
+        times.filter(|&it| it > now_ms).min()
+    }
+
+    /// Returns the note for the clock with this ID. If the periods began on another clock, they start again at `start_ms`.
+    pub(crate) fn on_clock(mut self, id: u64, start_ms: u64) -> Self {
+        if std::mem::replace(&mut self.clock, id) != id {
+            if let Some(it) = &mut self.deleted {
+                restart((&mut it.since_ms, &mut it.due_ms), start_ms);
+            }
+            self.unused.values_mut().for_each(|it| it.restart(start_ms));
+            let until = start_ms.saturating_add(FREED_TIME.as_millis() as u64);
+            self.freed.values_mut().for_each(|it| *it = until);
+        }
+        self
+    }
+
+    /// `is_charged` selects the released files that count towards quotas nevertheless.
+    pub(super) fn disuse(&self, is_charged: impl Fn(Sha256) -> bool) -> BTreeMap<Sha256, Disuse> {
         let unused = self.unused.iter().map(|(&hash, it)| {
             let states = [Disuse::Waiting, Disuse::Released];
-            (hash, states[usize::from(it.is_released)])
+            (
+                hash,
+                states[usize::from(it.is_exempt() && !is_charged(hash))],
+            )
         });
         let freed = self.freed.keys().map(|&hash| (hash, Disuse::Freed));
         unused.chain(freed).collect()
     }
+}
+
+/// A note in a database. A relay of format 1 reads it as an empty note, and so does not mistake its times for Unix times.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Row {
+    Current { format: u32, note: Note },
+    First(Note),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,7 +146,10 @@ pub(crate) fn read_folder(folder: &Path) -> Result<Notes> {
     };
     let file: File<BTreeMap<String, Note>> = serde_json::from_str(&text).context(FILE)?;
     let format = file.format;
-    ensure!(format == FORMAT, "{FILE} has the unknown format {format}");
+    ensure!(
+        (1..=FORMAT).contains(&format),
+        "{FILE} has the unknown format {format}"
+    );
     let read = |(id, note): (String, Note)| {
         let id = u128::from_str_radix(&id, 16).context(FILE)?;
         Ok((PurgeId(id.to_be_bytes()), note))
@@ -93,13 +159,21 @@ pub(crate) fn read_folder(folder: &Path) -> Result<Notes> {
 
 pub(crate) fn read_database(store: &PostgresStore, only: Option<PurgeId>) -> Result<Notes> {
     let rows = store.expiry_notes(only)?.into_iter();
-    rows.map(|(id, note)| Ok((id, serde_json::from_str(&note)?)))
-        .collect()
+    let read = |(id, row): (PurgeId, String)| match serde_json::from_str(&row)? {
+        Row::Current {
+            format: FORMAT,
+            note,
+        }
+        | Row::First(note) => Ok((id, note)),
+        Row::Current { format, .. } => bail!("a note has the unknown format {format}"),
+    };
+    rows.map(read).collect()
 }
 
 /// The notes in memory, and where they are stored.
 pub(crate) struct Notebook {
     place: Place,
+    pub(crate) controls: Controls,
     state: Mutex<State>,
     /// Held during I/O, so that the notes are stored in the order of their changes.
     io: Mutex<bool>,
@@ -114,6 +188,7 @@ struct State {
 impl Notebook {
     pub(crate) fn open(place: Place) -> Self {
         let notebook = Self {
+            controls: Controls::new(place.clone()),
             place,
             state: Mutex::default(),
             io: Mutex::default(),
@@ -123,6 +198,17 @@ impl Notebook {
         }
         notebook.reload(None);
         notebook
+    }
+
+    /// Returns an independent copy of a notebook in memory.
+    #[cfg(feature = "simulation")]
+    pub(crate) fn fork(&self) -> Result<Self> {
+        let copy = Self::open(Place::Memory);
+        copy.state().notes = self.read(Notes::clone);
+        if let Some(clock) = self.controls.read_clock()? {
+            copy.controls.replace_clock(None, &clock)?;
+        }
+        Ok(copy)
     }
 
     pub(super) fn database(&self) -> Option<&PostgresStore> {
@@ -156,12 +242,11 @@ impl Notebook {
     /// Replaces a note until the next [`Self::save`]. Does not block.
     pub(super) fn set(&self, id: PurgeId, note: Note) {
         let mut state = self.state();
-        if state.notes.remove(&id).unwrap_or_default() != note {
+        let note = Some(note).filter(|it| !it.is_empty());
+        if state.notes.remove(&id) != note {
             state.unsaved.insert(id);
         }
-        if note != Note::default() {
-            state.notes.insert(id, note);
-        }
+        state.notes.extend(note.map(|it| (id, it)));
     }
 
     /// Removes the notes of purged documents.
@@ -196,8 +281,10 @@ impl Notebook {
             }
             Place::Database(store) => {
                 for &id in ids {
-                    let note = self.read(|all| all.get(&id).map(serde_json::to_string));
-                    store.write_expiry_note(id, note.transpose()?.as_deref())?;
+                    let (format, note) = (FORMAT, self.read(|all| all.get(&id).cloned()));
+                    let row =
+                        note.map(|note| serde_json::to_string(&Row::Current { format, note }));
+                    store.write_expiry_note(id, row.transpose()?.as_deref())?;
                 }
             }
             Place::Folder(_) | Place::Memory => {}

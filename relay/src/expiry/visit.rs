@@ -1,6 +1,6 @@
 //! Examines one document, and frees what is due in it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,16 +10,26 @@ use driftwood_crdt::{Delta, Dot, VersionVector};
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::{expiry, DocumentName, ErrorCode, PurgeId};
 
-use super::notes::{Deleted, Note, Unused};
-use super::{content, now_ms, Parts, Sweeper};
+use super::notes::{Deleted, Note, Unused, FREED_TIME};
+use super::{content, Parts, Sweeper};
 use crate::attachments::{Attachment, Sha256};
 use crate::pipeline::handle::Commit;
+use crate::settings::expiry::Periods;
 
 /// The files of a discarded document stay this long, because a concurrent edit may still refer to them.
 const RELEASED_TIME: Duration = Duration::from_secs(86_400);
 
-/// A freed file is not copied from other relays for this long, or for its retention period if that is longer.
-const FREED_TIME: Duration = Duration::from_secs(30 * 86_400);
+/// The result of a search of all documents: whether one of them refers to each file.
+pub(super) type Search = BTreeMap<Sha256, bool>;
+
+/// The stored state of a document during a visit.
+struct Visit<'a> {
+    name: &'a DocumentName,
+    version: VersionVector,
+    periods: Periods,
+    files: Vec<Attachment>,
+    search: Option<&'a Search>,
+}
 
 /// The results of merging a document.
 #[derive(Default)]
@@ -35,19 +45,19 @@ fn after(since_ms: u64, period: Duration) -> u64 {
     since_ms.saturating_add(period.as_millis() as u64)
 }
 
-fn fingerprint(digest: u64, history: Option<u32>, files: &[(Attachment, bool)]) -> u64 {
+fn fingerprint(digest: u64, history: Option<u32>, files: &[Attachment]) -> u64 {
     let mut hasher = DefaultHasher::new();
     (digest, history).hash(&mut hasher);
-    for (file, _) in files {
+    for file in files {
         file.sha256.0.hash(&mut hasher);
     }
     hasher.finish()
 }
 
 /// Returns the note of a deleted document. Its period restarts if its version has changed.
-fn deleted(digest: u64, earlier: Option<Deleted>, period: Duration) -> Deleted {
+fn deleted(digest: u64, earlier: Option<Deleted>, period: Duration, start_ms: u64) -> Deleted {
     let earlier = earlier.filter(|it| it.digest == digest);
-    let since_ms = earlier.map_or_else(now_ms, |it| it.since_ms);
+    let since_ms = earlier.map_or(start_ms, |it| it.since_ms);
     Deleted {
         digest,
         since_ms,
@@ -61,15 +71,17 @@ fn unused(
     earlier: Option<&Unused>,
     is_discarded: bool,
     period: Option<Duration>,
+    start_ms: u64,
 ) -> Option<Unused> {
     let is_released = is_discarded || earlier.is_some_and(|it| it.is_released);
     let periods = [period, is_released.then_some(RELEASED_TIME)];
     let period = periods.into_iter().flatten().min()?;
     let earlier = earlier.filter(|it| it.is_released == is_released);
-    let since_ms = earlier.map_or_else(now_ms, |it| it.since_ms);
+    let since_ms = earlier.map_or(start_ms, |it| it.since_ms);
     Some(Unused {
         size: file.size,
         is_released,
+        is_borrowed: earlier.is_some_and(|it| it.is_borrowed),
         since_ms,
         due_ms: after(since_ms, period),
     })
@@ -85,11 +97,13 @@ impl Parts {
         expires: bool,
     ) -> Result<Option<Findings>> {
         let store = &*self.store;
-        let examine = |_| Ok(Self::find(&store.load(name)?, version, files, expires));
+        let examine = |_| Ok(self.find(name, &store.load(name)?, version, files, expires));
         self.builds.maintain(store, name, None, examine)?
     }
 
     fn find(
+        &self,
+        name: &DocumentName,
         log: &[Arc<[u8]>],
         version: &VersionVector,
         files: BTreeSet<Sha256>,
@@ -104,7 +118,10 @@ impl Parts {
         }
         let unreferenced = content::unreferenced(&doc, files);
         let change = match (deletion::is_deleted(version), doc.root().is_empty()) {
-            (true, true) => deletion::delete_with(version, Content::Discarded, false),
+            // Clients of 0.1.1 discard without a marker. But a note that was emptied and deleted looks the same, and its history must stay.
+            (true, true) if expires || !self.history.settings.covers(name) => {
+                deletion::delete_with(version, Content::Discarded, false)
+            }
             (true, false) if expires => Some(expiry::expire(doc)?),
             _ => None,
         };
@@ -128,8 +145,12 @@ impl Parts {
 }
 
 impl Sweeper {
-    /// Brings a document's note up to date, and acts on it. Released files that have been unused since `early_ms` go at once.
-    pub(super) async fn visit(&mut self, name: &DocumentName, early_ms: Option<u64>) -> Result<()> {
+    /// Brings a document's note up to date, and acts on it.
+    pub(super) async fn visit(
+        &mut self,
+        name: &DocumentName,
+        search: Option<&Search>,
+    ) -> Result<()> {
         let id = PurgeId::of(name);
         let stored = self.blocking(name, move |parts, name| {
             parts.notebook.reload(Some(id));
@@ -140,101 +161,184 @@ impl Sweeper {
             return Ok(());
         }
         let version = stored.map(|it| it.version).unwrap_or_default();
-        let (periods, now, digest) = (self.retention.of(name), now_ms(), version.digest());
-        let is_deleted = deletion::is_deleted(&version);
-        let is_discarded = deletion::is_discarded(&version);
+        let (periods, is_discarded) = (self.retention.of(name), deletion::is_discarded(&version));
         let before = self.parts.notebook.read(|all| all.get(&id).cloned());
-        let before = before.unwrap_or_default();
+        let mut before = before.unwrap_or_default();
         let has_unused = is_discarded || periods.attachments.is_some() || !before.unused.is_empty();
-        let attachments = self.attachments.clone();
-        let files = attachments.as_ref().map(|it| it.take_files(name));
+        let files = self.attachments.as_ref().map(|it| it.take_files(name));
         let files = files.filter(|_| has_unused).unwrap_or_default();
+        // This is recorded at once, because the visit may fail.
+        let mut is_renewed = false;
+        for (file, _) in files.iter().filter(|it| it.1) {
+            is_renewed |= before.unused.remove(&file.sha256).is_some();
+        }
+        if is_renewed {
+            self.parts.notebook.set(id, before.clone());
+        }
+        let files: Vec<_> = files.into_iter().map(|it| it.0).collect();
 
         let history = self.history_checksum(name, !files.is_empty()).await?;
-        let fingerprint = fingerprint(digest, history, &files);
+        let fingerprint = fingerprint(version.digest(), history, &files);
+        let (clock, now) = self.evidence.time();
+        let hold = self.evidence.hold();
+        let has_ended = before.clock == clock && before.deadlines().any(|it| it <= now);
+        if has_ended && hold.is_some() {
+            self.postpone(hold.clone());
+        }
         // A database lists a discarded document only until it is compacted and released.
-        let is_shared = self.parts.notebook.database().is_some();
-        let is_due = before.next_ms().is_some_and(|it| it <= now)
-            || early_ms.is_some()
-            || files.iter().any(|(_, is_renewed)| *is_renewed)
-            || is_discarded && is_shared;
+        let is_due = has_ended && hold.is_none()
+            || before.clock != clock && !before.is_empty()
+            || before.freed.values().any(|&it| it <= now)
+            || is_renewed
+            || is_discarded && self.parts.notebook.database().is_some();
         if self.seen.remove(&id) == Some(fingerprint) && !is_due {
             self.seen.insert(id, fingerprint);
             self.timers
-                .extend(before.next_ms().map(|it| (name.clone(), it)));
+                .extend(before.next_ms(now).map(|it| (name.clone(), it)));
             return Ok(());
         }
-
-        let mut note = Note::default();
-        if is_deleted && !is_discarded {
-            let period = periods.deleted;
-            note.deleted = period.map(|it| deleted(digest, before.deleted, it));
+        let visit = Visit {
+            name,
+            version,
+            periods,
+            files,
+            search,
+        };
+        if self.update(visit, before).await? {
+            self.seen.insert(id, fingerprint);
         }
-        let hashes = files.iter().map(|(it, _)| it.sha256);
+        Ok(())
+    }
+
+    /// Merges the document, and frees what is due. Returns `false` if another visit follows soon.
+    async fn update(&mut self, visit: Visit<'_>, before: Note) -> Result<bool> {
+        let (name, version) = (visit.name, &visit.version);
+        let is_deleted = deletion::is_deleted(version);
+        let is_discarded = deletion::is_discarded(version);
+        let hashes = visit.files.iter().map(|it| it.sha256);
         let hashes: BTreeSet<Sha256> = hashes.chain(before.freed.keys().copied()).collect();
+        let period = visit.periods.deleted;
+        let period = period.filter(|_| is_deleted && !is_discarded);
+        if period.is_some() || !hashes.is_empty() {
+            self.refresh(true).await?;
+        }
+        let ((clock, now), start) = (self.evidence.time(), self.evidence.start_ms());
+        let before = before.on_clock(clock, start);
+        let mut note = Note {
+            clock,
+            deleted: period.map(|it| deleted(version.digest(), before.deleted, it, start)),
+            ..Note::default()
+        };
         if !is_deleted && hashes.is_empty() {
             self.record(name, note).await;
-            return Ok(());
+            return Ok(true);
         }
+        let has_ended = note.deleted.is_some_and(|it| it.due_ms <= now);
         // A client could claim a discard and keep the content, which would then escape its quota.
-        let expires = is_discarded || note.deleted.is_some_and(|it| it.due_ms <= now);
+        let expires = is_discarded || has_ended && self.may_free(name, clock).await?;
         let at = version.clone();
         let findings = self.blocking(name, move |parts, name| {
             parts.examine(name, &at, hashes, expires)
         });
         let Some(mut findings) = findings.await? else {
-            let retry = after(now, self.interval.min(Duration::from_secs(60)));
-            self.timers.insert(name.clone(), retry);
-            return Ok(());
+            self.retries.insert(name.clone());
+            return Ok(false);
         };
         if let Some(change) = &findings.change {
-            // The commit makes the document due again.
-            return self.commit(name, change, version).await;
+            // The merge may have taken long, so the evidence is read again. The commit makes the document due again.
+            if !(has_ended && expires) || self.may_free(name, clock).await? {
+                self.commit(name, change, version.clone()).await?;
+            }
+            return Ok(false);
         }
 
         if !is_discarded {
             findings.unreferenced = self.outside_history(name, findings.unreferenced).await?;
         }
-        let mut freed = before.freed.keys();
-        let is_wanted_again = freed.any(|it| !findings.unreferenced.contains(it));
-        let is_absent = |hash: &Sha256| files.iter().all(|(it, _)| it.sha256 != *hash);
+        let unreferenced = &findings.unreferenced;
+        let is_wanted_again = before.freed.keys().any(|it| !unreferenced.contains(it));
+        let is_absent = |hash: &Sha256| visit.files.iter().all(|it| it.sha256 != *hash);
         note.freed = before.freed.clone();
-        note.freed.retain(|hash, until| {
-            *until > now && findings.unreferenced.contains(hash) && is_absent(hash)
-        });
-        for (file, is_renewed) in &files {
-            let earlier = before.unused.get(&file.sha256).filter(|_| !is_renewed);
-            let entry = unused(file, earlier, is_discarded, periods.attachments);
-            let Some(mut entry) = entry.filter(|_| findings.unreferenced.contains(&file.sha256))
-            else {
+        note.freed
+            .retain(|hash, until| *until > now && unreferenced.contains(hash) && is_absent(hash));
+        for file in visit
+            .files
+            .iter()
+            .filter(|it| unreferenced.contains(&it.sha256))
+        {
+            let (earlier, period) = (before.unused.get(&file.sha256), visit.periods.attachments);
+            let Some(mut entry) = unused(file, earlier, is_discarded, period, start) else {
                 continue;
             };
-            let is_early = entry.is_released && Some(entry.since_ms) <= early_ms;
-            if let Some(attachments) = attachments
-                .as_ref()
-                .filter(|_| is_early || entry.due_ms <= now)
-            {
-                if attachments.free(file, digest).await? {
-                    tracing::info!(document = name.as_str(), sha256 = %file.sha256, "deleted an unused attachment");
-                    let period = periods.attachments.unwrap_or_default().max(FREED_TIME);
-                    note.freed.insert(file.sha256, after(now, period));
-                    continue;
-                }
-                // The document or the file has just changed, so the next visit decides.
-                entry.due_ms = after(now, Duration::from_secs(1));
+            if entry.due_ms <= now && self.free(&visit, file, &mut entry, clock).await? {
+                let period = period.unwrap_or_default().max(FREED_TIME);
+                note.freed.insert(file.sha256, after(now, period));
+            } else {
+                note.unused.insert(file.sha256, entry);
             }
-            note.unused.insert(file.sha256, entry);
         }
         self.record(name, note).await;
-        if let Some(attachments) = attachments.filter(|_| is_wanted_again) {
+        if let Some(attachments) = self.attachments.as_ref().filter(|_| is_wanted_again) {
             attachments.compare_again();
         }
-        if is_discarded && (!findings.is_compact || is_shared) {
+        if is_discarded && (!findings.is_compact || self.parts.notebook.database().is_some()) {
             self.blocking(name, Parts::compact).await?;
             self.handle.resized(name.clone()).await;
         }
-        self.seen.insert(id, fingerprint);
-        Ok(())
+        Ok(true)
+    }
+
+    /// Deletes a file whose period has ended, unless it may still be needed. Returns whether it did.
+    async fn free(
+        &mut self,
+        visit: &Visit<'_>,
+        file: &Attachment,
+        entry: &mut Unused,
+        clock: u64,
+    ) -> Result<bool> {
+        let (name, attachments) = (visit.name, self.attachments.clone());
+        if !self.may_free(name, clock).await? {
+            return Ok(false);
+        }
+        if visit.periods.attachments.is_none() {
+            match visit.search.and_then(|it| it.get(&file.sha256)) {
+                None => {
+                    let files = self.unsearched.entry(name.clone()).or_default();
+                    files.insert(file.sha256);
+                    return Ok(false);
+                }
+                // A file whose last reference has just gone gets a whole period.
+                Some(&is_borrowed) if is_borrowed || entry.is_borrowed => {
+                    entry.is_borrowed = is_borrowed;
+                    entry.restart(self.evidence.start_ms());
+                    return Ok(false);
+                }
+                Some(_) => {}
+            }
+        }
+        let attachments = attachments.context("the relay has no attachments")?;
+        let is_freed = attachments.free(file, visit.version.digest()).await?;
+        if is_freed {
+            tracing::info!(document = name.as_str(), sha256 = %file.sha256, "deleted an unused attachment");
+        } else {
+            // The document or the file has just changed.
+            self.retries.insert(name.clone());
+        }
+        Ok(is_freed)
+    }
+
+    /// Returns whether a period that has ended on the clock with this ID may take effect now.
+    async fn may_free(&mut self, name: &DocumentName, clock: u64) -> Result<bool> {
+        self.refresh(true).await?;
+        if let Some(reason) = self.evidence.hold() {
+            self.postpone(Some(reason));
+            return Ok(false);
+        }
+        let may_free = self.evidence.time().0 == clock && !self.evidence.awaits_peer(name).await;
+        if !may_free {
+            self.retries.insert(name.clone());
+        }
+        Ok(may_free)
     }
 
     /// Returns a number that changes whenever the document's history may have released a file.
@@ -252,7 +356,7 @@ impl Sweeper {
     }
 
     /// Returns those of `files` to which no version of the document refers.
-    async fn outside_history(
+    pub(super) async fn outside_history(
         &self,
         name: &DocumentName,
         files: BTreeSet<Sha256>,
@@ -271,16 +375,16 @@ impl Sweeper {
     }
 
     async fn record(&mut self, name: &DocumentName, note: Note) {
-        match note.next_ms() {
+        match note.next_ms(self.evidence.time().1) {
             Some(time) => self.timers.insert(name.clone(), time),
             None => self.timers.remove(name),
         };
+        let id = PurgeId::of(name);
         if let Some(attachments) = &self.attachments {
-            attachments
-                .set_unused(PurgeId::of(name), note.disuse())
-                .await;
+            let files = note.disuse(|it| self.charged.contains(&(id, it)));
+            attachments.set_unused(id, files).await;
         }
-        self.parts.notebook.set(PurgeId::of(name), note);
+        self.parts.notebook.set(id, note);
     }
 
     async fn commit(&self, name: &DocumentName, change: &Delta, at: VersionVector) -> Result<()> {

@@ -12,7 +12,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, Instant};
 
 use super::error::Result;
-use super::{limits, now_ms, Cut, History};
+use super::{limits, Cut, History};
 use crate::pipeline::handle::Handle;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(86_400);
@@ -63,7 +63,7 @@ impl History {
         Ok(match self.shelf.head(PurgeId::of(&stored.name)) {
             Ok((_, Some(head))) => {
                 head.newest != stored.version.digest()
-                    || head.due_ms <= now_ms()
+                    || head.due_ms <= self.calendar.certain_ms()
                     || head.schedule != self.settings.schedule.checksum()
             }
             Ok((_, None)) => !stored.version.is_empty() && !deletion::is_discarded(&stored.version),

@@ -238,7 +238,7 @@ impl EventLoop {
 
     fn pump(&mut self) {
         if let Some(shared) = self.storage.shared() {
-            shared.pump(&mut self.node);
+            shared.pump(&mut self.node, &self.due);
         }
     }
 
@@ -473,6 +473,9 @@ impl EventLoop {
         for event in events {
             self.node_event(event);
         }
+        if self.node.has_callers() {
+            self.due.announce_callers();
+        }
     }
 
     fn node_event(&mut self, event: NodeEvent) {
@@ -610,6 +613,7 @@ impl EventLoop {
                 origin: _,
             } => {
                 self.unstored_bytes += delta.len();
+                self.due.search(&document, &delta);
                 self.ask(Task::Append {
                     document,
                     delta,

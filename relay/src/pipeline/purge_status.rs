@@ -1,6 +1,6 @@
 //! Reports which relays have confirmed a purge, as text or JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -30,9 +30,12 @@ struct Relay {
     place: String,
 }
 
-/// The configured peers, each with the reason why it is offline, if it is.
+/// The configured peers, each with the reason why it is offline, if it is, and the addresses that lead to this relay itself.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PeerStates(Arc<Mutex<BTreeMap<String, Option<String>>>>);
+pub(crate) struct PeerStates(
+    Arc<Mutex<BTreeMap<String, Option<String>>>>,
+    Arc<Mutex<BTreeSet<String>>>,
+);
 
 impl PeerStates {
     /// Registers a peer as offline until its first connection.
@@ -46,6 +49,29 @@ impl PeerStates {
         let away = away.map(str::to_owned);
         let mut peers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         peers.insert(peer, away.clone()) != Some(away)
+    }
+
+    /// Records that an address leads to this relay itself.
+    pub(crate) fn note_own(&self, peer: String) {
+        let mut own = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        own.insert(peer);
+    }
+
+    /// Returns the peers whose changes this relay may lack, given the number of dialled links that have been compared.
+    pub(crate) fn unheard(&self, compared: usize) -> Vec<String> {
+        let mut peers = self
+            .0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let own = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.retain(|peer, _| !own.contains(peer));
+        if peers.values().any(Option::is_some) {
+            peers.retain(|_, away| away.is_some());
+        } else if compared >= peers.len() {
+            peers.clear();
+        }
+        peers.into_keys().collect()
     }
 
     fn away(&self) -> Vec<String> {

@@ -71,6 +71,7 @@ impl Peers {
         stop: &watch::Receiver<Option<Close>>,
     ) {
         for address in self.addresses {
+            states.begin(address.to_string());
             let linked = watch::Sender::new(false);
             if let Some(replicator) = replicator {
                 tasks.spawn(replicate(
@@ -140,6 +141,10 @@ fn log_peer_state(peer: &Address, state: &LinkState, peer_states: &PeerStates) {
             tracing::info!(%peer, %over, "linked");
         }
         LinkState::Offline { reason, retry_in } => {
+            // A dialer gives up only on the address of its own process.
+            if retry_in.is_none() {
+                peer_states.note_own(name.clone());
+            }
             match (peer_states.note(name, Some(reason)), retry_in) {
                 (_, None) => tracing::warn!(%peer, reason, "peer link failed permanently"),
                 (true, _) => tracing::warn!(%peer, reason, "peer link is down; retrying"),

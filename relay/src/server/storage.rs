@@ -141,13 +141,10 @@ impl Opened {
         history: Arc<History>,
     ) -> Result<Parts, ServeError> {
         let place = self.place(folder);
-        let notebook = tokio::task::spawn_blocking(|| Notebook::open(place)).await;
-        Ok(Parts {
-            store: self.store(),
-            builds: Arc::clone(builds),
-            notebook: Arc::new(notebook.map_err(|_panic| ServeError::Opening)?),
-            history,
-        })
+        let (store, builds) = (self.store(), Arc::clone(builds));
+        let open = move || Parts::open(store, builds, Arc::new(Notebook::open(place)), history);
+        let opened = tokio::task::spawn_blocking(open).await;
+        opened.map_err(|_panic| ServeError::Opening)
     }
 
     /// Creates the memory budgets, and loads the list of documents that earlier processes have excluded from background

@@ -38,13 +38,13 @@ impl Default for AttachmentFolder {
 }
 
 impl AttachmentFolder {
-    /// Returns an independent copy. Like a backup, it has no expiry notes.
+    /// Returns an independent copy. Like a dump or a copied folder, it has the expiry notes.
     #[must_use]
     pub fn copy(&self) -> Self {
         Self {
             objects: Arc::new(self.objects.fork()),
             shelf: self.shelf.fork(),
-            ..Self::default()
+            notebook: Arc::new(self.notebook.fork().expect("memory is readable")),
         }
     }
 

@@ -4,30 +4,58 @@ use std::collections::BTreeSet;
 use std::error::Error;
 
 use driftwood_client_core::Action;
-use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use driftwood_relay::simulation::sha256;
-use driftwood_sync::deletion::Content;
+use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::{expiry, DocumentName};
 
 use crate::content::{self, referred, text, Change, Edit};
 use crate::ledger::Entry;
-use crate::server::Sweep;
-use crate::story::User;
+use crate::server::{Sweep, ATTACHMENTS_MS, DELETED_MS};
+use crate::story::{User, DAY_MS};
 use crate::violation::Kind;
 use crate::world::World;
 
 /// The top 24 bits of the replica ID of an expiry.
 const EXPIRY_TAG: u64 = 0x00de_1e7d;
 
+/// The time that a change may take from one relay's disk to the other's, or a broken link to be noticed.
+const TRANSIT_MAX_MS: u64 = 2_000;
+
 impl World {
+    /// Checks that something which a relay frees at a document's `version` has been out of use for its whole period, on all relays.
+    fn check_period(
+        &mut self,
+        index: usize,
+        (name, version): (&DocumentName, &VersionVector),
+        since: Option<u64>,
+        period_ms: u64,
+    ) {
+        let age = since.map_or(0, |it| self.now - it);
+        if age < period_ms {
+            self.report(self.violation(Kind::FreedEarly(age), None, Some(name)));
+        }
+        // The second relay has the first one as its `--peer`.
+        let is_known = index > 0 || self.servers[index].ages.knows_peer;
+        let peer = self.servers.get(1 - index).filter(|_| is_known);
+        let theirs = peer.and_then(|it| it.ages.version_at(name, self.now - TRANSIT_MAX_MS));
+        if theirs.is_some_and(|it| !version.includes(it)) {
+            self.report(self.violation(Kind::FreedUnheard, None, Some(name)));
+        }
+    }
+
     /// Records the changes that a relay's expiry task has made, and checks that it has freed nothing in use.
     pub(crate) fn check_sweep(&mut self, index: usize, sweep: Sweep) {
         for (name, before, after) in sweep.changes {
             self.log(format_args!("Relay({index}) frees {name}: {after:?}"));
-            let ledger = &mut self.monitor.ledger;
             let mut raised = after.difference(&before).map(|(replica, _)| replica);
             let writer = raised.find(|it| it.get() >> 40 == EXPIRY_TAG);
             drop(raised);
+            if writer.is_some() && !deletion::is_discarded(&before) {
+                let since = self.servers[index].ages.version_since(&name, &before);
+                self.check_period(index, (&name, &before), since, DELETED_MS);
+            }
+            let ledger = &mut self.monitor.ledger;
             let is_allowed = ledger.is_deleted(&name, &before)
                 && (writer.is_none() || self.monitor.setup.expires);
             let removed = ledger.letters(&name, &before).into_iter().collect();
@@ -53,11 +81,17 @@ impl World {
             if referred(&doc).into_iter().any(is_it) {
                 self.report(self.violation(Kind::FreedInUse, None, Some(&id.document)));
             }
+            let since = self.servers[index].ages.unused_since(&id);
+            let period_ms = [DAY_MS, ATTACHMENTS_MS][usize::from(self.monitor.setup.expires)];
+            self.check_period(index, (&id.document, doc.version()), since, period_ms);
             self.monitor.tally.freed_files += 1;
             for device in 0..self.devices.len() {
                 if self.monitor.setup(device).relay == index {
-                    let exempt = User::ALL.map(|user| (device, user, id.clone()));
-                    self.monitor.freed.extend(exempt);
+                    for key in User::ALL.map(|user| (device, user, id.clone())) {
+                        let reference = self.monitor.references.get(&key);
+                        let is_late = reference.is_some_and(|it| !doc.version().contains(*it));
+                        self.monitor.freed.insert(key, is_late);
+                    }
                 }
             }
             self.end_exemptions();

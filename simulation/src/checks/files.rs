@@ -1,19 +1,29 @@
 //! Checks the promises for attachments.
 
 use driftwood_client_core::attachments::{FileId, FileState, Reference};
+use driftwood_crdt::{Dot, ReplicaId};
 use driftwood_relay::simulation::sha256;
 use driftwood_sync::{DocumentName, Level, Right};
 
-use crate::content::{self, Edit};
+use crate::content::{self, referred, Edit};
 use crate::device::LocalFile;
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
 
 impl World {
-    /// Returns whether a device may still rely on a file that its relay has freed.
+    /// Returns whether a device need not notice that its relay has freed a file. It must if its own reference arrives afterwards.
     fn is_freed(&self, index: usize, id: &FileId) -> bool {
-        let user = self.devices[index].host.user;
-        self.monitor.freed.contains(&(index, user, id.clone()))
+        let host = &self.devices[index].host;
+        let key = (index, host.user, id.clone());
+        let is_referred = || {
+            let copy = host.disk.copy(host.user, &id.document);
+            let letters = copy.map(|it| referred(&it.load(ReplicaId::new(0))));
+            let mut letters = letters.into_iter().flatten();
+            self.monitor.references.contains_key(&key)
+                && letters.any(|it| sha256(&content::file(it)) == *id.sha256)
+        };
+        let is_late = self.monitor.freed.get(&key);
+        is_late.is_some_and(|&is_late| !is_late || !is_referred())
     }
 
     /// Explains why a device's relay lacks a file.
@@ -87,13 +97,22 @@ impl World {
         else {
             return;
         };
-        if host.disk.fault(self.now).is_some() {
-            return;
-        }
         let id = FileId {
             document: name.clone(),
             sha256: sha256(&content::file(letter)).into(),
         };
+        let key = (index, host.user, id.clone());
+        let doc = self.devices[index].shell().and_then(|it| it.document(name));
+        match doc.filter(|_| matches!(edit, Edit::Refer(_))) {
+            Some(doc) => {
+                let last = Dot::new(doc.replica(), doc.version().get(doc.replica()));
+                self.monitor.references.insert(key, last)
+            }
+            None => self.monitor.references.remove(&key),
+        };
+        if host.disk.fault(self.now).is_some() {
+            return;
+        }
         let file = host.disk.files.get(&(host.user, id.clone()));
         let is_removed = file.map(|it| (it.reference == Reference::Removed, it.state));
         let is_wrong = match edit {

@@ -182,6 +182,7 @@ impl Server {
         drop(store);
         (self.backup, self.files.backup) = (disk, folder);
         self.histories.backed_up = names;
+        self.backup_knows_peer = false;
         Some(Backup { documents, overdue })
     }
 

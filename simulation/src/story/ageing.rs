@@ -1,7 +1,63 @@
 //! Adds the steps to a story that make documents age: visitors, expiry, and many deletions.
 
-use super::{DeviceEvent, Op, Setup, Step, Use, Visit};
+use super::{DeviceEvent, Op, Quota, RelayEvent, Setup, Step, Use, Visit};
 use crate::rng::Rng;
+
+/// Returns steps during which a relay has reason to think that a period has ended, although it has not.
+fn doubtful_evidence(
+    rng: &Rng,
+    setup: &Setup,
+    device: usize,
+    note: usize,
+) -> Option<Vec<(Op, u64)>> {
+    let (own, on) = (setup.devices[device].relay, |usage| {
+        Op::Note(device, note, usage)
+    });
+    let (long, short) = (rng.within(15_000..=40_000), rng.within(500..=9_000));
+    let (mut run, undo) = if rng.one_in(2) {
+        let run = vec![(on(Use::Write(0)), 500), (on(Use::Delete), short)];
+        (run, on(Use::Restore))
+    } else {
+        let other = Op::Note(device, (note + 1) % super::NOTES, Use::CopyReference);
+        let run = vec![
+            (on(Use::Attach), 500),
+            (other, 500),
+            (on(Use::Detach), 2 * short),
+        ];
+        (run, on(Use::CopyReference))
+    };
+    let relay = |event| Op::Relay(own, event);
+    let offline = Op::Device(device, DeviceEvent::Offline(long));
+    let rest = match rng.below(7) {
+        0 => vec![(relay(RelayEvent::ClockAhead(long)), 6_000), (undo, 0)],
+        1 => {
+            run.insert(0, (relay(RelayEvent::ClockBehind(short)), 0));
+            vec![(undo, 0)]
+        }
+        2 | 3 if setup.relays > 1 => {
+            vec![(relay(RelayEvent::Partition(long)), 0), (undo, long)]
+        }
+        2 | 4 => vec![
+            (relay(RelayEvent::Backup), 0),
+            (undo, 1_000),
+            (offline, 0),
+            (relay(RelayEvent::Restore), long),
+        ],
+        // The reference comes and goes between two passes.
+        3 => vec![(undo, 300), (on(Use::Detach), long)],
+        // The quota has room for the file, but not for the changes that refer to it.
+        5 => {
+            return Some(vec![
+                (Op::Quota(Some(Quota::Bytes(6_000))), 2_000),
+                (on(Use::Write(9_000)), 0),
+                (on(Use::Attach), 20_000 + long),
+                (Op::Quota(setup.quota), 0),
+            ]);
+        }
+        _ => return None,
+    };
+    Some([run, rest].concat())
+}
 
 /// Inserts runs of steps at random places. `notes` is the number of documents in use.
 pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: usize) {
@@ -52,6 +108,9 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
             (on(deleter, Use::Delete), 0),
             (on(other, write), rng.within(0..=30_000)),
         ]);
+    }
+    if expires {
+        runs.extend(doubtful_evidence(rng, setup, deleter, note));
     }
     // A document's deletions are counted after the eighth.
     if rng.one_in(25) {

@@ -122,6 +122,8 @@ impl Display for RelayEvent {
             Self::PowerCut(ms) => write!(f, "loses power for {ms} ms"),
             Self::DiskFull(ms) => write!(f, "has a full disk for {ms} ms"),
             Self::Partition(ms) => write!(f, "cannot reach the other relay for {ms} ms"),
+            Self::ClockAhead(ms) => write!(f, "has its clock a year ahead for {ms} ms"),
+            Self::ClockBehind(ms) => write!(f, "has its clock a year behind for {ms} ms"),
             Self::Backup => f.write_str("is backed up"),
             Self::Restore => f.write_str("is restored from its last backup"),
             Self::LiveBackup(ms) => write!(f, "starts a live backup at {ms} ms a frame"),

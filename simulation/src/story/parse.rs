@@ -137,6 +137,8 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         RelayEvent::PowerCut(second),
         RelayEvent::DiskFull(second),
         RelayEvent::Partition(second),
+        RelayEvent::ClockAhead(second),
+        RelayEvent::ClockBehind(second),
         RelayEvent::Backup,
         RelayEvent::Restore,
         RelayEvent::LiveBackup(second),

@@ -10,6 +10,8 @@ use crate::content::{letter, referred, Edit};
 use crate::network::End;
 use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
 
+const YEAR_MS: i64 = 365 * DAY_MS.cast_signed();
+
 impl World {
     pub(crate) fn play(&mut self, step: &Step) {
         self.log(format_args!("STEP {step}"));
@@ -204,6 +206,8 @@ impl World {
         let (now, server) = (self.now, &mut self.servers[index]);
         match event {
             RelayEvent::DiskFull(ms) => return server.full_until = now + ms,
+            RelayEvent::ClockAhead(ms) => return server.clock_error = (YEAR_MS, now + ms),
+            RelayEvent::ClockBehind(ms) => return server.clock_error = (-YEAR_MS, now + ms),
             RelayEvent::Backup => return server.back_up(),
             RelayEvent::LiveBackup(ms) => return server.begin_backup(now, ms),
             RelayEvent::Partition(ms) => {

@@ -228,3 +228,17 @@ fn reused_name_has_no_version_of_the_discarded_document() {
         ));
     }
 }
+
+/// The core reports the references in changes that it sends late, and the shell queues their files again.
+#[test]
+fn file_is_uploaded_again_when_its_reference_arrives_after_the_period() {
+    for profile in ["Browser", "Native"] {
+        check(&format!(
+            "seed 1: a shared workspace, tokens for 3600 s, quota Bytes(6000), expiry
+            device 0: {profile}, ann, relay 0, workspace
+            0. device 0 writes 9000 bytes in note 0; wait 0 ms
+            1. device 0 attaches a file to note 0; wait 45000 ms
+            2. the relays restart with quota None; wait 0 ms"
+        ));
+    }
+}

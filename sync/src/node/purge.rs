@@ -111,7 +111,10 @@ impl Node {
         let Some(session) = self.cx.mesh_link(link) else {
             return;
         };
-        session.relay = Some(told.relay);
+        let is_call = session.relay.replace(told.relay).is_none() && !session.dialled;
+        if is_call && !self.cx.callers.contains(&told.relay) {
+            self.cx.callers.push(told.relay);
+        }
         self.purges.meet(told.relay);
         if !told.marks.is_empty() {
             return self.merge_purges(told.marks, Some(link));

@@ -221,6 +221,7 @@ pub(crate) fn on_changes(
     }
     session.exchange().asked = None;
     session.exchange().due = Some(due);
+    session.exchange().is_compared = true;
     if initiates {
         session.exchange().survey_due.get_or_insert(survey_due);
     }

@@ -179,6 +179,7 @@ fn matched(
     let exchange = session.exchange();
     exchange.due = Some(due);
     exchange.survey_due = initiates.then_some(survey_due);
+    exchange.is_compared = true;
     exchange.confirming = Some(Confirming {
         after: 0,
         upto,

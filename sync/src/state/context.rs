@@ -10,6 +10,7 @@ use crate::base::config::{Config, Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
 use crate::base::memory::{MemoryLimits, User};
+use crate::base::purge_record::RelayId;
 use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
@@ -37,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) links: BTreeMap<LinkId, Box<Link>>,
     /// The links to other relays that have completed the handshake.
     pub(crate) mesh: BTreeSet<LinkId>,
+    /// The relays that have connected to this one, until the shell takes them.
+    pub(crate) callers: Vec<RelayId>,
     pub(crate) timers: Timers,
     pub(crate) frames: FrameCache,
     pub(crate) outbox: Outbox,
@@ -73,6 +76,7 @@ impl Context {
             documents: Documents::default(),
             links: BTreeMap::new(),
             mesh: BTreeSet::new(),
+            callers: Vec::new(),
             timers: Timers::default(),
             frames: FrameCache::default(),
             outbox: Outbox::default(),

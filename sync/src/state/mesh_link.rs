@@ -20,6 +20,8 @@ pub(crate) struct AntiEntropyState {
     /// While the peer's request for this relay's change feed is unanswered, the feed position after which it requested
     /// entries.
     pub(crate) to_answer: Option<u64>,
+    /// Whether a poll or a set reconciliation has ended on this link.
+    pub(crate) is_compared: bool,
     /// The time of the next poll.
     pub(crate) due: Option<Time>,
     /// The running set reconciliation.

@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use super::{EventLoop, Storage};
 use crate::pipeline::committer::Trial;
 use crate::pipeline::database::{self, Answer as DatabaseAnswer, Executor, Lane};
+use crate::pipeline::due::Due;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
 use crate::pipeline::rollback;
@@ -78,7 +79,7 @@ impl Shared {
     }
 
     /// Sends the node's pending requests to the database, within the limits on batch frequency and concurrency.
-    pub(super) fn pump(&mut self, node: &mut Node) {
+    pub(super) fn pump(&mut self, node: &mut Node, due: &Due) {
         let takes: [fn(&mut Node) -> Vec<Exchange>; 2] = [Node::take_writes, Node::take_reads];
         for (lane, take) in [Lane::Writes, Lane::Reads].into_iter().zip(takes) {
             let state = &mut self.lanes[lane as usize];
@@ -86,6 +87,11 @@ impl Shared {
                 continue;
             }
             let batch = take(node);
+            for exchange in &batch {
+                for delta in exchange.append.iter().flat_map(|it| &it.deltas) {
+                    due.search(&exchange.document, delta);
+                }
+            }
             if !batch.is_empty() {
                 let items = |it: &Exchange| it.append.as_ref().map_or(1, |it| it.deltas.len());
                 let pause = pause_after_batch(batch.iter().map(items).sum());

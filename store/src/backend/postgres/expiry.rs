@@ -62,6 +62,62 @@ impl PostgresStore {
         Ok(notes.collect())
     }
 
+    /// Returns the text of [`replace_expiry_clock`](Self::replace_expiry_clock).
+    ///
+    /// # Errors
+    /// As [`expiry_notes`](Self::expiry_notes).
+    pub fn expiry_clock(&self) -> Result<Option<String>> {
+        let sql = "select note from driftwood.expiry where id = 'clock'";
+        let row = self.run(self.database.query(sql, &[], SHORT))?.pop();
+        Ok(row.map(|it| it.get("note")))
+    }
+
+    /// Stores the clock on which the relays' retention periods run, if it is still `old`. Returns whether it was.
+    ///
+    /// # Errors
+    /// As [`expiry_notes`](Self::expiry_notes).
+    pub fn replace_expiry_clock(&self, old: Option<&str>, new: &str) -> Result<bool> {
+        let sql = "insert into driftwood.expiry as e values ('clock', $2)
+            on conflict (id) do update set note = excluded.note where e.note = $1 returning 1";
+        let params: [Param<'_>; 2] = [(&old, Type::TEXT), (&new, Type::TEXT)];
+        let rows = self.run(self.database.query(sql, &params, SHORT))?;
+        Ok(!rows.is_empty())
+    }
+
+    /// Returns the value of [`set_expiry_paused`](Self::set_expiry_paused).
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn is_expiry_paused(&self) -> Result<bool> {
+        let sql = "select 1 from driftwood.owners where id = 'expiry paused'";
+        Ok(!self.run(self.database.query(sql, &[], SHORT))?.is_empty())
+    }
+
+    /// Pauses expiry on all relays, or ends the pause. The row is in `owners`, because a crash empties the table `expiry`.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn set_expiry_paused(&self, is_paused: bool) -> Result<()> {
+        let sql = if is_paused {
+            "insert into driftwood.owners (id, replica, seq, principal) values ('expiry paused', 0, 0, '')
+            on conflict (id, replica) do nothing returning driftwood.durably()"
+        } else {
+            "delete from driftwood.owners where id = 'expiry paused'"
+        };
+        self.run(self.database.query(sql, &[], SHORT)).map(drop)
+    }
+
+    /// Checks for a rollback, and returns the [epoch](super::Database::epoch).
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn current_epoch(&self) -> Result<Option<u64>> {
+        self.run(async {
+            self.database.detect_rollback().await?;
+            self.database.epoch().await
+        })
+    }
+
     /// Stores the relays' note on what may expire in a document, or removes it.
     ///
     /// # Errors
