@@ -6,6 +6,7 @@ mod register;
 mod sequences;
 mod set;
 
+pub(crate) use counter::tally_start;
 pub use counter::{PnCounter, Tally};
 pub(crate) use map::EntryRef;
 pub use map::{LwwMap, MapItem};

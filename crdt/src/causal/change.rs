@@ -54,6 +54,10 @@ pub struct Change {
     pub(crate) last_deletion: Option<(Dot, Minute)>,
     /// Whether the document contained an erasure when the edit began.
     pub(crate) has_erasures: bool,
+    /// The amount at which both totals of a new counter tally start.
+    pub(crate) tally_start: u64,
+    /// The length of the version from which `tally_start` was computed.
+    pub(crate) replicas_seen: usize,
 }
 
 impl Change {
@@ -70,6 +74,8 @@ impl Change {
             keeps_values: false,
             last_deletion: None,
             has_erasures: false,
+            tally_start: 0,
+            replicas_seen: 0,
         }
     }
 

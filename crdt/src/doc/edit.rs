@@ -4,6 +4,7 @@
 mod erase;
 mod inverse;
 pub(super) mod list;
+mod recovery;
 mod revert;
 pub(super) mod text;
 pub(super) mod tree;
@@ -18,7 +19,7 @@ use crate::model::{PathSegment, VersionVector};
 use crate::replica::{Delta, Replicated};
 use crate::state::{Ancestors, ContainerId, ContainerWrite, DocState, EventLog, RecordedWrite};
 use crate::state::{RemovedContent, UndoRecord};
-use crate::types::MapItem;
+use crate::types::{tally_start, MapItem};
 use list::ListEdit;
 use text::TextEdit;
 use tree::TreeEdit;
@@ -39,10 +40,21 @@ pub struct Edit<'a> {
     undo: Option<(&'a mut UndoManager, u64)>,
 }
 
+#[cold]
+fn note_replicas(inner: &mut Replicated<DocState>) {
+    let (start, replicas) = (tally_start(inner.version()), inner.version().len());
+    let change = inner.change();
+    (change.tally_start, change.replicas_seen) = (start, replicas);
+}
+
 impl<'a> Edit<'a> {
     #[inline]
     pub(crate) fn new(inner: &'a mut Replicated<DocState>, now_ms: u64) -> Self {
         inner.begin(now_ms);
+        let replicas = inner.version().len();
+        if inner.change().replicas_seen != replicas {
+            note_replicas(inner);
+        }
         let (state, change) = inner.editing();
         change.has_erasures = state.has_erasures();
         if change.has_erasures {

@@ -246,6 +246,16 @@ impl UndoManager {
         self.tidy();
     }
 
+    /// Adds the latest step of another manager as a step of its own, within this manager's scopes. The document must have merged
+    /// that edit.
+    pub fn adopt(&mut self, other: &Self) {
+        if let Some(step) = other.undo.last() {
+            self.stop_grouping();
+            self.remember(step.writes.clone(), 0);
+            self.stop_grouping();
+        }
+    }
+
     /// Adds an edit's writes to the latest undo step if they can be grouped with it, and otherwise starts a new step.
     pub(crate) fn remember(&mut self, mut writes: Vec<RecordedWrite>, now_ms: u64) {
         if !self.options.scopes.is_empty() {

@@ -6,6 +6,22 @@ use crate::model::{Dot, DotRun, DotSet, EditError, Interval, MergeError, Minute,
 use crate::model::{Timestamp, VersionVector};
 use crate::util::plain;
 
+/// The top 24 bits of the replica ID under which a relay expires a document.
+const EXPIRY_TAG: u64 = 0x00de_1e7d;
+
+/// Both totals of a new tally start at this amount for each expiry of the document, which leaves the value unchanged. A tally that
+/// began after an expiry thus differs from one that an offline replica has continued.
+const GENERATION: u64 = 1 << 40;
+
+/// Keeps the start of a tally below 1 % of [`COUNTER_MAX`].
+const GENERATIONS_MAX: usize = 64;
+
+/// Returns the amount at which both totals of a new tally start, in a document with this version. O(replicas).
+pub(crate) fn tally_start(version: &VersionVector) -> u64 {
+    let expiries = version.iter().filter(|it| it.0.get() >> 40 == EXPIRY_TAG);
+    expiries.count().min(GENERATIONS_MAX) as u64 * GENERATION
+}
+
 /// One replica's running totals in a counter.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Tally {
@@ -48,7 +64,8 @@ impl PnCounter {
     /// [`EditError::Limit`] if this replica's total would exceed [`COUNTER_MAX`].
     pub fn add(&mut self, by: i64, change: &mut Change) -> Result<Dot, EditError> {
         let old = self.tally_of(change.replica());
-        let (up, down) = old.map_or((0, 0), |tally| (tally.up, tally.down));
+        let start = change.tally_start;
+        let (up, down) = old.map_or((start, start), |tally| (tally.up, tally.down));
         let up = up.saturating_add(by.max(0).cast_unsigned());
         let down = down.saturating_add(by.min(0).unsigned_abs());
         if up.max(down) > COUNTER_MAX {
@@ -107,10 +124,12 @@ impl PnCounter {
             let old = earlier
                 .tally_of(new.dot.replica)
                 .filter(|it| it.dot != new.dot);
+            let generation = |tally: &Tally| tally.up.min(tally.down) / GENERATION;
+            // Released clients start every tally at 0, so only a total that has not grown gives their reset away.
             let has_grown = |old: &Tally| {
                 new.up >= old.up && new.down >= old.down && new.up + new.down > old.up + old.down
             };
-            if let Some(old) = old.filter(|it| !has_grown(it)) {
+            if let Some(old) = old.filter(|it| generation(it) < generation(new) || !has_grown(it)) {
                 (new.up, new.down) = (new.up + old.up, new.down + old.down);
             }
         }

@@ -44,10 +44,29 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`].
     pub fn restore(&mut self, old: &Doc) -> Result<(), EditError> {
-        let then = PastContainer {
-            state: old.inner.store(),
-            at: Some(ROOT),
-        };
+        let then = PastContainer::top(old, Purpose::Revert);
+        self.at(&Path::top()).restore(then)
+    }
+
+    /// Like [`Self::restore`], for the container at `path`. A counter that the earlier state lacks is set to 0 if its map stays.
+    /// Deleting it would let one concurrent addition bring back its author's whole tally.
+    ///
+    /// # Errors
+    /// See [`Doc::revert_to`]. It also fails if the container is inside a deleted list element or tree node.
+    pub fn restore_at(&mut self, path: &Path, old: &Doc) -> Result<(), EditError> {
+        let top = PastContainer::top(old, Purpose::Restore);
+        let then = path.segments().iter().fold(top, PastContainer::child);
+        self.at(path).restore(then)
+    }
+
+    /// Like [`Self::restore`], but characters and list elements return at their own tombstones. The parts that several replicas bring
+    /// back then keep their order.
+    ///
+    /// # Errors
+    /// See [`Doc::revert_to`].
+    #[doc(hidden)]
+    pub fn recover(&mut self, old: &Doc) -> Result<(), EditError> {
+        let then = PastContainer::top(old, Purpose::Recover);
         self.at(&Path::top()).restore(then)
     }
 
@@ -56,10 +75,7 @@ impl Edit<'_> {
     /// # Errors
     /// See [`Doc::revert_to`].
     pub fn restore_root(&mut self, name: &str, old: &Doc) -> Result<(), EditError> {
-        let then = PastContainer {
-            state: old.inner.store(),
-            at: Some(ROOT),
-        };
+        let then = PastContainer::top(old, Purpose::Revert);
         self.at(&Path::top()).restore_key(name, then)
     }
 }
@@ -70,14 +86,31 @@ const SCHEMA_VERSIONS: &str = "driftwood:schema";
 /// How many candidates to compare when looking for an equal element or node with a different ID.
 const LOOK_AHEAD: usize = 16;
 
+/// The method of [`Edit`] that has started the revert.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Revert,
+    Restore,
+    Recover,
+}
+
 /// A container in the earlier state. A missing one reads as empty.
 #[derive(Clone, Copy)]
 struct PastContainer<'a> {
     state: &'a DocState,
     at: Option<ContainerId>,
+    purpose: Purpose,
 }
 
 impl<'a> PastContainer<'a> {
+    fn top(old: &'a Doc, purpose: Purpose) -> Self {
+        Self {
+            state: old.inner.store(),
+            at: Some(ROOT),
+            purpose,
+        }
+    }
+
     fn body(self) -> Option<&'a Body> {
         Some(&self.state.get(self.at?).body)
     }
@@ -129,6 +162,7 @@ impl NodeEdit<'_> {
         PastContainer {
             state: self.state,
             at: Some(self.at),
+            purpose: Purpose::Revert,
         }
     }
 
@@ -147,14 +181,7 @@ impl NodeEdit<'_> {
             return Ok(());
         }
         let wanted = match then.visible_at(key) {
-            None => {
-                let there = self.now().visible_at(key).is_some();
-                return if there {
-                    MapEdit(self.again()).delete(key).map(drop)
-                } else {
-                    Ok(())
-                };
-            }
+            None => return self.remove_key(key, then),
             Some(Visible::Value(value)) => {
                 let same =
                     matches!(self.now().visible_at(key), Some(Visible::Value(now)) if now == value);
@@ -182,6 +209,22 @@ impl NodeEdit<'_> {
         }
         self.show(key, wanted);
         Ok(())
+    }
+
+    /// Removes a key that the earlier map `then` lacks.
+    fn remove_key(&mut self, key: &str, then: PastContainer<'_>) -> Result<(), EditError> {
+        match self.now().visible_at(key) {
+            None => Ok(()),
+            Some(Visible::Container(id))
+                if then.purpose == Purpose::Restore
+                    && self.state.get(id).body.kind() == Kind::Counter =>
+            {
+                let nothing = PastContainer { at: None, ..then };
+                self.child(key.into(), Kind::Counter)
+                    .restore_counter(nothing)
+            }
+            Some(_) => MapEdit(self.again()).delete(key).map(drop),
+        }
     }
 
     /// Makes the container of kind `wanted` the visible item at `key`.
@@ -251,11 +294,14 @@ impl NodeEdit<'_> {
     }
 
     fn restore_text(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
-        let nothing = TextBody::default();
+        let (nothing, purpose) = (TextBody::default(), then.purpose);
         let then = match then.body() {
             Some(Body::Text(text)) => text,
             _ => &nothing,
         };
+        if purpose == Purpose::Recover {
+            self.reinsert_at_tombstones(then)?;
+        }
         self.restore_chars(then)?;
         for (name, ranges) in self.unlike(then) {
             self.restore_marks(then, &name, ranges)?;
@@ -358,6 +404,9 @@ impl NodeEdit<'_> {
     }
 
     fn restore_list(&mut self, then: PastContainer<'_>) -> Result<(), EditError> {
+        if let Some(list) = list(then).filter(|_| then.purpose == Purpose::Recover) {
+            self.reinsert_elements_at_tombstones(list)?;
+        }
         let mut wanted = self.wanted(then);
         self.find_equal(then, &mut wanted);
         self.delete_unwanted(&wanted)?;

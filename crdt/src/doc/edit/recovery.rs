@@ -1,0 +1,111 @@
+//! Operations on sets of dots, for the recovery of expired documents in the sync crate. They are not part of the public API.
+
+use super::text::text;
+use super::{Edit, NodeEdit};
+use crate::causal::DotStore as _;
+use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody};
+use crate::doc::Doc;
+use crate::model::{Dot, DotRun, DotSet, EditError, Kind};
+use crate::sequence::RestorePoint;
+use crate::state::{EventLog, ROOT};
+
+#[doc(hidden)]
+impl Doc {
+    /// Returns the live dots of all containers, or of the counters. O(document).
+    pub fn live_dots(&self, only_counters: bool) -> DotSet {
+        let (state, mut dots) = (self.inner.store(), DotSet::new());
+        for id in state.containers.subtree(ROOT) {
+            let body = &state.get(id).body;
+            if !only_counters || body.kind() == Kind::Counter {
+                dots.extend(&body.live());
+            }
+        }
+        dots
+    }
+
+    /// Removes dots without a change. The result is no state of any replica, and serves only as the target of [`Edit::recover`].
+    pub fn drop_dots(&mut self, dots: &DotSet) {
+        let state = self.inner.store_mut();
+        state.remove(dots, &mut EventLog::silent());
+        state.sweep();
+    }
+}
+
+#[doc(hidden)]
+impl Edit<'_> {
+    /// Deletes live dots in any containers, as one change that no undo manager records.
+    ///
+    /// # Errors
+    /// If the document cannot take another change from this replica.
+    pub fn delete_dots(&mut self, dots: &DotSet) -> Result<(), EditError> {
+        let (state, change) = self.inner.editing();
+        change.check_room()?;
+        let by = change.dot();
+        change.removed(by, dots.runs());
+        state.remove(dots, &mut self.events);
+        Ok(())
+    }
+}
+
+/// The position of a known tombstone.
+fn at(dot: Dot) -> RestorePoint {
+    RestorePoint {
+        dot,
+        left: None,
+        right: None,
+    }
+}
+
+impl NodeEdit<'_> {
+    /// As [`Self::reinsert_at_tombstones`], for the elements of a list that were never moved.
+    pub(super) fn reinsert_elements_at_tombstones(
+        &mut self,
+        then: &ListBody,
+    ) -> Result<(), EditError> {
+        let mut before = None;
+        for (of, element) in then.elements() {
+            let Body::List(now) = &self.state.get(self.at).body else {
+                unreachable!("the container is a list")
+            };
+            let is_lost = then.is_alive(of) && !now.is_alive(of) && now.cells.knows(of);
+            if is_lost && then.places_of(Some(of)).is_empty() {
+                let cell = element.to_cell();
+                let cell = Cell::Restore(Box::new(RestoreOp { of, cell }));
+                self.write(|body, change| {
+                    let Body::List(list) = body else {
+                        unreachable!("the container is a list")
+                    };
+                    let patches = list.restore_element(at(of), &cell, &mut before, change);
+                    Ok(((), ChangeKind::List(patches)))
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reinserts the characters of `then` whose tombstones this text has, each before its tombstone. It emits no events.
+    pub(super) fn reinsert_at_tombstones(&mut self, then: &TextBody) -> Result<(), EditError> {
+        let mut before = None;
+        for (start, chars) in then.chars.shown() {
+            let len = chars.chars().count() as u64;
+            for mut dead in text(self).chars.dead_in(DotRun { start, len }) {
+                while dead.len > 0 {
+                    let (dot, len) = (dead.start, text(self).chars.side_by_side(dead));
+                    let content = then.chars.shown_in(DotRun { start: dot, len });
+                    let content: String = content.into_iter().map(|it| it.1).collect();
+                    self.write(|body, change| {
+                        let Body::Text(text) = body else {
+                            unreachable!("the container is a text")
+                        };
+                        let content = content.as_str().into();
+                        text.chars
+                            .restore_element(at(dot), content, &mut before, change);
+                        Ok(((), ChangeKind::none(Kind::Text)))
+                    })?;
+                    (dead.start, dead.len) = (dot.plus(len), dead.len - len);
+                }
+            }
+        }
+        Ok(())
+    }
+}
