@@ -48,7 +48,7 @@ pub enum Summary {
     Stored {
         /// The digest of the document's durable version vector.
         digest: u64,
-        /// The document's stored size in bytes.
+        /// The document's stored size in bytes, or 0 if it is [discarded](crate::deletion::is_discarded).
         bytes: u64,
         /// Whether the document is [deleted](crate::deletion) at its durable version.
         deleted: bool,

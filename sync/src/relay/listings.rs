@@ -596,10 +596,12 @@ fn summary(cx: &Context, name: &DocumentName, right: Right) -> Summary {
 
 fn stored_here(cx: &Context, name: &DocumentName) -> Option<Summary> {
     let document = cx.documents.by_name(name)?;
+    let deleted = deletion::is_deleted(&document.durable);
+    let is_discarded = deleted && deletion::is_discarded(&document.durable);
     Some(Summary::Stored {
         digest: document.listed?.digest,
-        bytes: document.size.bytes,
-        deleted: deletion::is_deleted(&document.durable),
+        bytes: if is_discarded { 0 } else { document.size.bytes },
+        deleted,
         read_only: false,
     })
 }

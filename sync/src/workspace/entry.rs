@@ -9,6 +9,9 @@ use crate::protocol::workspace::Summary;
 
 const FORMAT: u8 = 1;
 
+/// The format of an entry whose local copy is discarded. It has the same layout.
+const FORMAT_OF_DISCARDED: u8 = 2;
+
 /// The state of a document in a workspace's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DocumentState {
@@ -81,6 +84,7 @@ pub struct WorkspaceChange {
 struct LocalCopy {
     digest: u64,
     deleted: bool,
+    discarded: bool,
 }
 
 /// One document in a workspace's index. Apart from the name, its size is constant.
@@ -120,6 +124,22 @@ impl WorkspaceEntry {
             | (None, Summary::Stored { deleted: true, .. }) => DocumentState::Deleted,
             _ => DocumentState::Live,
         }
+    }
+
+    /// Whether the document is deleted and has no content to restore, because it was discarded or has expired. With a relay of 0.1.2
+    /// or earlier, only a local copy can show that.
+    pub fn is_discarded(&self) -> bool {
+        let listed = match self.remote {
+            Summary::Stored {
+                digest,
+                bytes: 0,
+                deleted: true,
+                ..
+            } => Some(digest),
+            _ => None,
+        };
+        let is_discarded = |it: LocalCopy| it.discarded || listed == Some(it.digest);
+        self.state() == DocumentState::Deleted && self.local.map_or(listed.is_some(), is_discarded)
     }
 
     /// Whether this device has a copy.
@@ -165,13 +185,19 @@ impl WorkspaceEntry {
         self.local = (!version.is_empty()).then(|| LocalCopy {
             digest: version.digest(),
             deleted: deletion::is_deleted(version),
+            discarded: deletion::is_discarded(version),
         });
     }
 
     /// Encodes everything but the name, in about 20 bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        out.byte(FORMAT);
+        let is_discarded = self.local.is_some_and(|it| it.discarded);
+        out.byte(if is_discarded {
+            FORMAT_OF_DISCARDED
+        } else {
+            FORMAT
+        });
         let local = self.local.map_or(0, |it| 1 + u8::from(it.deleted));
         out.byte(local << 1 | u8::from(self.forbidden));
         if let Some(local) = self.local {
@@ -187,7 +213,9 @@ impl WorkspaceEntry {
     /// If the bytes are malformed or of a newer format. The entry can then be dropped, because the index is a cache.
     pub fn decode(name: DocumentName, bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
-        let (FORMAT, flags @ 0..=5) = (input.byte()?, input.byte()?) else {
+        let ((format @ FORMAT, flags @ 0..=5) | (format @ FORMAT_OF_DISCARDED, flags @ 4..=5)) =
+            (input.byte()?, input.byte()?)
+        else {
             return Err(input.error("unknown workspace entry format"));
         };
         let local = match flags >> 1 {
@@ -195,6 +223,7 @@ impl WorkspaceEntry {
             state => Some(LocalCopy {
                 digest: input.u64_le()?,
                 deleted: state == 2,
+                discarded: format == FORMAT_OF_DISCARDED,
             }),
         };
         let remote = Summary::read(&mut input)?;

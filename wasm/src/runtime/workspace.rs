@@ -188,7 +188,7 @@ impl Workspace {
     pub(crate) fn emit_entries(&self) {
         for entry in self.client.driver.node().workspace_entries(&self.prefix) {
             self.sink
-                .entry(entry.name().as_str(), entry.state().as_str(), None);
+                .entry(entry.name().as_str(), state_of(entry), None);
         }
     }
 
@@ -202,11 +202,9 @@ impl Workspace {
         for workspace in self.sharing_listing() {
             for change in &changes {
                 let kind = change.kind.map(driftwood_sync::ChangeKind::as_str);
-                workspace.sink.entry(
-                    change.entry.name().as_str(),
-                    change.entry.state().as_str(),
-                    kind,
-                );
+                workspace
+                    .sink
+                    .entry(change.entry.name().as_str(), state_of(&change.entry), kind);
             }
         }
         if !changes.is_empty() {
@@ -260,6 +258,15 @@ impl Workspace {
             .borrow_mut()
             .retain(|name, _| workspaces.worker_for(name).is_some());
         self.client.lifetime.release();
+    }
+}
+
+/// The state that the wrapper sees. It lists a discarded document neither as live nor as deleted.
+fn state_of(entry: &driftwood_sync::WorkspaceEntry) -> &'static str {
+    if entry.is_discarded() {
+        "discarded"
+    } else {
+        entry.state().as_str()
     }
 }
 

@@ -10,7 +10,9 @@ export interface LocalCopy {
 
 export class Catalog {
   readonly live = new Set<string>();
+  /** The deleted documents, including the discarded ones. */
   readonly deleted = new Set<string>();
+  readonly discarded = new Set<string>();
   readonly copies = new Map<string, LocalCopy>();
   /** The number of live documents with a local copy. */
   stored = 0;
@@ -45,8 +47,10 @@ export class Catalog {
     this.#early.delete(name);
     if (state === "forbidden" || state === "purged") this.#blocked.add(name);
     else this.#blocked.delete(name);
+    if (state === "discarded") this.discarded.add(name);
+    else this.discarded.delete(name);
     const from = this.#setOf(name);
-    const to = state === "live" ? this.live : state === "deleted" ? this.deleted : undefined;
+    const to = state === "live" ? this.live : state === "deleted" || state === "discarded" ? this.deleted : undefined;
     const hasCopy = this.copies.has(name);
     if (from !== to || (change === "changed" && !hasCopy)) this.#touch(name);
     if (from === to) return;
@@ -59,7 +63,7 @@ export class Catalog {
   /** Shows the name of an edited document. The listing follows only when the edit is stored. */
   listEarly(name: string): void {
     if (this.live.has(name) || this.#blocked.has(name)) return;
-    const state = this.deleted.has(name) ? "deleted" : "absent";
+    const state = this.discarded.has(name) ? "discarded" : this.deleted.has(name) ? "deleted" : "absent";
     this.setEntry(name, "live", undefined);
     this.#early.set(name, state);
   }

@@ -117,7 +117,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     prefix,
     get status() { return synchronizer.currentStatus; },
     names: () => catalog.names(),
-    deletedNames: () => [...catalog.deleted].sort(),
+    deletedNames: () => [...catalog.deleted].filter((name) => !catalog.discarded.has(name)).sort(),
     has: (name) => catalog.live.has(name),
     summaries: () => synchronizer.currentCatalog.summaries() as ReadonlyMap<string, T>,
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),

@@ -56,7 +56,7 @@ impl Database {
         let ids: Vec<Vec<u8>> = singles.iter().map(|it| PurgeId::of(it).0.into()).collect();
         let singles: Vec<&[u8]> = singles.iter().map(|it| it.as_str().as_bytes()).collect();
         let columns = format!(
-            "d.purges, d.bytes, d.digest, d.deleted, case when d.digest is null then {RAISES} end as raises"
+            "d.purges, d.bytes, d.digest, d.deleted, case when d.digest is null or d.deleted then {RAISES} end as raises"
         );
         // `offset 0` keeps the planner from joining with a scan of the whole table.
         let sql = format!(
@@ -145,9 +145,11 @@ fn summary(row: &Row) -> Option<(DocumentName, Summary)> {
         let version = join_versions(&name, raises(row)).ok()?;
         (version.digest(), deletion::is_deleted(&version))
     };
+    let is_discarded =
+        deleted && join_versions(&name, raises(row)).is_ok_and(|it| deletion::is_discarded(&it));
     let summary = Summary::Stored {
         digest,
-        bytes,
+        bytes: if is_discarded { 0 } else { bytes },
         deleted,
         read_only: false,
     };
