@@ -41,6 +41,7 @@ pub mod journal;
 mod outbox;
 mod problem;
 mod progress;
+pub mod restore;
 mod scheduler;
 mod session;
 mod settings;

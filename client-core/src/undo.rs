@@ -188,6 +188,14 @@ impl UndoManagers {
         Ok(())
     }
 
+    /// Gives each manager the part of another manager's latest step that is within its scopes.
+    pub(crate) fn adopt(&mut self, record: &UndoManager) {
+        let recorders = self.recorders.iter_mut().flatten();
+        for recorder in recorders.filter(|_| !self.is_paused) {
+            recorder.manager.adopt(record);
+        }
+    }
+
     /// Returns the number of the open transaction, or 0 if there is none.
     fn transaction(&self) -> u64 {
         if self.is_in_transaction {

@@ -10,6 +10,7 @@ mod comparison;
 mod documents;
 mod journals;
 mod queries;
+mod recovery;
 mod references;
 mod uplink;
 pub(crate) mod worker;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use driftwood_client_core::journal::Backlog;
 use driftwood_client_core::undo::UndoManagers;
-use driftwood_crdt::{Delta, Doc};
+use driftwood_crdt::{Delta, Doc, ReplicaId};
 
 use crate::event::{Change, Subscribers};
 use crate::status::DocumentStatus;
@@ -24,6 +24,8 @@ pub(crate) struct Replica {
     pub(crate) status: DocumentStatus,
     pub(crate) closed: bool,
     pub(crate) undo: UndoManagers,
+    /// The replica IDs of the restores that wait for the relay's answer. They are local changes, although the relay may send them first.
+    pub(crate) restoring: Vec<ReplicaId>,
     /// The deltas that the stored journal lacks. `None` unless the app has opened the journal.
     pub(crate) journal: Option<Backlog>,
 }
@@ -38,6 +40,7 @@ impl SharedReplica {
             subscribers: Subscribers::default(),
             closed: false,
             undo: UndoManagers::default(),
+            restoring: Vec::new(),
             journal: None,
         })))
     }

@@ -4,7 +4,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
 import { open } from "../../wasm/dist/index.node.js";
-import { device, expired, freesOnlyUnusedFiles, hasFile, recoversAnOfflineEdit } from "./expiry.mjs";
+import { device, expired, freesOnlyUnusedFiles, hasFile, listsNoDiscardedDocumentAsDeleted, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "./expiry.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const PROCESSES = process.env.DRIFTWOOD_FULL_SCALE ? 5_000 : 30;
@@ -41,7 +41,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.edit("notes/a", (note) => note.map("m").set("round", round).saved("relay"));
       await ada.notes.delete("notes/a", { discard: round % 2 === 0 });
       await ada.notes.synced();
-      await until("the deletion", () => bob.notes.deletedNames().length === 1);
+      await until("the deletion", () => bob.notes.names().length === 0 && bob.notes.deletedNames().length === round % 2);
       await ada.notes.restore("notes/a");
       await bob.lists("notes/a");
     }
@@ -81,7 +81,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
         await note.saved("replicated");
       });
       await notes.synced();
-      assert.deepEqual([notes.names(), notes.deletedNames(), await notes.read("notes/old")], [[], ["notes/old"], {}]);
+      assert.deepEqual([notes.names(), notes.deletedNames(), await notes.read("notes/old")], [[], [], {}]);
     }
     for (const folder of folders) await until("the content leaves the backup", async () => !(await backupHasSecret(folder)));
   });
@@ -129,6 +129,16 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     assert.deepEqual(stored, [false, true, false]);
   });
 
+  void it("recoveries on several devices bring the newest content back once", async (t) => {
+    const near = await startRelay(t, EXPIRE);
+    await recoversOnceFromSeveralDevices(t, near, await startRelay(t, [...EXPIRE, "--peer", near.url]));
+  });
+
+  void it("a discarded document leaves the trash of every device", async (t) => {
+    const relay = await startRelay(t);
+    await listsNoDiscardedDocumentAsDeleted(t, relay, relay);
+  });
+
   void it("a new device downloads a deleted document only when it reads or opens it", async (t) => {
     const relay = await startRelay(t);
     const ada = await device(t, relay);
@@ -157,7 +167,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await notes.delete(name, { discard: true });
       await notes.synced();
     }
-    assert.deepEqual(notes.deletedNames(), ["notes/1", "notes/2", "notes/3"]);
+    assert.deepEqual([notes.names(), notes.deletedNames()], [[], []]);
   });
 
   void it("inspect shows what is due, and a restart keeps the period", async (t) => {

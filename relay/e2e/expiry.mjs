@@ -88,6 +88,61 @@ export async function recoversAnOfflineEdit(t, first, second, storage) {
   assert.deepEqual([await bob.notes.expiredNames(), await bob.notes.recover("notes/plan")], [[], false]);
 }
 
+/** The relays need `--expire notes/:deleted=1s`. */
+export async function recoversOnceFromSeveralDevices(t, first, second) {
+  const [name, ada, old, bob, cy] = ["notes/soup", ...(await Promise.all([first, first, first, second].map((relay) => device(t, relay))))];
+  for (const [index, text, others] of [[0, "Leeks.", [old]], [5, " and salt", [bob, cy]]]) {
+    await ada.edit(name, (note) => {
+      note.text("body").insert(index, text);
+      note.counter("likes").add(2);
+    });
+    for (const other of others) {
+      await other.shows(name, index === 0 ? "Leeks." : "Leeks and salt.");
+      other.notes.offline(true);
+      await other.edit(name, (note) => void note.set("cooks").add(note.replica));
+    }
+  }
+  await ada.notes.delete(name);
+  for (const relay of [first, second]) await expired(relay, name);
+  const isOffered = ({ notes }) => until("the offer", async () => (await notes.expiredNames()).length === 1);
+  old.notes.offline(false);
+  await isOffered(old);
+  await ada.lists(name);
+  await ada.edit(name, (note) => note.counter("likes").add(30).saved("relay"));
+  assert.equal(await old.notes.recover(name), true);
+  await ada.shows(name, "Leeks.");
+  for (const other of [bob, cy]) {
+    other.notes.offline(false);
+    await other.shows(name, "Leeks.");
+    await isOffered(other);
+    other.notes.offline(true);
+  }
+  for (const other of [bob, cy]) assert.equal(await other.notes.recover(name), true);
+  for (const other of [bob, cy]) other.notes.offline(false);
+  for (const other of [bob, cy]) await other.notes.synced();
+  for (const { notes } of [ada, old, bob, cy]) {
+    await until("the content returns once", async () => {
+      const { body, likes } = await notes.read(name);
+      return body === "Leeks and salt." && likes === 34 && (await notes.expiredNames()).length === 0;
+    });
+  }
+}
+
+export async function listsNoDiscardedDocumentAsDeleted(t, first, second) {
+  const [ada, bob] = [await device(t, first), await device(t, second)];
+  for (const name of ["notes/gone", "notes/kept"]) await ada.edit(name, (note) => void note.text("body").insert(0, "Draft"));
+  await bob.lists("notes/gone", "notes/kept");
+  ada.notes.offline(true);
+  for (const name of ada.notes.names()) await ada.notes.delete(name);
+  await ada.notes.delete("notes/gone", { discard: true });
+  assert.deepEqual(ada.notes.deletedNames(), ["notes/kept"]);
+  ada.notes.offline(false);
+  await until("the trash", () => bob.notes.names().length === 0 && isDeepStrictEqual(bob.notes.deletedNames(), ["notes/kept"]));
+  const { notes } = await device(t, second);
+  await notes.synced();
+  assert.deepEqual([notes.names(), notes.deletedNames()], [[], ["notes/kept"]]);
+}
+
 /** The relays need `--expire notes/:attachments=3s`. Returns the references of the unused file and of those that stay. */
 export async function freesOnlyUnusedFiles(t, first, second) {
   const { notes } = await device(t, first);

@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { isDeepStrictEqual } from "node:util";
+import { history as historyOf } from "../../wasm/dist/history.js";
 import { open } from "../../wasm/dist/index.node.js";
 import { device, hasFile } from "./expiry.mjs";
 import { EVERYTHING, root, scratch, signingKey, until } from "./support.mjs";
@@ -95,6 +96,26 @@ export async function creditsEveryKindOfWrite(t, first, second) {
   expected.splice(1, 0, ["dee", 2]);
   assert.deepEqual(await routes(first).blame(), expected);
   return expected;
+}
+
+/** Two clients and a script restore at once, through two relays, while a third client adds items. */
+export async function restoresOnce(t, first, second) {
+  const docs = [await signedIn(t, first, "ada"), await signedIn(t, second, "bob"), await signedIn(t, second, "cy")];
+  const [ada, bob, cy] = docs;
+  ada.counter("votes").add(40);
+  await append(ada, "Agreed");
+  const { id } = await routes(first).name("Agreed");
+  const script = () => routes(second).call("POST", `/versions/${id}/restore`, { only: '["body","votes"]' });
+  for (let round = 0; round < 3; round++) {
+    ada.counter("votes").add(100);
+    ada.text("body").update("Oops");
+    for (const doc of docs) await shows(doc, "Oops");
+    const restore = (doc) => historyOf(doc).restore(id, { only: [doc.text("body"), doc.counter("votes")] });
+    const [{ status }] = await Promise.all([script(), restore(ada), restore(bob), cy.list("log").push(round).saved("relay")]);
+    await Promise.all(docs.map((doc) => doc.saved("relay")));
+    await until("the same version", () => new Set(docs.map((doc) => doc.version().join())).size === 1);
+    assert.deepEqual([status, cy.toJSON()], [200, { body: "Agreed", votes: 40, log: [0, 1, 2].slice(0, round + 1) }]);
+  }
 }
 
 /** `holds` tells whether the relays' storage contains a string. */

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { isDeepStrictEqual } from "node:util";
 import { device } from "./expiry.mjs";
-import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, routes, signedIn } from "./history.mjs";
+import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, key, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, restoresOnce, routes, signedIn } from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const files = (folder) => readdirSync(folder, { recursive: true, withFileTypes: true }).filter((it) => it.isFile()).map((it) => join(it.parentPath, it.name));
@@ -48,6 +48,10 @@ await describe("version history", { concurrency: 3 }, () => {
     await keeper.stop();
     const { status, code, error } = await routes(other).call("GET", "");
     assert.deepEqual([status, code, error.includes("--history-at")], [503, "UNAVAILABLE", true]);
+  });
+
+  void it("stores concurrent restores once in a mesh", async (t) => {
+    await restoresOnce(t, ...(await mesh(t, AUTH)));
   });
 
   void it("has no author for a change that entered through a relay without history", async (t) => {

@@ -11,6 +11,7 @@ pub(crate) mod health;
 pub(crate) mod keeper;
 mod limits;
 mod refill;
+mod restore;
 pub(crate) mod shelf;
 pub(crate) mod task;
 

@@ -12,6 +12,7 @@ pub(crate) mod ids;
 pub(crate) mod limits;
 pub(crate) mod memory;
 pub(crate) mod purge_record;
+pub mod restore;
 pub(crate) mod revocation;
 pub(crate) mod rights;
 pub(crate) mod shares;

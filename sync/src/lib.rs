@@ -109,6 +109,7 @@ pub use base::ids::{Channel, DocumentName, LinkId, NameError, NodeId, PeerId, NA
 pub use base::limits::{Limits, Rate, RateLimit};
 pub use base::memory::{client_decoded_limit, counted_bytes, Growth, MemoryLimits};
 pub use base::purge_record::{PurgeId, PurgeRecord, RelayId};
+pub use base::restore;
 pub use base::revocation::RevocationEntry;
 pub use base::rights::{Grant, Right, Rights, Scope, Token};
 pub use base::shares::Shares;

@@ -1,6 +1,7 @@
 /** `driftwood-sync/history` against the real relay. */
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
+import type { IncomingMessage, ServerResponse } from "node:http";
 import { describe, expect, test } from "vitest";
 
 import { type Doc, type DocText, open } from "driftwood-sync";
@@ -234,6 +235,97 @@ describe("restore", () => {
       expect([(await past.read(now.id)).toJSON(), (await past.read(replaced.id)).toJSON()]).toEqual([{ body: "one" }, { body: "one and Bob's work" }]);
       await settle(ada, bob);
     }
+  });
+
+  /** A relay address whose HTTP requests pass through `before`, which may answer them with a status. */
+  function intercepted(before: (method: string) => Promise<number | undefined>, rewrite = (text: string) => text): Promise<string> {
+    async function forward(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
+      const { method, url, headers } = request;
+      const body = Buffer.concat(await request.toArray());
+      const status = await before(method!);
+      if (status) return response.writeHead(status).end(status === 507 ? '{"code":"HISTORY_TOO_LARGE"}' : "");
+      const answer = await fetch(`http://${relay.host}${url}`, { method, headers: { authorization: headers.authorization! }, ...(body.length > 0 && { body }) });
+      return response.writeHead(answer.status).end(url!.includes("binary") ? Buffer.from(await answer.arrayBuffer()) : rewrite(await answer.text()));
+    }
+    return behindProxy(relay.port, (request, response) => void forward(request, response));
+  }
+
+  test("happens once if two users, or two calls, ask at the same time", async () => {
+    const { ada, bob, commit, past } = await relay.team();
+    const id = await commit(ada, () => [ada.text("body").insert(0, "pier"), ada.counter("seats").add(40)]);
+    await commit(bob, () => [bob.text("body").update("Oops"), bob.counter("seats").add(100)]);
+    await Promise.all([past.restore(id), past.restore(id), history(bob).restore(id)]);
+    await settle(ada, bob);
+    expect(bob.toJSON()).toEqual({ body: "pier", seats: 40 });
+  });
+
+  test.for([
+    ["a current relay", undefined, undefined],
+    ["a relay that admits no restores", 500, (text: string) => text.replace("admitsRestores", "other")],
+    ["a proxy that refuses the edit", 413, undefined],
+  ] as const)("loses no edit that is made during the call, with %s", async ([, refusal, rewrite]) => {
+    const { name, ada, commit, past } = await relay.team();
+    const id = await commit(ada, () => ada.list("items").push("tent"));
+    await commit(ada, () => ada.list("items").push("piano"));
+    const added: number[] = [];
+    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async (method) => {
+      ada.list("items").push(added.push(added.length + 1));
+      await settle(ada, doc);
+      return method === "PUT" ? refusal : undefined;
+    }, rewrite) });
+    await history(doc).restore(id);
+    await settle(ada, doc);
+    expect(ada.list("items").toJSON()).toEqual(["tent", ...added.slice(1)]);
+    const versions = await Promise.all((await past.list()).map((version) => past.read(version.id)));
+    expect(versions.flatMap((version) => version.list("items").toJSON())).toEqual(expect.arrayContaining(["piano", ...added]));
+  });
+
+  test("leaves no trace if the relay refuses it", async () => {
+    const { name, ada, commit } = await relay.team();
+    const id = await commit(ada, () => ada.text("body").insert(0, "old"));
+    await commit(ada, () => ada.text("body").update("new"));
+    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async (method) => (method === "PUT" ? 507 : undefined)) });
+    const undo = doc.undoManager();
+    await rejects(history(doc).restore(id), "HISTORY_TOO_LARGE");
+    expect([doc.toJSON(), doc.version(), undo.canUndo]).toEqual([{ body: "new" }, ada.version(), false]);
+  });
+
+  test("sets a newer counter to 0, so that an unseen addition counts alone, and undo brings the count back", async () => {
+    const { ada, bob, commit, past } = await relay.team();
+    const id = await commit(ada, () => ada.map("poll").set("question", "Soup?"));
+    await commit(bob, () => [bob.counter("votes").add(100), bob.map("poll").counter("views").add(7)]);
+    const undo = ada.undoManager();
+    bob.offline(true);
+    bob.counter("votes").add(1);
+    await past.restore(id);
+    bob.offline(false);
+    await settle(ada, bob);
+    expect(bob.toJSON()).toEqual({ poll: { question: "Soup?", views: 0 }, votes: 1 });
+    undo.undo();
+    expect(ada.toJSON()).toEqual({ poll: { question: "Soup?", views: 7 }, votes: 101 });
+  });
+
+  test("can be limited to some containers", async () => {
+    const { ada, bob, commit, past } = await relay.team();
+    const id = await commit(ada, () => [ada.map("issue").text("description").insert(0, "first"), ada.map("issue").set("state", "open")]);
+    await commit(bob, () => [bob.map("issue").text("description").update("second"), bob.map("issue").set("state", "done"), bob.list("comments").push("Why?")]);
+    await past.restore(id, { only: ada.map("issue").text("description") });
+    expect(ada.toJSON()).toEqual({ issue: { description: "first", state: "done" }, comments: ["Why?"] });
+    for (const only of [[], bob.list("comments"), "comments", null]) await rejects(past.restore(id, { only } as never), "INVALID_ARGUMENT");
+  });
+
+  test("over HTTP refuses an unknown root, and an edit that is no restore", async () => {
+    const { name, ada, commit } = await relay.team();
+    const id = await commit(ada, () => ada.text("body").insert(0, "one"));
+    const before = ada.version();
+    ada.offline(true);
+    ada.text("body").insert(0, "unsent ");
+    const request = async (method: string, query: string, body?: Uint8Array) => {
+      const url = `http://${relay.host}/api/history/versions/${id}/restore?document=${name}${query}`;
+      return (await fetch(url, { method, headers: { authorization: `Bearer ${tokenOf("cy")}` }, body: body as BodyInit })).status;
+    };
+    const refused = [request("POST", '&only=["bodi"]'), request("POST", "&only=body"), request("PUT", "", ada.export({ since: before })), request("PUT", "", new Uint8Array(9))];
+    expect(await Promise.all(refused)).toEqual([400, 400, 400, 400]);
   });
 
   test("works on a device that has only just opened the document, and keeps an offline user's edit", async () => {

@@ -395,8 +395,14 @@ export class RawDocument {
   journalAt(version: Uint8Array): number;
   journalForget(before: Uint8Array): void;
   revert(version: Uint8Array): Changes;
-  /** As `revert`, to an encoded document. Undo managers record it. Returns the concatenated {@link Changes} of zero or more edits. */
-  revertTo(state: Uint8Array): unknown[];
+  /** Whether the document has all changes of an encoded document. */
+  includesState(state: Uint8Array): boolean;
+  /** Prepares the edit that restores an encoded document, in the containers `only` or else in all. Returns its delta, unless nothing differs. */
+  prepareRestore(state: Uint8Array, only: Uint32Array): Uint8Array<ArrayBuffer> | undefined;
+  /** Whether the document has merged a restore that the prepared one has not seen. */
+  isRestoreOvertaken(): boolean;
+  /** Applies the prepared restore, or else drops it. The sink receives its changes, and undo managers record it. */
+  endRestore(applies: boolean): void;
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */
   importShort(length: number): number;

@@ -104,7 +104,7 @@ export class DocumentFace implements Doc {
 
   /** Takes what the module says. It is called from inside the module: what is told is told later. */
   hear(...[event, a, b]: News): void {
-    if (event === 0) this.#session.receive(a as Changes);
+    if (event === 0) this.#session.receive(a as Changes, b === true ? "local" : "remote");
     else if (event === 1) this.#statusMoved();
     else if (event === 2) this.#presenceMoved(a as string, b as Uint8Array | undefined);
     else if (event === 5) this.#deltaNews(a as Uint8Array);

@@ -220,8 +220,8 @@ export class Session {
   }
 
   /** Takes changes that came from elsewhere. It is called from inside the module: subscribers are told later. */
-  receive(changes: Changes): void {
-    this.take("remote", changes);
+  receive(changes: Changes, origin: Origin): void {
+    this.take(origin, changes);
     this.#deliverLater();
   }
 

@@ -23,7 +23,7 @@ use crate::status::DocumentStatus;
 #[derive(Clone)]
 pub struct Document {
     registration: Arc<Registration>,
-    replica: SharedReplica,
+    pub(super) replica: SharedReplica,
 }
 
 /// Releases the document on drop, even if opening it was cancelled.

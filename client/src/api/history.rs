@@ -1,9 +1,9 @@
 //! The handle of a document's history on the relay.
 
 mod json;
+mod restore;
 
 use driftwood_crdt::{Doc, Kind, Path, PathStep, ReplicaId, Unit, VersionOp};
-use driftwood_net::clock;
 use driftwood_sync::{AuthoredRange, Authors, Level};
 use reqwest::Method;
 use serde::de::DeserializeOwned;
@@ -141,26 +141,6 @@ impl History {
             .await?;
         diff.into_changes()
             .ok_or_else(|| malformed("unknown kind of change"))
-    }
-
-    /// Restores the content of a version with an ordinary edit, which the document's undo managers record. It first waits until the
-    /// relay has this device's changes, so that content which was erased here does not return. The replaced content stays
-    /// in the history as a version.
-    pub async fn restore(&self, id: &str) -> Result<()> {
-        self.saved().await?;
-        let past = self.read(id).await?;
-        // Listing ends the current version.
-        self.saved().await?;
-        self.list(1, None).await?;
-        let now_ms = clock::system().as_millis();
-        self.0.commit_all(|replica, committed| {
-            replica.commit_abandoned();
-            // A trial on a copy finds every error before the document changes.
-            replica.doc.clone().revert_to(&past, now_ms)?;
-            Ok(replica
-                .undo
-                .restore((&mut replica.doc, &past), now_ms, committed)?)
-        })
     }
 
     /// Names a version, so that it is never thinned. `None` as the label removes the name. Without an ID, it waits until the relay

@@ -169,7 +169,7 @@ impl Workspace {
     }
 
     /// Brings back the content that a relay removed when it [expired](crate::Event::Expired) a document, and keeps later edits.
-    /// Returns `false` if this device has no copy from before the expiry, or if the document was recovered or discarded since.
+    /// After another device's recovery, it adds what that device's copy lacked. Returns `false` if this device has nothing to add.
     ///
     /// # Errors
     /// If the document is read-only, or the copy is damaged.

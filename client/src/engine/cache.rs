@@ -11,7 +11,7 @@ use driftwood_client_core::{
     self as core, Acks, Command, ComparisonState, LocalCopy, MergeRefusal,
 };
 use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
-use driftwood_sync::{deletion, DocumentName, ErrorCode, Level, LinkId};
+use driftwood_sync::{deletion, expiry, DocumentName, ErrorCode, Level, LinkId};
 
 use crate::driver::{Host, LinkState, Notice, Refusal};
 use crate::error::{Error, Result};
@@ -156,6 +156,8 @@ pub(super) enum Report {
     Link(String, LinkState),
     Failed(DocumentName, Error),
     Expired(DocumentName),
+    /// The document has merged another device's recovery.
+    Recovered(DocumentName),
 }
 
 pub(super) struct Cache {
@@ -385,6 +387,9 @@ impl Host for Cache {
             }
             _ => {}
         }
+        if expiry::brings_recovery(replica.doc.version(), delta.to()) {
+            self.reports.push(Report::Recovered(name.clone()));
+        }
         let is_first_download = replica.doc.version().is_empty();
         let authors = authors(replica.doc.version(), delta.to());
         let changes = replica.doc.merge(&delta).map_err(|error| {
@@ -400,9 +405,10 @@ impl Host for Cache {
         entry.received += delta.to().ahead_of(&entry.version);
         if !authors.is_empty() {
             replica.on_applied(bytes);
+            let is_own = authors.iter().all(|it| replica.restoring.contains(it));
             replica.changes.push(Change {
                 document: name.clone(),
-                origin: Origin::Relay,
+                origin: if is_own { Origin::Local } else { Origin::Relay },
                 authors,
                 changes,
             });

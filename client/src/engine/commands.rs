@@ -15,6 +15,11 @@ impl Engine {
         match report {
             Report::Failed(name, error) => self.fail(name, error),
             Report::Expired(name) => self.events.send(&Event::Expired(name)),
+            Report::Recovered(name) => {
+                if let Err(error) = self.settle_recoveries(&name) {
+                    self.fail(name, error);
+                }
+            }
             Report::Link(url, state) => self.uplink.on_link(self.client.host_mut(), url, state),
             // The core asks for the stored list of documents with unsent changes. A repo keeps no such list, because it syncs all
             // its stored documents.

@@ -51,6 +51,44 @@ fn an_offline_edit_returns_after_an_expiry_and_recover_brings_back_the_rest() ->
 }
 
 #[test]
+fn two_devices_that_recover_offline_end_with_the_content_once() -> Result<()> {
+    run(async |dir| {
+        let mut relay = Relay::start(dir).await?;
+        relay.restart_with(&["--expire", ":deleted=1s"]).await?;
+        let ada = relay.repo("ada").await?;
+        let trip = ada.doc("trip").await?;
+        prepend(&trip, "Milk")?;
+        trip.saved(Level::Relay).await?;
+        let others = [
+            relay.offline_copy("bob").await?,
+            relay.offline_copy("cy").await?,
+        ];
+        let mut changes = trip.changes();
+        ada.workspace("").await?.delete("trip").await?;
+        receive(&mut changes, |_| body(&trip).is_empty()).await;
+        ada.close().await?;
+
+        for (repo, copy) in &others {
+            copy.edit(|edit| edit.counter("visits").add(1))?;
+            repo.connect(&relay.url()).await?;
+            copy.synced().await?;
+            repo.disconnect();
+        }
+        for (repo, copy) in &others {
+            assert!(repo.workspace("").await?.recover("trip").await?);
+            assert_eq!(body(copy), "Milk");
+        }
+        for (repo, _) in &others {
+            repo.connect(&relay.url()).await?;
+            repo.synced().await?;
+        }
+        let (_dee, doc) = relay.offline_copy("dee").await?;
+        assert_eq!(body(&doc), "Milk");
+        Ok(())
+    })
+}
+
+#[test]
 fn a_new_device_downloads_a_deleted_document_only_when_it_restores_it() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;

@@ -88,6 +88,34 @@ fn a_new_device_lists_reads_compares_and_restores_versions() -> Result<()> {
 }
 
 #[test]
+fn concurrent_restores_of_one_container_happen_once_and_keep_the_others() -> Result<()> {
+    run(async |dir| {
+        let relay = start(dir).await?;
+        let (_ada, adas) = device(&relay, "ada", "write").await?;
+        prepend(&adas, "Pier")?;
+        let draft = adas.history().name(Some("Draft"), None).await?;
+        adas.edit(|it| it.text("body").replace(0..4, "Oops"))?;
+        adas.edit(|it| it.list("comments").push("Why?"))?;
+        adas.saved(Level::Relay).await?;
+        let (_bob, bobs) = device(&relay, "bob", "write").await?;
+
+        let (only, histories) = (
+            [Path::root("body", Kind::Text)],
+            [&adas, &bobs].map(Document::history),
+        );
+        let [first, second] = histories
+            .each_ref()
+            .map(|it| it.restore_only(&draft.id, &only));
+        tokio::try_join!(first, second)?;
+        tokio::try_join!(adas.saved(Level::Relay), bobs.saved(Level::Relay))?;
+        let (_cy, doc) = device(&relay, "cy", "write").await?;
+        assert_eq!(body(&doc), "Pier");
+        assert_eq!(doc.read(|doc| doc.list("comments").len()), 1);
+        Ok(())
+    })
+}
+
+#[test]
 fn differences_keep_values_and_paths_that_json_cannot_express() -> Result<()> {
     run(async |dir| {
         let relay = start(dir).await?;

@@ -49,7 +49,8 @@ export function History({ doc, isEditable }: { doc: Doc<Issue>; isEditable: bool
   const refresh = (): Promise<void> => load(doc).then(setEntries, showError);
 
   async function restore({ id }: Version): Promise<void> {
-    await history(doc).restore(id);
+    // The list shows only these two containers, so everything else stays as it is.
+    await history(doc).restore(id, { only: [doc.map("meta"), doc.text("description")] });
     await doc.saved("relay");
     await refresh();
   }

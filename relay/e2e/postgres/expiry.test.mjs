@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes, randomUUID } from "node:crypto";
 import { workspace } from "../../../wasm/dist/index.node.js";
-import { deleteNote, device, expired, freesOnlyUnusedFiles, hasFile, inspects, pausesAndResumes, recoversAnOfflineEdit } from "../expiry.mjs";
+import { deleteNote, device, expired, freesOnlyUnusedFiles, hasFile, inspects, listsNoDiscardedDocumentAsDeleted, pausesAndResumes, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "../expiry.mjs";
 import { until } from "../support.mjs";
 import { needsSeaweed, readyRelay, readyRelays, startSeaweed, suite } from "./support.mjs";
 
@@ -12,6 +12,14 @@ await suite("expiry across relays", 3, (test) => {
   test("an offline edit returns after an expiry, and recover brings back the rest", async (t, server) => {
     const [first, second] = await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...EXPIRE]);
     await recoversAnOfflineEdit(t, first, second);
+  });
+
+  test("recoveries on several devices bring the newest content back once", async (t, server) => {
+    await recoversOnceFromSeveralDevices(t, ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...EXPIRE])));
+  });
+
+  test("a discarded document leaves the trash of every device", async (t, server) => {
+    await listsNoDiscardedDocumentAsDeleted(t, ...(await readyRelays(t, 2, (await server.createDatabase()).flags)));
   });
 
   test("an expired document leaves the database and the quota", async (t, server) => {

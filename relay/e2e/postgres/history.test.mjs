@@ -1,7 +1,7 @@
 // Version history on relays that share a database.
 import assert from "node:assert/strict";
 import { erasesAfterMemoryIsLowered, stopsAloudAndStillErases } from "../history-limits.mjs";
-import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, routes } from "../history.mjs";
+import { AUTH, creditsEveryKindOfWrite, dropsTheVersionsOfAReusedName, erasesAndPurgesEveryVersion, HISTORY, keepsTheFilesOfNamedVersions, losesNoConfirmedName, NAME, refillsADocumentFromItsHistory, restoresOnce, routes } from "../history.mjs";
 import { scratch } from "../support.mjs";
 import { needsSeaweed, prints, readyRelay, readyRelays, refusesToStart, startSeaweed, startServer, suite } from "./support.mjs";
 
@@ -32,6 +32,10 @@ await suite("version history across relays", 3, (test) => {
       const history = routes(await readyRelay(t, [...flags, ...FLAGS]));
       assert.deepEqual([await history.blame(), await history.list()], [blame, versions]);
     }
+  });
+
+  test("concurrent restores are stored once", async (t, server) => {
+    await restoresOnce(t, ...(await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...FLAGS])));
   });
 
   test("erasing and purging reach every version", async (t, server) => {

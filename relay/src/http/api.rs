@@ -307,7 +307,7 @@ async fn write(
             driftwood_net::text::decode(&body).map_err(|error| Problem::Bad(error.to_string()))?;
         let request = Write {
             principal: principal.cloned(),
-            edit: Edit::Changes(body.to_string()),
+            body: body.to_string(),
         };
         let seen = EntityTags::read(&head.headers, &header::IF_MATCH);
         let known = EntityTags::read(&head.headers, &header::IF_NONE_MATCH);
@@ -351,22 +351,15 @@ async fn purge(
 /// A write request.
 struct Write {
     principal: Option<Arc<str>>,
-    edit: Edit,
-}
-
-/// The content of a write. It is decoded only after the memory for it is reserved.
-enum Edit {
-    /// The body of a request, in JSON.
-    Changes(String),
-    /// An encoded earlier state to restore, and the memory that it takes.
-    Restore(Vec<u8>, u64),
+    /// The changes in JSON. They are decoded only after the memory for them is reserved.
+    body: String,
 }
 
 /// Applies a request's changes and waits until they are durable.
 async fn apply_changes(
     state: HttpState,
     name: DocumentName,
-    Write { principal, edit }: Write,
+    Write { principal, body }: Write,
     (seen, known): (Option<EntityTags>, Option<EntityTags>),
 ) -> Result<Answer, Problem> {
     let api = Arc::clone(&state.api);
@@ -383,19 +376,9 @@ async fn apply_changes(
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
         .read(principal.clone(), move |store, builds| {
-            let (built, changes) = match &edit {
-                Edit::Changes(body) => {
-                    let built = open(store, builds, &document, change_memory::estimate(body))?;
-                    let changes = serde_json::from_str::<Changes>(body);
-                    (
-                        built,
-                        Ok(changes.map_err(|error| Problem::Bad(error.to_string()))?),
-                    )
-                }
-                Edit::Restore(state, bytes) => {
-                    (open(store, builds, &document, *bytes)?, Err(state))
-                }
-            };
+            let built = open(store, builds, &document, change_memory::estimate(&body))?;
+            let changes = serde_json::from_str::<Changes>(&body);
+            let changes = changes.map_err(|error| Problem::Bad(error.to_string()))?;
             let doc = built.doc;
             let now = doc.as_ref().map(Doc::version).map(tag);
             let now = now.as_ref();
@@ -410,10 +393,7 @@ async fn apply_changes(
             let before = before.filter(|&last| doc.version().contains(last));
             let replica = before.map_or_else(|| ReplicaId::new(random()), |last| last.replica);
             let _nothing = doc.set_replica(replica);
-            let delta: Delta = match changes {
-                Ok(changes) => changes.apply(&mut doc, clock::system().as_millis())?,
-                Err(state) => history::revert(&mut doc, state)?,
-            };
+            let delta: Delta = changes.apply(&mut doc, clock::system().as_millis())?;
             let last = Dot::new(replica, doc.version().get(replica));
             let delta = (!delta.is_empty()).then(|| delta.encode());
             Ok((delta, last, only_at, tag(doc.version())))
@@ -457,6 +437,11 @@ async fn apply_changes(
             }
         };
     }
+    Ok(written(&api, name, changed, tag).await)
+}
+
+/// The response to a write that is durable, or has changed nothing.
+async fn written(api: &Api, name: DocumentName, changed: bool, tag: HeaderValue) -> Answer {
     let mut body = json!({ "changed": changed });
     // The change is stored, so a failure to measure the document must not fail the request.
     let store = api.store();
@@ -466,7 +451,7 @@ async fn apply_changes(
             body["warnings"] = json!(warnings);
         }
     }
-    Ok(json_response(&body, Some(tag)))
+    json_response(&body, Some(tag))
 }
 
 impl Api {

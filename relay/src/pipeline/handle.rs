@@ -87,6 +87,11 @@ impl Handle {
         )
     }
 
+    /// Whether other relays write to the same store.
+    pub(crate) fn uses_database(&self) -> bool {
+        self.time_limit == DATABASE_TIMEOUT
+    }
+
     async fn call<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         let call = async {

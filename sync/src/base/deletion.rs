@@ -13,6 +13,9 @@
 use driftwood_crdt::limits::SEQ_MAX;
 use driftwood_crdt::{Delta, Doc, EditError, MapEdit, Path, ReplicaId, VersionVector};
 
+pub(super) const RESTORER_TAG: u64 = 0x00de_1e79;
+pub(super) const NOTE_TAG: u64 = 0x00de_1e7a;
+pub(super) const RECOVERER_TAG: u64 = 0x00de_1e7b;
 pub(super) const RECOVERY_TAG: u64 = 0x00de_1e7c;
 pub(super) const EXPIRY_TAG: u64 = 0x00de_1e7d;
 const MARKER_TAG: u64 = 0x00de_1e7e;
@@ -58,7 +61,7 @@ pub fn was_discarded_between(before: &VersionVector, after: &VersionVector) -> b
 
 /// Whether a delta that raises these entries may delete, restore, expire or recover its document. O(entries).
 pub fn may_change_state(to: &VersionVector) -> bool {
-    let tags = RECOVERY_TAG..=RESTORE_TAG;
+    let tags = RECOVERER_TAG..=RESTORE_TAG;
     to.iter()
         .any(|(replica, _)| tags.contains(&tag_of(replica)))
 }
@@ -159,6 +162,11 @@ fn counted_seq(version: &VersionVector, content: Content) -> u64 {
 
 pub(super) fn tag_of(replica: ReplicaId) -> u64 {
     replica.get() >> DIGEST_BITS
+}
+
+/// Whether the changes under a replica ID never add content.
+pub(super) fn has_no_content(replica: ReplicaId) -> bool {
+    matches!(tag_of(replica), NOTE_TAG | RECOVERY_TAG..=RESTORE_TAG)
 }
 
 pub(super) fn is_marker((replica, seq): (ReplicaId, u64)) -> bool {

@@ -5,10 +5,18 @@
 //!
 //! An edit that the expiry has not seen lists the document again, but without the content around it. A client therefore stores its
 //! copy before it merges such an expiry, and the app can recover the content from that copy.
+//!
+//! A recovery needs no relay, so two devices can recover at once. Each recovery records what it has brought back. A newer copy then adds
+//! only the rest, and a device that merges two recoveries of the same content deletes one of them.
 
-use driftwood_crdt::{Delta, Doc, EditError, MergeError, ReplicaId, VersionVector};
+mod recoveries;
 
-use crate::base::deletion::{self, Content, DIGEST_BITS, EXPIRY_TAG, RECOVERY_TAG};
+use driftwood_crdt::limits::REPLICAS_MAX;
+use driftwood_crdt::{Delta, Doc, DotSet, EditError, MergeError, ReplicaId, VersionVector};
+
+use self::recoveries::Recovery;
+use crate::base::deletion::{self, Content, DIGEST_BITS, EXPIRY_TAG};
+use crate::base::deletion::{NOTE_TAG, RECOVERER_TAG, RECOVERY_TAG};
 
 /// A client's action on the copy for [`recover`], before it merges a delta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,16 +56,29 @@ pub fn precaution(doc: &Doc, to: &VersionVector) -> Option<Precaution> {
     };
     if deletion::is_discarded(&after) {
         Some(Precaution::DropCopy)
-    } else if !doc.root().is_empty() && !unrecovered(before, &after).is_empty() {
+    } else if is_new(EXPIRY_TAG) && !missing(doc, &after).is_empty() {
         Some(Precaution::KeepCopy)
     } else {
-        is_new(RECOVERY_TAG).then_some(Precaution::DropCopy)
+        // The recovery of a released client does not say what it has brought back.
+        (is_new(RECOVERY_TAG) && !is_new(RECOVERER_TAG)).then_some(Precaution::DropCopy)
     }
 }
 
-/// Returns the delta that brings back the content which expiries have removed since `copy`, and keeps all later content. It is an
-/// edit under the replica ID of `doc`, which must have no uncommitted edits. Returns `None` if there is nothing to recover, for example
-/// because another device has done so.
+/// Whether a delta that raises the entries in `to` brings a recovery to a document at this version. After merging it, a client applies
+/// [`remove_duplicates`] if it may write, and removes its copy if that [is spent](is_spent).
+pub fn brings_recovery(version: &VersionVector, to: &VersionVector) -> bool {
+    let mut new = to.difference(version);
+    new.any(|it| deletion::tag_of(it.0) == RECOVERER_TAG)
+}
+
+/// Whether `copy` holds no expired content that `doc` still lacks. O(document).
+pub fn is_spent(doc: &Doc, copy: &Doc) -> bool {
+    lost(doc, copy).is_empty()
+}
+
+/// Returns the delta that brings back the content which expiries have removed since `copy`, and keeps all later content. After another
+/// device's recovery, it adds only what that device's copy lacked. `doc` must have no uncommitted edits. Returns `None` if there is
+/// nothing to recover.
 ///
 /// # Errors
 /// If the document cannot take the change, or `copy` is no earlier state of it.
@@ -65,19 +86,107 @@ pub fn recover<E>(doc: &Doc, mut copy: Doc) -> Result<Option<Delta>, E>
 where
     E: From<EditError> + From<MergeError>,
 {
-    let markers = unrecovered(copy.version(), doc.version());
-    if markers.is_empty() || deletion::is_discarded(doc.version()) {
+    let (version, dots) = (doc.version(), lost(doc, &copy));
+    if dots.is_empty() {
         return Ok(None);
+    }
+    let markers = unrecovered(copy.version(), version);
+    let mut recovery = Recovery::new(doc.replica(), (copy.version(), version), &dots);
+    let mut replaced = DotSet::new();
+    if markers.is_empty() {
+        replaced = drop_recovered(doc, &mut copy, &dots);
     }
     // Without the later content, the recovery would remove it.
     copy.add_later_content(doc)?;
-    let mut recovered = doc.clone();
+    copy.drop_dots(&replaced);
+    let (mut recovered, mut entries) = (doc.clone(), markers.clone());
+    recovery.write(&mut entries);
+    // The notes must not use up the document's replica IDs. Without them, the recovery looks like that of a released client.
+    let has_room = version.len() + entries.len() < REPLICAS_MAX / 2;
+    if has_room {
+        let _nothing_uncommitted = recovered.set_replica(recovery.id);
+    }
     // The content is old, so it must lose against the edits of a device that is still offline.
     recovered.rewind_clock();
-    recovered.revert_to(&copy, 0)?;
+    recovered.edit(0).recover(&copy)?;
+    recovered.commit_without_delta();
+    if recovered.version() == version {
+        return Ok(None);
+    }
+    recovery.note_replaced(&doc.live_dots(false).difference(&recovered.live_dots(false)));
+    recovery.write(&mut entries);
+    let entries = if has_room { entries } else { markers };
     // At the limit of replica IDs, other devices do not learn of the recovery.
-    let _ = recovered.merge(&Delta::without_content(VersionVector::new(), markers));
-    Ok(Some(recovered.delta_since(doc.version())))
+    let _ = recovered.merge(&Delta::without_content(VersionVector::new(), entries));
+    Ok(Some(recovered.delta_since(version)))
+}
+
+/// Returns the delta that deletes each recovery whose content a concurrent one has brought back too, or `None` if there is no such
+/// recovery. All devices choose the same ones, and deleting twice is harmless. `doc` must have no uncommitted edits.
+pub fn remove_duplicates(doc: &Doc) -> Option<Delta> {
+    let version = doc.version();
+    let all = recoveries::all(version);
+    // An edit would list a deleted document again.
+    if all.len() < 2 || deletion::is_deleted(version) {
+        return None;
+    }
+    let mut duplicates = DotSet::new();
+    for recovery in &all {
+        if all.iter().any(|other| other.supersedes(recovery)) {
+            duplicates.insert_run(recoveries::dots_of(recovery, version));
+        }
+    }
+    let duplicates = duplicates.intersection(&doc.live_dots(false));
+    if duplicates.is_empty() {
+        return None;
+    }
+    let mut cleaned = doc.clone();
+    let _nothing_uncommitted =
+        cleaned.set_replica(recoveries::edit_id(NOTE_TAG, doc.replica(), version));
+    // This fails only at the limit of replica IDs, and a recovery leaves half of them free.
+    cleaned.edit(0).delete_dots(&duplicates).ok()?;
+    cleaned.commit_without_delta();
+    Some(cleaned.delta_since(version))
+}
+
+/// Returns the live dots of `copy` that an expiry up to the version `after` may have removed, and that no recovery has brought back.
+fn missing(copy: &Doc, after: &VersionVector) -> DotSet {
+    if !unrecovered(copy.version(), after).is_empty() {
+        return copy.live_dots(false);
+    }
+    let earlier = recoveries::of(&recoveries::expiries(copy.version(), after), after);
+    if earlier.is_empty() {
+        return DotSet::new();
+    }
+    let lacked = |dots: DotSet, recovery: &Recovery| recovery.lacked_of(&dots);
+    earlier.iter().fold(copy.live_dots(false), lacked)
+}
+
+/// Returns the dots that a recovery from `copy` would bring back.
+fn lost(doc: &Doc, copy: &Doc) -> DotSet {
+    if deletion::is_discarded(doc.version()) {
+        return DotSet::new();
+    }
+    missing(copy, doc.version()).difference(&doc.live_dots(false))
+}
+
+/// Removes from `copy` what earlier recoveries have brought back, which leaves the `lost` dots and those that `doc` has too.
+///
+/// A recovery adds one sum to a counter, so a part of that cannot be removed. A copy that is at least as new as the recovered ones keeps
+/// its tallies, and the result is the sums that they replace. Any other copy loses its tallies.
+fn drop_recovered(doc: &Doc, copy: &mut Doc, lost: &DotSet) -> DotSet {
+    let version = doc.version();
+    let earlier = recoveries::of(&recoveries::expiries(copy.version(), version), version);
+    let (tallies, mut kept, mut sums) = (copy.live_dots(true), doc.live_dots(false), DotSet::new());
+    kept.extend(&lost.difference(&tallies));
+    if earlier.iter().all(|it| it.is_within(copy.version())) {
+        kept.extend(&tallies);
+        for recovery in &earlier {
+            sums.insert_run(recoveries::dots_of(recovery, version));
+        }
+    }
+    copy.drop_dots(&copy.live_dots(false).difference(&kept));
+    sums.intersection(&doc.live_dots(true))
 }
 
 /// Returns the recovery markers that `after` lacks for the expiries since `before`.

@@ -137,11 +137,10 @@ fn recovery_brings_back_every_container_once_and_keeps_the_later_edits() {
     }
     let recover = |doc: &Doc| expiry::recover::<Box<dyn Error>>(doc, copy.clone()).unwrap();
     let delta = recover(&absent).unwrap();
-    assert_eq!(
-        expiry::precaution(&absent, delta.to()),
-        Some(Precaution::DropCopy)
-    );
+    assert!(expiry::brings_recovery(absent.version(), delta.to()));
+    assert!(!expiry::is_spent(&absent, &copy));
     absent.merge(&delta).unwrap();
+    assert!(expiry::is_spent(&absent, &copy));
     assert_eq!(absent.to_value(), expected.to_value());
     assert!(recover(&absent).is_none());
 }
@@ -199,10 +198,10 @@ fn a_write_of_a_device_that_is_still_offline_wins_against_the_recovered_value() 
 
 #[test]
 fn recovery_counts_what_a_replica_added_before_and_after_the_expiry() {
-    for is_offline in [false, true] {
+    for (is_offline, added) in [(false, 1), (true, 1), (false, 25), (true, 25)] {
         let doc = recover_around(is_offline, false, |edit| {
-            edit.counter("likes").add(1).unwrap();
+            edit.counter("likes").add(added).unwrap();
         });
-        assert_eq!(doc.counter("likes").value(), 6);
+        assert_eq!(doc.counter("likes").value(), 5 + i128::from(added));
     }
 }

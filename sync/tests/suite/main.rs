@@ -18,6 +18,7 @@ mod parts;
 mod presence;
 mod purge;
 mod random;
+mod recoveries;
 mod refusals;
 mod revocations;
 mod rollback;

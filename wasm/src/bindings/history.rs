@@ -1,6 +1,7 @@
 //! The methods that `driftwood-sync/history` needs.
 
-use driftwood_crdt::{Doc, Kind};
+use driftwood_client_core::restore::Restore;
+use driftwood_crdt::{Delta, Doc, Kind};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -30,36 +31,62 @@ impl RawDocument {
         Ok(runs)
     }
 
-    /// Restores the content of an encoded earlier state, with an edit that undo managers record. Returns the changes.
+    /// Whether the document has all changes of an encoded state.
+    #[wasm_bindgen(js_name = includesState)]
+    pub fn includes_state(&self, state: &[u8]) -> bool {
+        let includes = |(_, to)| self.document().doc.borrow().version().includes(&to);
+        // `prepareRestore` reports malformed bytes.
+        Delta::span(state).map_or(true, includes)
+    }
+
+    /// Prepares the edit that restores an encoded earlier state, in the containers `only` or else in all. Returns its delta for the
+    /// relay, or `None` if nothing differs. The document is unchanged.
     ///
     /// # Errors
-    /// `BAD_BYTES`, `LIMIT_COUNTER`, `LIMIT_REPLICAS`. The document is then unchanged.
-    #[wasm_bindgen(js_name = revertTo)]
-    pub fn revert_to(&self, state: &[u8]) -> Result<Array, Failure> {
+    /// `BAD_BYTES`, `DELETED`, `LIMIT_COUNTER`, `LIMIT_REPLICAS`.
+    #[wasm_bindgen(js_name = prepareRestore)]
+    pub fn prepare_restore(
+        &self,
+        state: &[u8],
+        only: Vec<Handle>,
+    ) -> Result<Option<Vec<u8>>, Failure> {
         let document = self.document();
         memory::reserve_for(state.len());
         let mut past = Doc::new(document.replica());
         past.merge_encoded(state)
             .map_err(|error| Failure::new("BAD_BYTES", error.to_string()))?;
+        let mut paths = Vec::new();
+        for handle in only {
+            paths.push(document.handles.borrow().path(handle)?.clone());
+        }
         document.commit();
-        document.before_edit();
-        let (now_ms, mut edits) = (host::now_ms(), Vec::new());
-        {
-            let mut doc = document.doc.borrow_mut();
-            // A trial on a copy finds every error before the document changes.
-            let copy = Doc::load(doc.replica(), &doc.save());
-            let mut copy = copy.map_err(|error| Failure::new("BAD_BYTES", error.to_string()))?;
-            copy.revert_to(&past, now_ms)?;
-            let mut undo = document.undo.borrow_mut();
-            undo.restore((&mut doc, &past), now_ms, &mut |delta, changes| {
-                edits.push((delta, changes));
-            })?;
+        let (doc, random) = (document.doc.borrow(), host::random_u64());
+        let restore = Restore::prepare((&doc, &past), &paths, random, host::now_ms())?;
+        let delta = restore.as_ref().map(|it| it.delta().encode());
+        document.restore.replace(restore);
+        Ok(delta)
+    }
+
+    /// Whether the document has merged a restore that the prepared one has not seen.
+    #[wasm_bindgen(js_name = isRestoreOvertaken)]
+    pub fn is_restore_overtaken(&self) -> bool {
+        let document = self.document();
+        let (restore, doc) = (document.restore.borrow(), document.doc.borrow());
+        restore
+            .as_ref()
+            .is_none_or(|it| it.is_overtaken(doc.version()))
+    }
+
+    /// Applies the prepared restore, or else drops it.
+    ///
+    /// # Errors
+    /// If the document cannot merge it.
+    #[wasm_bindgen(js_name = endRestore)]
+    pub fn end_restore(&self, applies: bool) -> Result<(), Failure> {
+        let document = self.document();
+        if !applies {
+            document.restore.take();
         }
-        let mut all = Array::new();
-        for (delta, changes) in edits.iter().filter(|(delta, _)| !delta.is_empty()) {
-            document.submit(delta);
-            all = all.concat(&document.changes_to_js(changes));
-        }
-        Ok(all)
+        Ok(document.apply_restore()?)
     }
 }

@@ -7,6 +7,7 @@ pub(crate) mod handles;
 pub(crate) mod journal;
 pub(crate) mod merging;
 pub(crate) mod outbox;
+mod restore;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
 mod view;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::attachments::Written;
 use driftwood_client_core::identity::Identity;
+use driftwood_client_core::restore::Restore;
 use driftwood_client_core::undo::UndoManagers;
 use driftwood_client_core::{LocalCopy, Progress};
 use driftwood_crdt::{
@@ -114,6 +116,8 @@ pub(crate) struct Document {
     /// The attachment hashes that local changes have written. `None` unless the app uses attachments.
     pub(crate) written: RefCell<Option<Written>>,
     pub(crate) undo: RefCell<UndoManagers>,
+    /// The restore that waits for the relay's admission.
+    pub(crate) restore: RefCell<Option<Restore>>,
     /// The document's history, if the app has enabled the journal.
     pub(crate) journal: RefCell<Option<Journal>>,
     /// Whether a seed callback is running. `doc` is then a temporary empty document that receives the initial content.
@@ -178,6 +182,7 @@ impl Document {
             emits_deltas: Cell::new(false),
             written: RefCell::default(),
             undo: RefCell::default(),
+            restore: RefCell::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
             collector: Collector::new(weak.clone(), backups, is_new),

@@ -1,8 +1,8 @@
 /** The client of the relay's history routes. */
 import { checkedCharacters, checkOptions } from "../check.js";
-import type { Changes } from "../core.js";
 import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
+import { ContainerNode } from "../node.js";
 import { opaque } from "../opaque.js";
 import { type Call, readBody } from "../relay-http.js";
 import type { Session } from "../session.js";
@@ -12,10 +12,16 @@ import { type Authors, blameText } from "./blame.js";
 import { HistoryLink } from "./link.js";
 import { decodeVersion, PastSession } from "./past-doc.js";
 import { untag } from "./tagged.js";
-import type { AuthorRange, History, ListOptions, PastDoc, RequestOptions, Version, VersionChange } from "./types.js";
+import type { AuthorRange, History, ListOptions, PastDoc, RequestOptions, RestoreOptions, Version, VersionChange } from "./types.js";
 
 const LIMIT_MAX = 3_000;
-const CHANGES_FIELDS: Changes["length"] = 3;
+
+interface RestoreRequest {
+  readonly path: string;
+  /** The handles of the containers to restore. It is empty for the whole document. */
+  readonly only: Uint32Array;
+  readonly signal: AbortSignal | undefined;
+}
 
 const clients = new WeakMap<DocumentFace, HistoryClient>();
 
@@ -29,6 +35,7 @@ export class HistoryClient implements History {
   readonly #doc: DocumentFace;
   readonly #session: Session;
   readonly #link: HistoryLink;
+  #restoring: Promise<void> = Promise.resolve();
 
   constructor(doc: DocumentFace) {
     this.#doc = doc;
@@ -58,26 +65,66 @@ export class HistoryClient implements History {
     return untag(changes) as readonly VersionChange[];
   }
 
-  async restore(id: string, options?: RequestOptions): Promise<Write> {
-    const [doc, session, signal] = [this.#doc, this.#session, signalOf("restore", options)];
-    checkedId(id);
+  async restore(id: string, options?: RestoreOptions): Promise<Write> {
+    const [session, signal] = [this.#session, signalOf("restore", options, "only")];
+    const request = { path: `/versions/${checkedId(id)}/restore`, only: handlesOf(options?.only, session), signal };
+    // The module prepares one restore at a time.
+    const restored = this.#restoring.then(async () => {
+      while (!(await this.#tryRestore(id, request)));
+    });
+    this.#restoring = restored.catch(() => undefined);
+    await restored;
+    const version = this.#doc.version();
+    return Object.freeze<Write>({ saved: (level = "local") => session.saving.version(version, level) });
+  }
+
+  /** Returns false if another restore came first. The document has then merged that one. */
+  async #tryRestore(id: string, { path, only, signal }: RestoreRequest): Promise<boolean> {
+    const [doc, session, link] = [this.#doc, this.#session, this.#link];
     // Content that was just erased here must have left the version.
-    await this.#link.flush(signal);
+    await link.flush(signal);
     const state = await this.#state(id, signal);
     // A document that is still downloading would get the version's content twice.
-    if (!doc.status.synced) await this.#link.whileOnline(() => doc.synced(), signal);
-    signal?.throwIfAborted();
+    if (!doc.status.synced) await link.whileOnline(() => doc.synced(), signal);
+    await link.until(() => session.demand((raw) => raw.includesState(state)), signal);
     // The relay would refuse the edit, and it would then block the document's uploads.
     if (doc.status.access === "read") throw new DriftwoodError("HISTORY_FORBIDDEN", "restoring a version needs the write right, and this token may only read");
     session.guard?.checkWritable();
-    // Listing ends the current version, so that the content which the restore replaces stays in the history.
-    await this.#link.whileOnline(() => doc.saved("relay"), signal);
-    await this.#json({ query: { limit: "1" }, signal });
-    const edits = session.demand((raw) => raw.revertTo(state));
-    for (let i = 0; i < edits.length; i += CHANGES_FIELDS) session.take("local", edits.slice(i, i + CHANGES_FIELDS) as unknown as Changes);
-    session.settle();
-    const version = doc.version();
-    return Object.freeze<Write>({ saved: (level = "local") => session.saving.version(version, level) });
+    // Edits that arrive from now on are concurrent with the restore, and so survive it.
+    const body = session.demand((raw) => raw.prepareRestore(state, only));
+    let applies = false;
+    try {
+      // Listing ends the current version, so that the content which the restore replaces stays in the history.
+      await link.whileOnline(() => doc.saved("relay"), signal);
+      const { admitsRestores } = await this.#json<{ admitsRestores?: boolean }>({ query: { limit: "1" }, signal });
+      const isOvertaken = (): boolean => session.demand((raw) => raw.isRestoreOvertaken());
+      if (body === undefined) return true;
+      if (isOvertaken()) return false;
+      applies = admitsRestores !== true || (await this.#admit({ method: "PUT", path, body, signal }));
+      if (!applies) await link.until(isOvertaken, signal);
+      return applies;
+    } finally {
+      if (!session.closed) {
+        session.demand((raw) => raw.endRestore(applies));
+        session.settle();
+      }
+    }
+  }
+
+  /** Asks the relay to store a restore. Returns false if another one came first. */
+  async #admit(call: Call<unknown> & { body: Uint8Array }): Promise<boolean> {
+    try {
+      await this.#json(call);
+      // In a mesh, an upload that overtakes the keeper's copy would make the author look doubtful. If that copy does not arrive, the
+      // caller applies its own.
+      await this.#link.until(() => this.#session.demand((raw) => raw.includesState(call.body)), call.signal).catch(() => undefined);
+    } catch (error) {
+      const code = error instanceof DriftwoodError ? error.code : undefined;
+      if (code === "RESTORE_OVERTAKEN") return false;
+      // An older relay in front of the keeper, or a proxy, does not take the request. The edit then syncs like any other.
+      if (code !== "BAD_REQUEST" && code !== "HISTORY_UNSUPPORTED") throw error;
+    }
+    return true;
   }
 
   async name(label: string | null, id?: string, options?: RequestOptions): Promise<Version> {
@@ -125,6 +172,13 @@ function signalOf(caller: string, options: RequestOptions | undefined, ...others
   if (options !== undefined && typeof options !== "object") throw new DriftwoodError("INVALID_ARGUMENT", `the options of ${caller} must be an object: { ${names.join(", ")} }`);
   checkOptions(caller, options, names);
   return options?.signal;
+}
+
+function handlesOf(only: RestoreOptions["only"], session: Session): Uint32Array {
+  const containers: unknown[] = only === undefined ? [] : [only].flat();
+  const isOwn = (container: unknown): container is ContainerNode => container instanceof ContainerNode && container.session === session;
+  if (containers.every(isOwn) && (only === undefined || containers.length > 0)) return Uint32Array.from(containers, ({ handle }) => handle);
+  throw new DriftwoodError("INVALID_ARGUMENT", 'only must be one or more containers of this document, such as doc.text("body")');
 }
 
 function checkedId(id: unknown): string {

@@ -62,6 +62,15 @@ export class HistoryLink {
     await promise;
   }
 
+  /** Waits until the relay has sent a change that makes `condition` true. */
+  async until(condition: () => boolean, signal: AbortSignal | undefined): Promise<void> {
+    const isMet = (): boolean => {
+      this.#checkConnected();
+      return condition();
+    };
+    if (!(await poll(isMet, signal, QUERY_TIMEOUT_MS))) throw new TransientError("UNAVAILABLE", "the history has changes that have not reached this device; try again later");
+  }
+
   async #send<T>(call: Call<T>): Promise<T> {
     return onAnyEndpoint(HISTORY, () => this.#info(), this.document, (endpoint) => send(endpoint, { query: {}, ...call }));
   }

@@ -1,4 +1,5 @@
 /** The public types of `driftwood-sync/history`. */
+import type { Container } from "../container-types.js";
 import type { Doc, DocSnapshot, DocText, Kind, Value, Write } from "../types.js";
 
 /** A state of the document that the relay keeps. */
@@ -70,6 +71,12 @@ export interface ListOptions extends RequestOptions {
   readonly before?: string | undefined;
 }
 
+/** The options of {@link History.restore}. */
+export interface RestoreOptions extends RequestOptions {
+  /** Restores only these containers of the open document, with everything in them. */
+  readonly only?: Container | readonly Container[] | undefined;
+}
+
 /**
  * The shared history of a document. Every call asks the relay. It waits for a connection that is starting, and otherwise rejects at
  * once with `OFFLINE`. Calls also reject with `HISTORY_UNSUPPORTED`, `HISTORY_FORBIDDEN`, `UNKNOWN_VERSION`, `NO_RELAY` or `CLOSED`.
@@ -81,8 +88,11 @@ export interface History<S = DocSnapshot> {
   read(id: string, options?: RequestOptions): Promise<PastDoc<S>>;
   /** The changes that lead from one version to a later one, with their authors. Without `from`, they start at an empty document. */
   diff(from: string | undefined, to: string, options?: RequestOptions): Promise<readonly VersionChange[]>;
-  /** Gives the document the content of a version, with an ordinary local edit that an undo manager can undo. */
-  restore(id: string, options?: RequestOptions): Promise<Write>;
+  /**
+   * Gives the document the content of a version, with a local edit that an undo manager can undo. The relay stores one restore at a
+   * time, and keeps the replaced content as a version. Edits that are made during the call stay.
+   */
+  restore(id: string, options?: RestoreOptions): Promise<Write>;
   /**
    * Names a version, which exempts it from thinning. Without an ID, it waits for `saved("relay")` and names the present.
    * The label `null` removes the name. Rejects with `HISTORY_FULL` if the history has no room for another name, and with

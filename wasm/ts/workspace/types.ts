@@ -80,7 +80,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   readonly status: WorkspaceStatus;
   /** The sorted names. Returns the same array until the list changes. */
   names(): readonly string[];
-  /** The sorted names of the deleted documents, which {@link restore} can bring back. */
+  /** The sorted names of the deleted documents, which {@link restore} can bring back. Discarded and expired ones are not among them. */
   deletedNames(): readonly string[];
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
@@ -113,8 +113,8 @@ export interface Workspace<S = DocSnapshot, T = never> {
   /** The sorted names of the documents for which this device has a copy that {@link recover} can use. */
   expiredNames(): Promise<string[]>;
   /**
-   * Brings back the content that the relay removed when it expired a document, and keeps later edits. Resolves to false if this
-   * device has no copy from before the expiry, or if the document was recovered or discarded since.
+   * Brings back the content that the relay removed when it expired a document, and keeps later edits. After another device's recovery,
+   * it adds what that device's copy lacked. Resolves to false if this device has nothing to add.
    */
   recover(name: string): Promise<boolean>;
   on<E extends keyof WorkspaceEvents>(event: E, listener: (event: WorkspaceEvents[E]) => void): Unsubscribe;

@@ -4,15 +4,15 @@ mod json;
 mod mesh;
 mod page_marks;
 mod rejection;
+mod restore;
 
 use std::sync::Arc;
 
-use axum::body::{to_bytes, Body};
+use axum::body::{to_bytes, Body, HttpBody as _};
 use axum::extract::{Extension, Query};
 use axum::http::{header, request, HeaderValue, Method, Request};
 use bytes::Bytes;
-use driftwood_crdt::{limits, Delta, Doc, Unit};
-use driftwood_net::clock;
+use driftwood_crdt::{limits, Doc, Unit};
 use driftwood_net::connection::Charge;
 use driftwood_store::empty_document;
 use driftwood_sync::{DocumentName, Right};
@@ -23,25 +23,19 @@ use tokio::time::timeout;
 use self::rejection::Rejection;
 use super::caller::Caller;
 use super::problem::Problem;
-use super::{
-    apply_changes, cors, document, document_body, json_body_response, json_response, open,
-};
-use super::{Answer, Edit, Write, BODY_TIME_MAX};
+use super::{cors, document, document_body, json_body_response, json_response, open};
+use super::{Answer, BODY_TIME_MAX};
 use crate::builds::Builds;
 use crate::history::{Cut, History};
 use crate::http::proxy::Remote;
 use crate::http::HttpState;
 use crate::util::json::TextFormat;
-use crate::util::merge;
 
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 3_000;
 
 /// The largest body of a request to name a version.
 const NAME_BODY_BYTES_MAX: usize = 8 << 10;
-
-/// The memory that restoring takes for the past state and the new edit, as a multiple of that state's decoded size.
-const RESTORE_FACTOR: u64 = 8;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -53,6 +47,7 @@ struct Parameters {
     to: Option<String>,
     version: Option<String>,
     path: Option<String>,
+    only: Option<String>,
     #[serde(default)]
     texts: TextFormat,
     format: Option<Format>,
@@ -108,7 +103,7 @@ impl Route {
             [] => (Self::List, "GET, DELETE"),
             ["versions", id] => (Self::Read((*id).into()), "GET"),
             ["versions", id, "name"] => (Self::Name((*id).into()), "PUT"),
-            ["versions", id, "restore"] => (Self::Restore((*id).into()), "POST"),
+            ["versions", id, "restore"] => (Self::Restore((*id).into()), "POST, PUT"),
             ["diff"] => (Self::Diff, "GET"),
             ["blame"] => (Self::Blame, "GET"),
             ["authors"] => (Self::Authors, "GET"),
@@ -178,7 +173,7 @@ async fn route(
         document(&parameters.document)?,
         Arc::clone(&state.api.history),
     );
-    let charge = state.api.charge(&caller, 0)?;
+    let mut charge = state.api.charge(&caller, 0)?;
     if !history.settings.covers(&name) {
         return Err(Rejection::Unsupported);
     }
@@ -187,7 +182,14 @@ async fn route(
         Err(Problem::Forbidden) => return Err(Rejection::Forbidden(right)),
         allowed => allowed?,
     }
-    let body = read_body(body, NAME_BODY_BYTES_MAX).await?;
+    let mut bytes_max = NAME_BODY_BYTES_MAX as u64;
+    if matches!(route, Route::Restore(_)) && head.method == Method::PUT {
+        let stated = body.size_hint().upper().unwrap_or(u64::MAX);
+        bytes_max = stated.min(state.api.document_bytes_max);
+        let resized = charge.resize(charge.bytes() + 2 * bytes_max);
+        resized.map_err(Problem::from)?;
+    }
+    let body = read_body(body, usize::try_from(bytes_max).unwrap_or(usize::MAX)).await?;
     if head.method != Method::GET {
         state.api.count(
             (remote.address, caller.principal()),
@@ -223,17 +225,24 @@ async fn route(
         api.history.refill(&state.handle, &name).await;
         return answer;
     };
-    let edit = api
-        .read(principal.clone(), move |_, _| Ok(call.restoration(&id)))
-        .await??;
-    // A separate task completes the change even if the client disconnects.
-    let task = tokio::spawn(apply_changes(
+    let roots = restore::root_names(call.parameters.only.as_deref())?;
+    let is_prepared = head.method == Method::PUT;
+    let restore = restore::Restore {
         state,
         name,
-        Write { principal, edit },
-        (None, None),
-    ));
-    Ok(task.await.map_err(|_| Problem::Busy)??)
+        principal,
+        id,
+    };
+    // A separate task completes the change even if the client disconnects.
+    let task = tokio::spawn(async move {
+        let _charge = charge;
+        if is_prepared {
+            restore.admit(body).await
+        } else {
+            restore.make(roots).await
+        }
+    });
+    task.await.map_err(|_| Problem::Busy)?
 }
 
 /// An authorized request. Its methods block.
@@ -301,7 +310,7 @@ impl Call {
         let authors = self.history.authors(&self.name)?;
         let versions = loaded.timeline.versions()[..end].iter().rev().take(limit);
         let versions: Vec<_> = versions.map(|it| json::version(it, &authors)).collect();
-        let mut list = json!({ "versions": versions });
+        let mut list = json!({ "versions": versions, "admitsRestores": true });
         if let Some(cause) = &loaded.stopped {
             list["stopped"] = json!(cause);
         }
@@ -417,25 +426,4 @@ impl Call {
                 .map_err(Rejection::damaged)?,
         )
     }
-
-    fn restoration(&self, id: &str) -> Result<Edit, Rejection> {
-        // The present becomes a version, so that the restore can be reversed.
-        let loaded = self.history.read(&self.name, Cut::Final)?;
-        let state = loaded
-            .timeline
-            .at(loaded.find(id)?)
-            .map_err(Rejection::damaged)?
-            .encode_for_reading();
-        let decoded = Delta::decode_within(&state, usize::MAX).ok().flatten();
-        let bytes = decoded.map_or(0, |(_, size)| size as u64 * RESTORE_FACTOR);
-        Ok(Edit::Restore(state, bytes))
-    }
-}
-
-/// Restores an encoded earlier state, and returns that edit.
-pub(super) fn revert(doc: &mut Doc, state: &[u8]) -> Result<Delta, Problem> {
-    let mut past = empty_document();
-    merge(&mut past, state).map_err(Problem::Damaged)?;
-    let reverted = doc.revert_to(&past, clock::system().as_millis());
-    reverted.map_err(|error| Problem::Bad(format!("the version cannot be restored: {error}")))
 }

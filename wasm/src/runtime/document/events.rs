@@ -33,6 +33,8 @@ pub(crate) enum KeystrokeChange {
 pub(crate) enum Event {
     /// Changes that a peer made, or that the app imported.
     Changes(Array),
+    /// The changes of this document's own restore.
+    Restored(Array),
     /// The connection state or the saved versions may have changed.
     Status,
     /// A peer's ID and its new presence state.
@@ -58,6 +60,7 @@ impl Document {
     pub(crate) fn emit(&self, event: Event) {
         let (number, a, b) = match event {
             Event::Changes(changes) => (0, changes.into(), JsValue::UNDEFINED),
+            Event::Restored(changes) => (0, changes.into(), JsValue::TRUE),
             Event::Status => (1, JsValue::UNDEFINED, JsValue::UNDEFINED),
             Event::Presence(peer, state) => (2, peer.into(), state),
             Event::Storage(failure) => (3, failure.code.into(), failure.message.into()),

@@ -4,7 +4,7 @@ use driftwood_crdt::{Delta, ImportError, MergeError};
 
 use super::Document;
 use crate::platform::shared_buffer::{self, Patch};
-use crate::runtime::document::events::KeystrokeChange;
+use crate::runtime::document::events::{Event, KeystrokeChange};
 
 impl Document {
     /// Merges a delta from a custom transport.
@@ -120,10 +120,23 @@ impl Document {
     }
 
     fn apply(&self, delta: &Delta) -> Result<(), MergeError> {
-        self.prepare_for_expiry(delta.to());
-        let changes = self.doc.borrow_mut().merge(delta)?;
-        self.emit_changes(&changes);
+        if self.apply_unrecorded(delta)? {
+            self.emit_delta(delta);
+        }
         self.record_in_journal(delta);
         Ok(())
+    }
+
+    /// Merges a delta and emits its changes, but leaves the journal to the caller. Returns whether it was this document's restore.
+    pub(super) fn apply_unrecorded(&self, delta: &Delta) -> Result<bool, MergeError> {
+        self.prepare_for_expiry(delta.to());
+        let changes = self.doc.borrow_mut().merge(delta)?;
+        let is_own = self.adopt_restore() && delta.to().len() == 1;
+        if is_own {
+            self.emit(Event::Restored(self.changes_to_js(&changes)));
+        } else {
+            self.emit_changes(&changes);
+        }
+        Ok(is_own)
     }
 }

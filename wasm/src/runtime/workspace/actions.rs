@@ -22,6 +22,8 @@ pub(crate) enum Task {
     Download,
     Mark(Action, Content),
     Recover,
+    /// Deletes duplicate recoveries, and removes a snapshot that has nothing left to recover.
+    Settle,
 }
 
 impl Workspace {
@@ -68,7 +70,7 @@ impl Workspace {
     async fn apply(&self, document: &Rc<Document>, task: Task) -> Result<Option<bool>, Failure> {
         let name = document.name.clone();
         let deletion = match task {
-            Task::Store => None,
+            Task::Store | Task::Settle => None,
             Task::Mark(action, _) => {
                 Some(Deletion::new(name, action, document.doc.borrow().version()))
             }
@@ -78,7 +80,7 @@ impl Workspace {
         if let Some(deletion) = deletion {
             let mut copy = None;
             if self.wait_until_ready(document, &deletion).await? && matches!(task, Task::Recover) {
-                copy = self.read_expired(document).await?;
+                copy = document.read_expired().await?;
             }
             if !self.client.documents.contains(document) {
                 return Ok(None);
@@ -90,6 +92,15 @@ impl Workspace {
             }
             drop(core);
             has_changed = edit(document, task, copy)?;
+        }
+        if matches!(task, Task::Recover | Task::Settle) {
+            let core = self.client.driver.core();
+            let may_write = !core.is_read_only(&self.prefix, &document.name);
+            drop(core);
+            if may_write {
+                edit(document, Task::Settle, None)?;
+            }
+            document.read_expired().await?;
         }
         if self.store().is_some() {
             background::finish_storing(document).await?;
@@ -141,6 +152,7 @@ fn edit(document: &Document, task: Task, copy: Option<Doc>) -> Result<bool, Fail
         (Task::Mark(action, content), _) => {
             action.delta::<Failure>(&doc, content, may_count, now_ms)?
         }
+        (Task::Settle, _) => expiry::remove_duplicates(&doc),
         (_, Some(copy)) => expiry::recover::<Failure>(&doc, copy)?,
         _ => None,
     };

@@ -4,8 +4,10 @@ use driftwood_crdt::{Doc, VersionVector};
 use driftwood_sync::expiry::{self, Precaution};
 use js_sys::Array;
 
+use super::actions::Task;
 use super::Workspace;
 use crate::platform::error::Failure;
+use crate::platform::host;
 use crate::runtime::document::Document;
 use crate::storage::layout::{self, Key, StoredCopy};
 
@@ -13,22 +15,19 @@ impl Document {
     /// Queues or removes the snapshot, before the document merges a delta that raises the entries in `to`. It is stored in the same
     /// transaction as that delta, or an earlier one.
     pub(crate) fn prepare_for_expiry(&self, to: &VersionVector) {
+        if expiry::brings_recovery(self.doc.borrow().version(), to) {
+            self.settle_recoveries_soon();
+        }
         let Some(precaution) = expiry::precaution(&self.doc.borrow(), to) else {
             return;
         };
-        let (workspaces, name) = (&self.client.workspaces, &self.name);
-        let store = self
-            .client
-            .storage
-            .store()
-            .filter(|_| self.persistent.get());
-        workspaces.expired.borrow_mut().remove(name);
         if precaution == Precaution::DropCopy {
-            if let Some(store) = store {
-                store.delete(Key::Expired(name.clone()));
-            }
-            return;
+            return self.drop_expired();
         }
+        let (workspaces, name) = (&self.client.workspaces, &self.name);
+        let store = self.client.storage.store();
+        let store = store.filter(|_| self.persistent.get());
+        workspaces.expired.borrow_mut().remove(name);
         self.commit();
         let snapshot = self.doc.borrow().save();
         if let Some(store) = store {
@@ -48,6 +47,54 @@ impl Document {
             workspace.sink.expired(name.as_str());
         }
     }
+
+    /// Runs [`Task::Settle`] after the current merge. Without a workspace, it only removes a spent snapshot.
+    fn settle_recoveries_soon(&self) {
+        let Some(document) = self.client.documents.get(&self.name) else {
+            return;
+        };
+        // The storage layer reports its own failures, and `recover` repeats this work.
+        host::spawn(async move {
+            match document.client.workspaces.worker_for(&document.name) {
+                Some(workspace) => drop(workspace.run(&document.name, Task::Settle).await),
+                None => drop(document.read_expired().await),
+            }
+        });
+    }
+
+    pub(super) fn drop_expired(&self) {
+        let (client, name) = (&self.client, &self.name);
+        client.workspaces.expired.borrow_mut().remove(name);
+        if let Some(store) = client.storage.store().filter(|_| self.persistent.get()) {
+            store.delete(Key::Expired(name.clone()));
+        }
+    }
+
+    /// Returns the snapshot. One that has nothing left to recover is removed instead.
+    pub(super) async fn read_expired(&self) -> Result<Option<Doc>, Failure> {
+        let (client, name) = (&self.client, &self.name);
+        let kept = client.workspaces.expired.borrow().get(name).cloned();
+        let mut snapshot = kept.and_then(|mut it| it.records.pop()).map(|(_, it)| it);
+        let store = client.storage.store().filter(|_| self.persistent.get());
+        if let Some(store) = store.filter(|_| snapshot.is_none()) {
+            client.storage.commit_before_reading();
+            snapshot = store.get(&Key::Expired(name.clone())).await?;
+        }
+        let Some(snapshot) = snapshot else {
+            return Ok(None);
+        };
+        let copy = Doc::load(self.replica(), &snapshot).map_err(|_| {
+            let message = format!("the copy of \"{name}\" from before its expiry is damaged");
+            Failure::new("STORE_CORRUPT", message)
+        })?;
+        // The document may have been emptied during the read.
+        let doc = self.doc.borrow();
+        if doc.version().includes(copy.version()) && expiry::is_spent(&doc, &copy) {
+            self.drop_expired();
+            return Ok(None);
+        }
+        Ok(Some(copy))
+    }
 }
 
 impl Workspace {
@@ -64,20 +111,5 @@ impl Workspace {
             names.push(&name.as_str().into());
         }
         Ok(names)
-    }
-
-    pub(super) async fn read_expired(&self, document: &Document) -> Result<Option<Doc>, Failure> {
-        let (client, name) = (&self.client, &document.name);
-        let kept = client.workspaces.expired.borrow().get(name).cloned();
-        let mut snapshot = kept.and_then(|mut it| it.records.pop()).map(|(_, it)| it);
-        if let Some(store) = self.store().filter(|_| snapshot.is_none()) {
-            client.storage.commit_before_reading();
-            snapshot = store.get(&Key::Expired(name.clone())).await?;
-        }
-        let copy = snapshot.map(|it| Doc::load(document.replica(), &it));
-        copy.transpose().map_err(|_| {
-            let message = format!("the copy of \"{name}\" from before its expiry is damaged");
-            Failure::new("STORE_CORRUPT", message)
-        })
     }
 }

@@ -23,6 +23,8 @@ pub(super) enum Rejection {
     DiffTooLarge(usize),
     #[error("the response exceeds {} MiB; raise the relay's --memory", .0 >> 20)]
     ResponseTooLarge(usize),
+    #[error("another restore of the document came first; sync, and restore again")]
+    Overtaken,
     #[error("route not found; the routes of the history are listed in the manual")]
     NoRoute,
     #[error("method not allowed; use {0}")]
@@ -79,6 +81,7 @@ impl Rejection {
             Self::Forbidden(_) => (403, "HISTORY_FORBIDDEN"),
             Self::Unsupported => (501, "HISTORY_UNSUPPORTED"),
             Self::DiffTooLarge(_) | Self::ResponseTooLarge(_) => (507, "HISTORY_TOO_LARGE"),
+            Self::Overtaken => (409, "RESTORE_OVERTAKEN"),
             Self::NoRoute => (404, "BAD_REQUEST"),
             Self::Method(_) => (405, "BAD_REQUEST"),
         }

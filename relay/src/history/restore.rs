@@ -1,0 +1,35 @@
+//! The history's part in a [restore](driftwood_sync::restore): it provides the past state, and keeps the state that is replaced.
+
+use driftwood_crdt::Delta;
+use driftwood_sync::restore::{self, Admission};
+use driftwood_sync::DocumentName;
+
+use super::error::Result;
+use super::{Cut, History};
+
+impl History {
+    /// Returns the encoded document at a version.
+    pub(crate) fn state_at(&self, name: &DocumentName, id: &str) -> Result<Vec<u8>> {
+        let loaded = self.read(name, Cut::IfErased)?;
+        Ok(loaded.timeline.at(loaded.find(id)?)?.encode_for_reading())
+    }
+
+    /// Decides about an edit that restores the version `id`. If it is admitted, the content that it replaces has become a version, and
+    /// the caller commits it before it asks about another restore.
+    pub(crate) fn admit_restore(
+        &self,
+        name: &DocumentName,
+        id: &str,
+        edit: &Delta,
+    ) -> Result<Admission> {
+        let admission = restore::admission(&self.version(name)?, edit);
+        if admission != Admission::Admitted {
+            return Ok(admission);
+        }
+        let loaded = self.read(name, Cut::Final)?;
+        // A discard since the client read the version has removed it.
+        loaded.find(id)?;
+        let is_kept = loaded.timeline.version().includes(edit.from());
+        Ok(if is_kept { admission } else { Admission::Early })
+    }
+}

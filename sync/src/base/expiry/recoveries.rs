@@ -1,0 +1,177 @@
+//! The record of recoveries, in a document's version vector.
+//!
+//! A recovery is one edit under a replica ID of its own. It comes with *notes*: entries without content, whose IDs derive from that ID
+//! and from the replica that they describe. Apps never see them, and released peers store them like any other entry.
+
+use driftwood_crdt::{Dot, DotRun, DotSet, ReplicaId, VersionVector};
+
+use crate::base::deletion::{self, DIGEST_BITS, EXPIRY_TAG, NOTE_TAG, RECOVERER_TAG};
+
+/// What a note says about its replica.
+#[derive(Clone, Copy)]
+enum Note {
+    /// It is an expiry that the recovery reverses. The value is the recovery's round.
+    Round = 1,
+    /// The last of its dots that the recovery has brought back. About the recovery itself, it says that it has rewritten later edits.
+    Last,
+    /// The first of its dots that the recovered copy lacked.
+    Lacked,
+}
+
+/// One recovery.
+pub(super) struct Recovery {
+    pub(super) id: ReplicaId,
+    expiries: Vec<ReplicaId>,
+    /// One more than the highest round that its author had seen. Recoveries of one round are therefore concurrent.
+    round: u64,
+    last: VersionVector,
+    lacked: VersionVector,
+}
+
+fn tagged(tag: u64, entries: &[(ReplicaId, u64)]) -> ReplicaId {
+    let digest = entries.iter().copied().collect::<VersionVector>().digest();
+    ReplicaId::new(tag << DIGEST_BITS | digest >> (64 - DIGEST_BITS))
+}
+
+fn note_id(recovery: ReplicaId, note: Note, about: ReplicaId) -> ReplicaId {
+    tagged(NOTE_TAG, &[(recovery, 4), (about, note as u64)])
+}
+
+/// Returns the expiries that `after` has and `before` lacks.
+pub(super) fn expiries(before: &VersionVector, after: &VersionVector) -> Vec<ReplicaId> {
+    let new = after.difference(before).map(|it| it.0);
+    new.filter(|&it| deletion::tag_of(it) == EXPIRY_TAG)
+        .collect()
+}
+
+/// Returns the recoveries at a version. O(recoveries × replicas).
+pub(super) fn all(version: &VersionVector) -> Vec<Recovery> {
+    let mut all = Vec::new();
+    for (id, _) in version.iter() {
+        if deletion::tag_of(id) != RECOVERER_TAG {
+            continue;
+        }
+        let read = |note| {
+            let mut values = VersionVector::new();
+            for (about, _) in version.iter() {
+                values.advance(about, version.get(note_id(id, note, about)));
+            }
+            values
+        };
+        // A random replica ID can have the tag too, but it has no round.
+        let rounds = read(Note::Round);
+        let first = rounds.iter().next();
+        if let Some((_, round)) = first {
+            all.push(Recovery {
+                id,
+                expiries: rounds.iter().map(|it| it.0).collect(),
+                round,
+                last: read(Note::Last),
+                lacked: read(Note::Lacked),
+            });
+        }
+    }
+    all
+}
+
+/// Returns the recoveries of any of these expiries.
+pub(super) fn of(expiries: &[ReplicaId], version: &VersionVector) -> Vec<Recovery> {
+    let mut all = all(version);
+    all.retain(|it| it.expiries.iter().any(|it| expiries.contains(it)));
+    all
+}
+
+impl Recovery {
+    /// Describes the recovery of `dots` from a copy at the version `copy`, which `author` makes at the version `now`.
+    pub(super) fn new(
+        author: ReplicaId,
+        (copy, now): (&VersionVector, &VersionVector),
+        dots: &DotSet,
+    ) -> Self {
+        let expiries = expiries(copy, now);
+        let (mut last, mut lacked) = (VersionVector::new(), VersionVector::new());
+        for run in dots.runs() {
+            last.advance(run.start.replica, run.start.seq + run.len - 1);
+        }
+        for (replica, _) in now.difference(copy) {
+            if !deletion::has_no_content(replica) {
+                lacked.advance(replica, copy.get(replica) + 1);
+            }
+        }
+        let rounds = of(&expiries, now).into_iter().map(|it| it.round);
+        Self {
+            id: edit_id(RECOVERER_TAG, author, now),
+            round: rounds.max().unwrap_or(0) + 1,
+            expiries,
+            last,
+            lacked,
+        }
+    }
+
+    /// Notes the live dots that the edit has replaced. Deleting the recovery would lose such an edit, so no other recovery covers it.
+    pub(super) fn note_replaced(&mut self, dots: &DotSet) {
+        let mut runs = dots.runs();
+        if runs.any(|it| deletion::tag_of(it.start.replica) != RECOVERER_TAG) {
+            self.last.advance(self.id, 1);
+        }
+    }
+
+    /// Adds the recovery's notes to a version.
+    pub(super) fn write(&self, version: &mut VersionVector) {
+        for &expiry in &self.expiries {
+            version.advance(note_id(self.id, Note::Round, expiry), self.round);
+        }
+        for (note, values) in [(Note::Last, &self.last), (Note::Lacked, &self.lacked)] {
+            for (about, value) in values.iter() {
+                version.advance(note_id(self.id, note, about), value);
+            }
+        }
+    }
+
+    /// Whether a version has all dots that the recovery has brought back.
+    pub(super) fn is_within(&self, version: &VersionVector) -> bool {
+        self.last.difference(version).all(|it| it.0 == self.id)
+    }
+
+    /// Returns those of `dots` that the recovered copy lacked.
+    pub(super) fn lacked_of(&self, dots: &DotSet) -> DotSet {
+        let mut lacked = DotSet::new();
+        for DotRun { start, len } in dots.runs() {
+            let (first, end) = (self.lacked.get(start.replica), start.seq + len);
+            if (1..end).contains(&first) {
+                let start = Dot::new(start.replica, first.max(start.seq));
+                let len = end - start.seq;
+                lacked.insert_run(DotRun { start, len });
+            }
+        }
+        lacked
+    }
+
+    fn covers(&self, other: &Self) -> bool {
+        let is_lacked = |(replica, seq)| (1..=seq).contains(&self.lacked.get(replica));
+        other.last.get(other.id) == 0 && !other.last.iter().any(is_lacked)
+    }
+
+    /// Whether this recovery makes a concurrent one redundant. Of two that cover each other, exactly one does.
+    pub(super) fn supersedes(&self, other: &Self) -> bool {
+        let rank = |it: &Self| (it.last.ahead_of(&VersionVector::new()), it.id);
+        self.id != other.id
+            && self.expiries == other.expiries
+            && self.round <= other.round
+            && self.covers(other)
+            && (!other.covers(self) || self.round < other.round || rank(self) > rank(other))
+    }
+}
+
+/// Returns the ID of an edit that `author` makes at a version. No other edit has it.
+pub(super) fn edit_id(tag: u64, author: ReplicaId, version: &VersionVector) -> ReplicaId {
+    tagged(tag, &[(author, 1), (ReplicaId::new(version.digest()), 2)])
+}
+
+/// Returns all dots of a recovery.
+pub(super) fn dots_of(recovery: &Recovery, version: &VersionVector) -> DotRun {
+    DotRun {
+        start: Dot::new(recovery.id, 1),
+        len: version.get(recovery.id),
+    }
+}
