@@ -6,6 +6,7 @@
 mod attachments;
 mod backup;
 mod history;
+mod restore;
 
 use std::collections::BTreeMap;
 use std::future::Future as _;

@@ -42,7 +42,7 @@ struct Watch {
 pub(crate) struct Monitor {
     setup: Setup,
     notebooks: [Notebook; 2],
-    ledger: Ledger,
+    pub(crate) ledger: Ledger,
     watches: Vec<Watch>,
     /// The changes that the first release has stored.
     pub(crate) first_release: Versions,

@@ -49,16 +49,19 @@ impl Ledger {
 
     /// Returns the letters of the text at a version.
     pub(crate) fn letters(&self, name: &DocumentName, version: &VersionVector) -> BTreeSet<char> {
-        let mut letters = BTreeSet::new();
-        for entry in self.within(name, version) {
-            if let Edit::Insert(letter, _) = entry.change.edit {
-                letters.insert(letter);
+        let mut letters = BTreeMap::new();
+        for Entry { change, .. } in self.within(name, version) {
+            if let Edit::Insert(letter, _) = change.edit {
+                letters.insert(letter, change.last);
             }
-            for letter in &entry.change.removed {
-                letters.remove(letter);
+            // A restore inserts a letter again, and a removal that has not seen that misses it.
+            for letter in &change.removed {
+                if (letters.get(letter)).is_some_and(|&it| change.base.contains(it)) {
+                    letters.remove(letter);
+                }
             }
         }
-        letters
+        letters.into_keys().collect()
     }
 
     /// Returns whether a version includes a deletion that has seen all of its other changes.

@@ -35,6 +35,10 @@ pub struct Tally {
     pub recoveries: usize,
     /// A version was named.
     pub names: usize,
+    /// A relay stored the restore of a version.
+    pub restores: usize,
+    /// A relay refused a restore, because another one came first.
+    pub overtaken_restores: usize,
     /// A backup of a running relay was finished.
     pub live_backups: usize,
 }

@@ -198,7 +198,7 @@ impl Server {
         self.start_histories();
     }
 
-    fn read_versions(&mut self) {
+    pub(crate) fn read_versions(&mut self) {
         let store = &self.process.as_ref().expect("the relay runs").store;
         for stored in store.documents().expect("the log is intact") {
             self.holds.add(&stored.name, &stored.version);

@@ -140,6 +140,8 @@ pub(crate) enum Use {
     ReadVersions,
     /// Drops the older half of the versions.
     ForgetVersions,
+    /// Restores the text of a version on this device and the next one, at the same time.
+    RestoreVersion,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,7 @@
 //! The world: it advances the time, carries messages between devices and relays, and plays a story's steps.
 
 mod files;
+mod restores;
 mod steps;
 mod visitors;
 

@@ -60,7 +60,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 8] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 10] {
     let Tally {
         collections,
         loans,
@@ -69,6 +69,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 8] {
         freed_files,
         recoveries,
         names,
+        restores,
+        overtaken_restores,
         live_backups,
     } = *tally;
     [
@@ -79,6 +81,8 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 8] {
         ("a freed file", freed_files > 0),
         ("a recovery", recoveries > 0),
         ("a named version", names > 0),
+        ("a restored version", restores > 0),
+        ("an overtaken restore", overtaken_restores > 0),
         ("a live backup", live_backups > 0),
     ]
 }

@@ -91,6 +91,7 @@ impl Display for Use {
                 return write!(f, "writes secret {place} with {bytes} bytes in")
             }
             Self::EraseSecret(place) => return write!(f, "erases secret {place} in"),
+            Self::RestoreVersion => "restores a version of",
             Self::NameVersion => "names the present of",
             Self::ReadVersions => "reads the versions of",
             Self::ForgetVersions => "forgets the older versions of",

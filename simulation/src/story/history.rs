@@ -82,6 +82,21 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         run.extend([(write, 20_000), (relay(restore), pause()), (name, 0)]);
         runs.push(run);
     }
+    // Two devices bring back a removed letter, while a third edit is on its way.
+    if rng.one_in(2) {
+        let other = |usage| Op::Note((main + 1) % devices.len(), note, usage);
+        let mut run = vec![(on(Use::Open), 0), (other(Use::Open), 0)];
+        for _ in 0..rng.within(1..=3) {
+            run.extend([
+                (write, 600),
+                (name, 0),
+                (on(Use::Erase), 600),
+                (other(rng.pick(&[Use::Write(0), Use::Erase])), pause()),
+                (on(Use::RestoreVersion), pause()),
+            ]);
+        }
+        runs.push(run);
+    }
     for run in runs {
         let (start, numbers) = (rng.below(steps.len() + 1), steps.len()..);
         let run = run.into_iter().zip(numbers);

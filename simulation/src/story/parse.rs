@@ -120,6 +120,7 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         Use::NameVersion,
         Use::ReadVersions,
         Use::ForgetVersions,
+        Use::RestoreVersion,
     ];
     let device_events = [
         DeviceEvent::SwitchUser,

@@ -71,6 +71,7 @@ impl World {
             }
             Use::EraseSecret(place) => return self.edit(index, name, Edit::EraseSecret(place)),
             Use::NameVersion => return self.name_version(setup.relay, name, letter),
+            Use::RestoreVersion => return self.restore_version(index, name, letter),
             Use::ReadVersions => return self.read_versions(setup.relay, name),
             Use::ForgetVersions => return self.forget_versions(setup.relay, name),
             Use::WriteWithFirstRelease if setup.profile == Profile::Native => return,
@@ -94,11 +95,11 @@ impl World {
         }
     }
 
-    fn document(&self, index: usize, name: &DocumentName) -> Option<&Doc> {
+    pub(super) fn document(&self, index: usize, name: &DocumentName) -> Option<&Doc> {
         self.devices[index].shell()?.document(name)
     }
 
-    fn open(&mut self, index: usize, name: &DocumentName) {
+    pub(super) fn open(&mut self, index: usize, name: &DocumentName) {
         if self.document(index, name).is_none() {
             self.devices[index].with(|shell, host| shell.open(host, name));
         }

@@ -1,0 +1,43 @@
+//! The route through which a client restores a version on a simulated relay, without HTTP.
+
+use driftwood_crdt::Delta;
+use driftwood_sync::restore::{self, Admission};
+use driftwood_sync::DocumentName;
+use tokio::sync::oneshot;
+
+use super::Relay;
+use crate::pipeline::event_loop::stepping::Step;
+use crate::pipeline::handle::{Commit, Request};
+
+impl Relay {
+    /// Decides about a user's edit that restores the version with this ID, and commits it if it is admitted. A quota or a full disk
+    /// can still refuse that commit.
+    ///
+    /// # Errors
+    /// If the history lacks that version, or cannot keep the present.
+    ///
+    /// # Panics
+    /// If the edit is no restore.
+    pub fn restore_version(
+        &mut self,
+        name: &DocumentName,
+        id: u64,
+        (user, edit): (&str, &Delta),
+    ) -> anyhow::Result<Admission> {
+        let id = format!("{id:016x}");
+        let admission = self.history.admit_restore(name, &id, edit)?;
+        if admission == Admission::Admitted {
+            let commit = Commit {
+                document: name.clone(),
+                delta: edit.encode().into(),
+                principal: Some(user.into()),
+                last: restore::last_dot(edit).expect("the edit is a restore"),
+                only_at: None,
+            };
+            let (answer, _waiting) = oneshot::channel();
+            self.step(Step::Request(Request::Commit { commit, answer }));
+            self.finish_requests();
+        }
+        Ok(admission)
+    }
+}
