@@ -189,8 +189,8 @@ describe("diff", () => {
       for (const { id, json } of versions.slice(1)) expect((await past.read(id)).toJSON()).toEqual(json);
       await past.restore(versions[2].id);
       await settle(ada, bob);
-      // A restored tree node may have a new ID.
-      const withoutIds = (value) => (Array.isArray(value) ? value.map(withoutIds) : value?.constructor === Object ? Object.fromEntries(Object.entries(value).flatMap(([key, inner]) => (key === "id" ? [] : [[key, withoutIds(inner)]]))) : value);
+      // A restored tree node may have a new ID, and a counter that the version lacks stays at 0.
+      const withoutIds = (value) => (Array.isArray(value) ? value.map(withoutIds) : value?.constructor === Object ? Object.fromEntries(Object.entries(value).flatMap(([key, inner]) => (key === "id" || (key === "counter" && inner === 0) ? [] : [[key, withoutIds(inner)]]))) : value);
       expect(withoutIds(bob.toJSON()), `seed ${seed}`).toEqual(withoutIds(versions[2].json));
     }
     expect([...seen].sort()).toEqual([
