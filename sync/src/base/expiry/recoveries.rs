@@ -54,7 +54,10 @@ pub(super) fn all(version: &VersionVector) -> Vec<Recovery> {
         let read = |note| {
             let mut values = VersionVector::new();
             for (about, _) in version.iter() {
-                values.advance(about, version.get(note_id(id, note, about)));
+                // The notes of all kinds about the recovery itself have the same ID.
+                if about != id || matches!(note, Note::Last) {
+                    values.advance(about, version.get(note_id(id, note, about)));
+                }
             }
             values
         };
