@@ -211,7 +211,9 @@ pub(crate) fn problem(
     error: ProtocolError,
     impact: Impact,
 ) {
-    if impact == Impact::None {
+    // Tabs have no login. One refuses another only if the browser has dropped the first message between them.
+    let is_between_tabs = link.is_some_and(|link| links.socket_of(link).is_none());
+    if impact == Impact::None || is_between_tabs && error.code == ErrorCode::Unauthenticated {
         return;
     }
     let failure = Failure::from(error);

@@ -62,7 +62,9 @@ export class HistoryClient implements History {
   async diff(from: string | undefined, to: string, options?: RequestOptions): Promise<readonly VersionChange[]> {
     const query = { ...(from !== undefined && { from: checkedId(from) }), to: checkedId(to), values: "tagged", unit: "utf16" };
     const { changes } = await this.#json<{ changes: unknown }>({ path: "/diff", query, signal: signalOf("diff", options) });
-    return untag(changes) as readonly VersionChange[];
+    // The relay includes the page format's registers for `showDiff` of 0.1.2.
+    const shown = (changes as VersionChange[]).filter((change) => change.kind !== "format" || !change.name.startsWith("block:~"));
+    return untag(shown) as readonly VersionChange[];
   }
 
   async restore(id: string, options?: RestoreOptions): Promise<Write> {

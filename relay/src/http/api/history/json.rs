@@ -289,7 +289,8 @@ pub(super) fn diff(
         bytes_max: bytes_max.min(DIFF_BYTES_MAX),
         refusal: None,
     };
-    let (mut separator, mut marks) = (None, PageMarks::default());
+    let is_for_package = unit == Unit::Utf16 && tags.values && !tags.paths;
+    let (mut separator, mut marks) = (None, PageMarks::new(is_for_package));
     let flow = comparison.for_each(unit, &mut |mut change| {
         if !marks.show(&mut change) {
             return ControlFlow::Continue(());
