@@ -69,7 +69,7 @@ async fn run(config: Config, options: Options) -> anyhow::Result<()> {
         let _ = writeln!(out, "listening on quic://{address}");
     }
     let _ = out.flush();
-    server.serve(shutdown).await?;
+    Box::pin(server.serve(shutdown)).await?;
     Ok(())
 }
 

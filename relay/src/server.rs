@@ -227,23 +227,13 @@ impl Server {
         let history = opened
             .history(data, &budgets.builds, history, document_bytes)
             .await?;
-        let api = Arc::new(Api::new(
-            opened.store(),
-            document_bytes,
-            &budgets,
-            Arc::clone(&history),
-        ));
+        let api = Api::new(opened.store(), document_bytes, &budgets, history.clone());
         let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
         let parts = opened.expiry(data, &budgets.builds, history).await?;
         let (writer, done) =
             Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
-        let sweeper = Sweeper::new(
-            parts,
-            retention,
-            handle.clone(),
-            attachments.clone(),
-            &metrics,
-        );
+        let files = attachments.clone();
+        let sweeper = Sweeper::new(parts, retention, handle.clone(), files, &metrics);
         tracing::info!(address = %listeners.address, %relay, documents = node.document_count(), peers = config.peers.len(), memory_mib = memory.total >> 20, "listening");
         let attachments =
             attachments.map(|it| Replicator::new(it, access.clone(), config.peer_token.clone()));
@@ -256,7 +246,7 @@ impl Server {
             allow_anyone: config.insecure_allow_anyone,
             access,
             metrics,
-            api,
+            api: Arc::new(api),
             attachments: attachments.map(|it| Arc::new(AttachmentApi::new(Arc::new(it)))),
             acceptor: identity.as_ref().map(Identity::acceptor),
             ending,

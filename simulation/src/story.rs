@@ -76,6 +76,10 @@ pub(crate) struct DeviceSetup {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "a story enables its features independently"
+)]
 pub(crate) struct Setup {
     pub(crate) devices: Vec<DeviceSetup>,
     pub(crate) relays: usize,

@@ -1,5 +1,6 @@
-//! Rust functions of versions 0.1.0 and 0.1.1 that the TypeScript side does not call. They are not exported to JavaScript.
+//! Rust functions of earlier releases that the TypeScript side does not call. They are not exported to JavaScript.
 
+use driftwood_crdt::Doc;
 use driftwood_sync::Keep;
 use js_sys::{Array, Object, Promise};
 use wasm_bindgen::prelude::*;
@@ -8,7 +9,7 @@ use crate::bindings::device::{destroy_stored, list_stored};
 use crate::bindings::document::{document_name, open, RawDocument};
 use crate::bindings::workspace::RawWorkspace;
 use crate::platform::error::Failure;
-use crate::platform::host;
+use crate::platform::{host, memory};
 use crate::runtime::client::{account, background};
 use crate::runtime::document::events::Sink;
 use crate::runtime::document::handles::Handle;
@@ -51,6 +52,38 @@ impl RawDocument {
     /// The former name of [`Self::set_delta_events`].
     pub fn tell_deltas(&self, wanted: bool) {
         self.set_delta_events(wanted);
+    }
+
+    /// Restores the content of an encoded earlier state, with an edit that undo managers record. Returns the changes.
+    ///
+    /// # Errors
+    /// `BAD_BYTES`, `LIMIT_COUNTER`, `LIMIT_REPLICAS`. The document is then unchanged.
+    pub fn revert_to(&self, state: &[u8]) -> Result<Array, Failure> {
+        let document = self.document();
+        memory::reserve_for(state.len());
+        let mut past = Doc::new(document.replica());
+        past.merge_encoded(state)
+            .map_err(|error| Failure::new("BAD_BYTES", error.to_string()))?;
+        document.commit();
+        document.before_edit();
+        let (now_ms, mut edits) = (host::now_ms(), Vec::new());
+        {
+            let mut doc = document.doc.borrow_mut();
+            // A trial on a copy finds every error before the document changes.
+            let copy = Doc::load(doc.replica(), &doc.save());
+            let mut copy = copy.map_err(|error| Failure::new("BAD_BYTES", error.to_string()))?;
+            copy.revert_to(&past, now_ms)?;
+            let mut undo = document.undo.borrow_mut();
+            undo.restore((&mut doc, &past), now_ms, &mut |delta, changes| {
+                edits.push((delta, changes));
+            })?;
+        }
+        let mut all = Array::new();
+        for (delta, changes) in edits.iter().filter(|(delta, _)| !delta.is_empty()) {
+            document.submit(delta);
+            all = all.concat(&document.changes_to_js(changes));
+        }
+        Ok(all)
     }
 
     /// As [`Self::set_login`], without reading the token's claims.

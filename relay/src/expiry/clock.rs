@@ -31,6 +31,7 @@ pub(crate) struct Clock {
 
 /// A lower bound of the Unix time, which holds unless the system clock is ahead for a whole probation period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::struct_field_names, reason = "the suffix is the unit")]
 pub(super) struct Date {
     pub(super) passed_ms: u64,
     /// The earliest of the present times that the readings of the system clock in this period imply.

@@ -74,7 +74,9 @@ impl Due {
             return;
         };
         if delta.len() > SEARCHED_BYTES_MAX {
-            hashes.values_mut().for_each(|it| *it = true);
+            for is_found in hashes.values_mut() {
+                *is_found = true;
+            }
         } else {
             let mut bytes = codec::unpacked(delta).unwrap_or_else(|| delta.to_vec());
             bytes.make_ascii_lowercase();

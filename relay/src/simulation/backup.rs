@@ -17,6 +17,8 @@ use crate::admin::backup;
 use crate::admin::revocations::RevocationStore;
 use crate::history::shelf::Head;
 
+type BackupThread = JoinHandle<anyhow::Result<Vec<u8>>>;
+
 /// The length of each field of a frame's header.
 const HEADER_FIELD_BYTES: usize = 4;
 
@@ -45,7 +47,7 @@ impl Write for SlowFile {
 /// A backup of a running relay. Dropping it abandons the backup.
 pub struct LiveBackup {
     paused: Receiver<()>,
-    running: Option<(Sender<()>, JoinHandle<anyhow::Result<Vec<u8>>>)>,
+    running: Option<(Sender<()>, BackupThread)>,
 }
 
 impl LiveBackup {

@@ -31,9 +31,9 @@ impl World {
         let Some(process) = &server.process else {
             return;
         };
-        let named = process.relay.name_version(name, &label);
+        let result = process.relay.name_version(name, &label);
         let present = server.read(name).expect("the relay runs");
-        let version = match named {
+        let version = match result {
             Ok(version) => version,
             Err(error) => {
                 let names = server.histories.names.iter();

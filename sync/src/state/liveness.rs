@@ -54,11 +54,11 @@ impl Context {
     fn after_pause(&self, now: Time) -> Liveness {
         let millis = |duration: std::time::Duration| duration.as_millis() as u64;
         let limits = &self.config.limits;
-        let (ping, pong) = (millis(limits.ping_time), millis(limits.pong_time));
+        let (interval, timeout) = (millis(limits.ping_time), millis(limits.pong_time));
         let pause = now.as_millis().saturating_sub(self.now.as_millis());
-        if pause <= ping.saturating_add(pong / 5) {
+        if pause <= interval.saturating_add(timeout / 5) {
             Liveness::Confirmed
-        } else if pause / 2 <= ping.saturating_add(pong / 4) {
+        } else if pause / 2 <= interval.saturating_add(timeout / 4) {
             Liveness::Checking
         } else {
             Liveness::Stale

@@ -107,7 +107,9 @@ fn concurrent_recoveries_leave_the_newest_copy_once() {
         devices.extend([ids[1], ids[2]].map(|id| Device::offline(id, &relay)));
         let expected = relay.clone();
         expire(&mut relay);
-        devices.iter_mut().for_each(|it| it.sync(&mut relay));
+        for device in &mut devices {
+            device.sync(&mut relay);
+        }
         devices.iter_mut().for_each(Device::recover);
         for index in [0, 1, 2, 0, 1] {
             devices[index].sync(&mut relay);
@@ -220,9 +222,13 @@ fn a_concurrent_recovery_stays_if_it_holds_content_that_the_other_lacks() {
         devices.push(Device::offline(id + 10, &doc));
     }
     expire(&mut relay);
-    devices.iter_mut().for_each(|it| it.sync(&mut relay));
+    for device in &mut devices {
+        device.sync(&mut relay);
+    }
     devices.iter_mut().for_each(Device::recover);
-    devices.iter_mut().for_each(|it| it.sync(&mut relay));
+    for device in &mut devices {
+        device.sync(&mut relay);
+    }
     let body = relay.text("body").to_string();
     assert!(body.contains("Butter") && body.contains("Chives"), "{body}");
 }

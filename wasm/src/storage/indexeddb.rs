@@ -185,7 +185,7 @@ impl IndexedDb {
                 Ok(result) => return result,
                 Err(failure) => {
                     self.recover(failure, &connection, &mut may_reconnect)
-                        .await?
+                        .await?;
                 }
             }
         }

@@ -439,7 +439,7 @@ impl Store {
                     match result {
                         // Queuing it once more would overwrite the newer values that were written with it.
                         Err(failure) if was_repeated && failure.code == FENCED => {
-                            store.retry_after_removals()
+                            store.retry_after_removals();
                         }
                         result => store.finish(batch, failures, result),
                     }

@@ -30,19 +30,19 @@ pub(super) fn redact(
 
     let replaced = replaced_by(&dots, versions, unrecorded)?;
     let (mut omitted, mut nodes) = (OmittedPaths::default(), Nodes::default());
-    let mut replayed = None;
+    let mut rebuilt = None;
     for (index, version) in versions.iter().enumerate() {
         let delta = version.delta()?;
         if omitted.resolve(index, &delta, &now).is_err() {
             // The document has lost the anchor, for example because a client refilled the relay.
-            let all = replayed.take().map_or_else(|| replay(versions), Ok)?;
+            let all = rebuilt.take().map_or_else(|| replay(versions), Ok)?;
             omitted.resolve(index, &delta, &all)?;
-            replayed = Some(all);
+            rebuilt = Some(all);
         }
         add_values(&mut dots, &delta, &replaced);
         nodes.look_at(&delta);
     }
-    drop(replayed);
+    drop(rebuilt);
     for bytes in unrecorded.iter().filter(|_| !replaced.is_empty()) {
         add_values(&mut dots, &decode(bytes)?.0, &replaced);
     }

@@ -94,9 +94,8 @@ impl Workspace {
             has_changed = edit(document, task, copy)?;
         }
         if matches!(task, Task::Recover | Task::Settle) {
-            let core = self.client.driver.core();
-            let may_write = !core.is_read_only(&self.prefix, &document.name);
-            drop(core);
+            let (driver, name) = (&self.client.driver, &document.name);
+            let may_write = !driver.core().is_read_only(&self.prefix, name);
             if may_write {
                 edit(document, Task::Settle, None)?;
             }

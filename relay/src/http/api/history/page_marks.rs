@@ -86,7 +86,9 @@ impl PageMarks {
             }
             *name = "embed".into();
         } else if name == "block:content" {
-            sides.iter_mut().for_each(|it| wrap("content", it));
+            for side in &mut sides {
+                wrap("content", side);
+            }
             *name = "embed".into();
         } else {
             for side in sides.iter_mut().filter(|it| field(it, "$merge").is_some()) {
