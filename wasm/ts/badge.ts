@@ -51,13 +51,18 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
     doc.on("status", look),
     doc.on("delta", () => {
       written += 1;
-      if (!isSaving) void follow();
+      if (!isSaving) follow().catch(unlessCrashed);
     }),
   ];
   if (isOwnWorkSaved()) look();
-  else void follow();
+  else follow().catch(unlessCrashed);
   return () => {
     isOver = true;
     for (const end of ends) end();
   };
+}
+
+/** The document reports a crash of the module itself, and the state stays "saving". */
+function unlessCrashed(error: unknown): void {
+  if ((error as { code?: unknown } | undefined)?.code !== "PANIC") throw error;
 }

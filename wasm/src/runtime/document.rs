@@ -77,6 +77,8 @@ pub(crate) struct Stored {
     pub(crate) origin: Option<Destination>,
     /// Whether the stored records may still contain content that was erased.
     pub(crate) has_erased: bool,
+    /// The store's count of queued records after the last snapshot that does not build on stored records.
+    pub(crate) whole_at: u64,
     /// The record count at the last compaction if it failed, otherwise 0.
     pub(crate) refused_at: usize,
 }

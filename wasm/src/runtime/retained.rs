@@ -37,6 +37,7 @@ impl Retained {
         let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
         self.setup.database() == setup.database()
             && self.setup.memory == setup.memory
+            && self.setup.scope == setup.scope
             && (setup.uploads(&self.entry()) || is_local && self.owner == setup.owner())
     }
 
@@ -132,6 +133,13 @@ pub(crate) fn unsent_in(
     is_visible: &dyn Fn(Option<&str>) -> bool,
 ) -> Vec<(DocumentName, Destination)> {
     unsent_where(&|it| it.setup.database() == database && is_visible(it.owner.as_deref()))
+}
+
+/// Drops the documents of a client that has a scope of its own, because no later client can open them.
+pub(crate) fn end_scope(setup: &Setup) {
+    if setup.scope.is_some() && !setup.isolated {
+        RETAINED.with_borrow_mut(|all| all.retain(|it| it.setup.scope != setup.scope));
+    }
 }
 
 pub(crate) fn remove(database: &str, removal: &Removal) {

@@ -410,3 +410,26 @@ async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
     assert_eq!(body(&again), "kept");
     close(&again).await;
 }
+
+#[wasm_bindgen_test]
+async fn unsent_edits_do_not_pass_from_one_scope_to_another() {
+    let name = unique("doc");
+    let open_in = async |scope: &str, name: &str| {
+        let setup = Setup {
+            scope: Some(scope.into()),
+            ..in_memory(&[NOWHERE])
+        };
+        let opened = open(name, setup, &Heard::default()).await;
+        opened.expect("opening succeeds")
+    };
+    let other = open_in("first", &unique("doc")).await;
+    let first = open_in("first", &name).await;
+    write(&first, "refused");
+    close(&first).await;
+    let setup = |document: &Document| document.client.setup.borrow().clone();
+    let unsent = |document| crate::runtime::retained::unsent_for(&setup(document)).len();
+    let second = open_in("second", &unique("doc")).await;
+    assert_eq!((unsent(&other), unsent(&second)), (1, 0));
+    close(&second).await;
+    close(&other).await;
+}

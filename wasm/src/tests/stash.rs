@@ -142,3 +142,23 @@ fn every_truncated_or_changed_entry_is_skipped() {
         }
     }
 }
+
+#[wasm_bindgen_test]
+async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() {
+    let document = open_plain(&unique("doc")).await;
+    write(&document, "guest");
+    stored(&document).await;
+    let full = FullDisk::new();
+    crate::runtime::client::account::reconcile(&document, Some("u1".into()));
+    write(&document, "user ");
+    page_lifecycle::suspend(&document.client);
+    let changes = stash::documents(DATABASE).remove(0);
+    drop(full);
+    let mut alone = Doc::new(random_id());
+    assert!(alone.merge_encoded(&changes.delta).is_ok());
+    assert_eq!(alone.text("body").to_string(), "user guest");
+    assert_eq!(changes.owner.as_deref(), Some("u1"));
+    page_lifecycle::resume(&document.client);
+    close(&document).await;
+    until("the stash is replayed", || stashed(DATABASE).is_empty()).await;
+}

@@ -211,6 +211,8 @@ export class Synchronizer implements WorkspaceSink {
     if (error.code === "PANIC") this.#closing = Promise.resolve();
     queueMicrotask(() => {
       void this.close();
+      // A crash deletes no document.
+      if (error.code === "PANIC") return this.#emit({ ...this.status, state: "offline", synced: false, progress: undefined, leader: false });
       this.catalog.clear();
       this.#emit({ ...this.status, state: "offline", synced: false, documents: 0, stored: 0, unsent: 0, refused: [], bytes: 0, progress: undefined, leader: false });
     });

@@ -212,6 +212,7 @@ fn end(client: &Client) {
             name.as_str()
         ));
     }
+    retained::end_scope(&client.setup.borrow());
     client.lifetime.set_suspended(true);
     page_lifecycle::settle_suspension(&client.lifetime, &client.storage);
 }

@@ -58,13 +58,21 @@ fn stashed_of(document: &Document) -> Vec<Changes> {
 fn is_at_risk(document: &Document) -> bool {
     let (doc, progress) = (document.doc.borrow(), document.progress());
     let is_saved = |level| progress.saved(level).includes(doc.version());
-    !is_saved(Level::Local) && !is_saved(Level::Relay)
+    (!is_saved(Level::Local) || may_lack_records(document)) && !is_saved(Level::Relay)
+}
+
+/// Whether the owner's copy may lack what was stored earlier, because it was cleared or a guest copy is still to be adopted.
+fn may_lack_records(document: &Document) -> bool {
+    let store = document.client.storage.store();
+    store.is_some_and(|it| !it.has_written(document.stored.borrow().whole_at))
 }
 
 fn unstored(document: &Document) -> Changes {
     let (client, doc, progress) = (&document.client, document.doc.borrow(), document.progress());
     let mut since = progress.saved(Level::Local).clone();
-    let mut delta = doc.encode_since(&since);
+    let whole = may_lack_records(document).then(|| doc.encode_whole());
+    let whole = whole.filter(|it| it.len() <= BYTES_MAX / 8);
+    let mut delta = whole.unwrap_or_else(|| doc.encode_since(&since));
     // An unstored download must not crowd out the user's edits.
     let needs_relay = delta.len() > BYTES_MAX / 8 && !since.includes(progress.saved(Level::Relay));
     if needs_relay {

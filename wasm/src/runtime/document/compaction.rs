@@ -131,6 +131,8 @@ impl Document {
         self.stored.borrow_mut().origin = None;
         if let Some((snapshot, version)) = snapshot {
             self.put(Kind::Snapshot, &VersionVector::new(), &version, &snapshot);
+            let store = self.client.storage.store();
+            self.stored.borrow_mut().whole_at = store.map_or(0, |it| it.queued());
         }
     }
 
