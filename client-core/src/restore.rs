@@ -1,4 +1,4 @@
-//! A [restore](driftwood_sync::restore) that waits for the relay's admission.
+//! A [restore] that waits for the relay's admission.
 //!
 //! The shell prepares it on a copy of the document, and sends its delta to the relay. The document changes only once the relay has
 //! stored that delta, so a refused restore leaves no trace.

@@ -67,6 +67,8 @@ pub(crate) struct Sweeper {
     /// The monotonic times of the next pass, and of the next reading of the clock.
     next_pass: Duration,
     next_tick: Duration,
+    /// Whether the stored notes have been applied to the attachments.
+    has_started: bool,
     /// Whether the latest reading has failed.
     has_failed: bool,
     /// Why something that is due has not been freed, as it was logged.
@@ -153,6 +155,7 @@ impl Sweeper {
             metrics: Arc::clone(metrics),
             next_pass: monotonic() + interval.min(START_DELAY),
             next_tick: monotonic(),
+            has_started: false,
             has_failed: false,
             postponed: None,
             unsearched: BTreeMap::new(),
@@ -178,7 +181,6 @@ impl Sweeper {
 
     /// Never returns.
     pub(crate) async fn run(mut self) {
-        self.apply_notes().await;
         let mut reloaded = tokio::time::Instant::now();
         loop {
             let pause = self.next_step().saturating_sub(monotonic());
@@ -196,7 +198,7 @@ impl Sweeper {
 
     /// The monotonic time at which [`Self::step`] next has work.
     pub(crate) fn next_step(&self) -> Duration {
-        if !self.handle.due.is_empty() {
+        if !self.has_started || !self.handle.due.is_empty() {
             Duration::ZERO
         } else if self.has_periods()
             || self.parts.thins_histories()
@@ -215,6 +217,9 @@ impl Sweeper {
 
     /// Examines the documents that are due.
     pub(crate) async fn step(&mut self) {
+        if !std::mem::replace(&mut self.has_started, true) {
+            self.apply_notes().await;
+        }
         self.keep_time().await;
         if self.postponed.is_some() {
             self.postpone(self.evidence.hold());

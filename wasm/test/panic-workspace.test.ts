@@ -8,7 +8,8 @@ test("a crash of the module deletes no document from a workspace", async () => {
   const text = note.text("body");
   text.insert(0, "x");
   await notes.synced();
-  const [deleted, errors]: string[][] = [[], []];
+  const deleted: string[] = [];
+  const errors: string[] = [];
   notes.on("change", (change) => deleted.push(...change.deleted));
   notes.on("error", ({ code }) => errors.push(code));
   note.on("error", () => undefined);
