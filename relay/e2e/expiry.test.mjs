@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
+import { connect, createServer } from "node:net";
 import { describe, it } from "node:test";
 import { deleteNote, device, expired, hasFile, inspects, pausesAndResumes } from "./expiry.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
@@ -50,6 +51,28 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
     assert.match((await run(["expiry", "forget", "../typo", ...main])).output, /does not know a relay/);
     assert.ok((await run(["expiry", "forget", id, ...main])).ok);
     await expired(relay, "notes/old");
+  });
+
+  void it("a relay waits for a peer whose link is silent but still open", async (t) => {
+    const main = ["--data", scratch()];
+    const [first, sockets] = [await startRelay(t, [...main, ...EXPIRE]), []];
+    assert.ok((await run(["expiry", "pause", ...main])).ok);
+    const line = createServer((inner) => {
+      const outer = connect(Number(first.host.split(":")[1]), "127.0.0.1");
+      for (const [from, to] of [[inner, outer], [outer, inner]]) from.on("error", () => {}).pipe(to);
+      sockets.push(inner, outer);
+    });
+    await new Promise((resolve) => { line.listen(0, "127.0.0.1", resolve); });
+    t.after(() => { for (const socket of sockets) socket.destroy(); });
+    const second = await startRelay(t, ["--peer", `ws://127.0.0.1:${line.address().port}/sync`]);
+    const ada = await deleteNote(t, second);
+    await inspects(main, /next run +deleted document notes\/old\n/);
+    line.close();
+    for (const socket of sockets) socket.unpipe().pause();
+    await ada.notes.restore("notes/old");
+    assert.ok((await run(["expiry", "resume", ...main])).ok);
+    await until("the link times out", () => first.log().includes("expiry waits for the changes of relay"));
+    assert.equal(await body(first), "Milk");
   });
 
   void it("a relay does not wait for its own address", async (t) => {

@@ -315,6 +315,7 @@ impl Sweeper {
         let ids: BTreeSet<PurgeId> = names.iter().map(PurgeId::of).collect();
         self.seen.retain(|id, _| ids.contains(id));
         self.unsearched.clear();
+        self.evidence.due_since.retain(|it, _| names.contains(it));
         let others: Vec<_> = self.parts.notebook.read(|all| {
             let others = all.iter().filter(|(id, _)| !ids.contains(id));
             others.map(|(&id, note)| (id, note.clone())).collect()

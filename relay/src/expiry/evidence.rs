@@ -1,12 +1,12 @@
 //! Advances the clock, and decides whether the relay knows enough to free anything.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use driftwood_net::clock::{monotonic, system};
-use driftwood_sync::{DocumentName, PeerLink, RelayId};
+use driftwood_sync::{DocumentName, PeerLink, RelayId, Time};
 use tokio::task::spawn_blocking;
 
 use super::clock::Clock;
@@ -31,6 +31,8 @@ pub(super) struct Evidence {
     is_paused: bool,
     /// The callers that the stored clock does not list yet.
     callers: BTreeSet<RelayId>,
+    /// For each document with a period that has ended, the node's time when that was noticed.
+    pub(super) due_since: BTreeMap<DocumentName, Time>,
 }
 
 /// The input of one reading.
@@ -144,6 +146,7 @@ impl Evidence {
             seen: None,
             is_paused: false,
             callers: BTreeSet::new(),
+            due_since: BTreeMap::new(),
         }
     }
 
@@ -198,6 +201,17 @@ impl Evidence {
             return Some("the expiry clock has not been read".into());
         };
         describe_hold(self.is_paused, &clock.unheard)
+    }
+
+    /// Whether each linked relay has been heard since the first such call after a document's period ended.
+    pub(super) async fn has_heard_peers(&mut self, name: &DocumentName) -> bool {
+        let mut since = self.due_since.get(name).copied();
+        let answer = self
+            .handle
+            .with_node(move |node| (node.has_heard_peers(&mut since), since));
+        let (is_heard, since) = answer.await.unwrap_or_default();
+        self.due_since.extend(since.map(|it| (name.clone(), it)));
+        is_heard
     }
 
     /// Whether a linked relay may have changes of a document that have not arrived.

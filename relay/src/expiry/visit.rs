@@ -182,7 +182,9 @@ impl Sweeper {
         let (clock, now) = self.evidence.time();
         let hold = self.evidence.hold();
         let has_ended = before.clock == clock && before.deadlines().any(|it| it <= now);
-        if has_ended && hold.is_some() {
+        if !has_ended {
+            self.evidence.due_since.remove(name);
+        } else if hold.is_some() {
             self.postpone(hold.clone());
         }
         // A database lists a discarded document only until it is compacted and released.
@@ -334,7 +336,9 @@ impl Sweeper {
             self.postpone(Some(reason));
             return Ok(false);
         }
-        let may_free = self.evidence.time().0 == clock && !self.evidence.awaits_peer(name).await;
+        let may_free = self.evidence.time().0 == clock
+            && self.evidence.has_heard_peers(name).await
+            && !self.evidence.awaits_peer(name).await;
         if !may_free {
             self.retries.insert(name.clone());
         }

@@ -3,6 +3,7 @@
 use crate::base::error::ErrorCode;
 use crate::base::ids::DocumentName;
 use crate::base::purge_record::RelayId;
+use crate::base::time::Time;
 use crate::node::Node;
 
 /// A link to another relay. See [`Node::peer_links`].
@@ -46,6 +47,14 @@ impl Node {
             Some(theirs) => !document.version.includes(&theirs.version()),
             None => peer.open_sent && peer.refused != Some(ErrorCode::Forbidden),
         })
+    }
+
+    /// Returns whether a message has arrived from each linked relay after the time in `since`, which the first call sets to the
+    /// present. A broken link is only silent until it times out, whereas a working one carries a heartbeat.
+    pub fn has_heard_peers(&self, since: &mut Option<Time>) -> bool {
+        let since = *since.get_or_insert(self.cx.now);
+        let mut links = self.cx.mesh.iter().filter_map(|it| self.cx.links.get(it));
+        links.all(|link| link.heard > since)
     }
 
     /// Returns whether [`Self::take_callers`] has a result.
