@@ -259,6 +259,22 @@ describe("restore", () => {
     expect(bob.toJSON()).toEqual({ body: "pier", seats: 40 });
   });
 
+  test.for([["the listing", 2], ["the upload", 3]] as const)("leaves out content that is erased before %s", async ([, erasesAt]) => {
+    const { name, ada, commit } = await relay.team();
+    const id = await commit(ada, () => [ada.map("m").set("k", "secret"), ada.text("body").insert(0, "old")]);
+    await commit(ada, () => [ada.map("m").set("k", "other"), ada.text("body").update("new")]);
+    let requests = 0;
+    const doc = await relay.join(name, "cy", "write", { relay: await intercepted(async () => {
+      if (++requests !== erasesAt) return undefined;
+      ada.map("m").erase("k");
+      await settle(ada, doc);
+      return undefined;
+    }) });
+    await history(doc).restore(id);
+    await settle(doc, ada);
+    expect([doc.map("m").has("k"), ada.map("m").has("k"), ada.text("body").toString()]).toEqual([false, false, "old"]);
+  });
+
   test.for([
     ["a current relay", undefined, undefined],
     ["a relay that admits no restores", 500, (text: string) => text.replace("admitsRestores", "other")],

@@ -81,6 +81,12 @@ fn malformed(cause: impl std::fmt::Display) -> Error {
     )
 }
 
+fn decode_state(state: &[u8]) -> Result<Doc> {
+    let mut doc = Doc::new(ReplicaId::new(0));
+    doc.merge_without_events(state).map_err(malformed)?;
+    Ok(doc)
+}
+
 /// Returns the route of a version. An ID that could select another route is refused.
 fn route_of(id: &str) -> Result<String> {
     if id.is_empty() || !id.bytes().all(|it| it.is_ascii_hexdigit()) {
@@ -118,13 +124,14 @@ impl History {
 
     /// Returns the document as it was at a version, for reading. Content that has since been erased is missing.
     pub async fn read(&self, id: &str) -> Result<Doc> {
+        decode_state(&self.state(id).await?)
+    }
+
+    /// Downloads the encoded document at a version.
+    async fn state(&self, id: &str) -> Result<Vec<u8>> {
         let query = vec![("format", "binary".into())];
-        let state = self
-            .request((Method::GET, route_of(id)?), query, Vec::new())
-            .await?;
-        let mut doc = Doc::new(ReplicaId::new(0));
-        doc.merge_without_events(&state).map_err(malformed)?;
-        Ok(doc)
+        self.request((Method::GET, route_of(id)?), query, Vec::new())
+            .await
     }
 
     /// Returns the differences from one version to a later one. Without `from`, they start at an empty document.

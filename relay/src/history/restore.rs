@@ -14,12 +14,12 @@ impl History {
         Ok(loaded.timeline.at(loaded.find(id)?)?.encode_for_reading())
     }
 
-    /// Decides about an edit that restores the version `id`. If it is admitted, the content that it replaces has become a version, and
-    /// the caller commits it before it asks about another restore.
+    /// Decides about an edit that restores the version `id`, from a state with this checksum. If it is admitted, the content that it
+    /// replaces has become a version, and the caller commits it before it asks about another restore.
     pub(crate) fn admit_restore(
         &self,
         name: &DocumentName,
-        id: &str,
+        (id, checksum): (&str, u32),
         edit: &Delta,
     ) -> Result<Admission> {
         let admission = restore::admission(&self.version(name)?, edit);
@@ -28,7 +28,11 @@ impl History {
         }
         let loaded = self.read(name, Cut::Final)?;
         // A discard since the client read the version has removed it.
-        loaded.find(id)?;
+        let past = loaded.timeline.at(loaded.find(id)?)?;
+        // The edit may hold content that has been erased from the version since.
+        if restore::checksum(&past.encode_for_reading()) != checksum {
+            return Ok(Admission::Overtaken);
+        }
         let is_kept = loaded.timeline.version().includes(edit.from());
         Ok(if is_kept { admission } else { Admission::Early })
     }

@@ -10,8 +10,8 @@ use crate::pipeline::event_loop::stepping::Step;
 use crate::pipeline::handle::{Commit, Request};
 
 impl Relay {
-    /// Decides about a user's edit that restores the version with this ID, and commits it if it is admitted. A quota or a full disk
-    /// can still refuse that commit.
+    /// Decides about a user's edit that restores the version with this ID and checksum, and commits it if it is admitted. A quota or a
+    /// full disk can still refuse that commit.
     ///
     /// # Errors
     /// If the history lacks that version, or cannot keep the present.
@@ -21,11 +21,11 @@ impl Relay {
     pub fn restore_version(
         &mut self,
         name: &DocumentName,
-        id: u64,
+        (id, checksum): (u64, u32),
         (user, edit): (&str, &Delta),
     ) -> anyhow::Result<Admission> {
         let id = format!("{id:016x}");
-        let admission = self.history.admit_restore(name, &id, edit)?;
+        let admission = self.history.admit_restore(name, (&id, checksum), edit)?;
         if admission == Admission::Admitted {
             let commit = Commit {
                 document: name.clone(),

@@ -2,7 +2,7 @@
 
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Delta, Doc, Dot, Kind as Container, Path};
-use driftwood_sync::restore::Admission;
+use driftwood_sync::restore::{checksum, Admission};
 use driftwood_sync::{DocumentName, Right};
 
 use super::World;
@@ -65,12 +65,13 @@ impl World {
         let Some((id, past)) = self.version_to_restore(name, letter) else {
             return;
         };
+        let version = (id, checksum(&past.encode_for_reading()));
         self.open(device, name);
         let devices = [device, (device + 1) % self.devices.len()];
         let requests = devices.map(|it| self.prepare_restore(it, name, &past));
         for request in requests.into_iter().flatten() {
             self.wait(REQUEST_MS);
-            self.submit_restore(name, id, &request);
+            self.submit_restore(name, version, &request);
         }
     }
 
@@ -100,13 +101,13 @@ impl World {
         })
     }
 
-    fn submit_restore(&mut self, name: &DocumentName, id: u64, request: &Request) {
+    fn submit_restore(&mut self, name: &DocumentName, version: (u64, u32), request: &Request) {
         let (server, edit) = (&mut self.servers[0], request.restore.delta());
         let Some(process) = &mut server.process else {
             return;
         };
         let submitted = (request.user.name(), edit);
-        let admission = process.relay.restore_version(name, id, submitted).ok();
+        let admission = process.relay.restore_version(name, version, submitted).ok();
         let kept = process.relay.versions(name).map(|it| it.version());
         server.read_versions();
         self.log(format_args!("Relay(0) decides {admission:?} on {name}"));

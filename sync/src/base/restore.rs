@@ -2,6 +2,8 @@
 //!
 //! A restore is one edit under a replica ID with a fixed tag, and depends on the whole version that it reverts. The relay stores it only if it
 //! has seen every earlier restore. Other edits do not hold it up: they are concurrent with it, and so survive it.
+//!
+//! An erasure rewrites past versions. A restore therefore comes with the [`checksum`] of the state that it was prepared from.
 
 use driftwood_crdt::{Delta, Doc, Dot, EditError, Path, ReplicaId, UndoManager, VersionVector};
 
@@ -16,7 +18,7 @@ pub enum Admission {
     Stored,
     /// The relay lacks changes that the restore reverts, so it cannot keep them as a version.
     Early,
-    /// It has not seen another restore. Its author must merge that one, and begin again.
+    /// It has not seen another restore, or an erasure has changed its version. Its author must catch up, and begin again.
     Overtaken,
 }
 
@@ -57,6 +59,12 @@ pub fn edit(
 pub fn last_dot(delta: &Delta) -> Option<Dot> {
     let (replica, seq) = delta.to().iter().next()?;
     (delta.to().len() == 1 && tag_of(replica) == RESTORER_TAG).then(|| Dot::new(replica, seq))
+}
+
+/// Returns the 32-bit FNV-1a hash of a version's encoded state.
+pub fn checksum(state: &[u8]) -> u32 {
+    let step = |hash: u32, &byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    state.iter().fold(0x811c_9dc5, step)
 }
 
 /// Returns a number that grows with each restore that a document merges.

@@ -80,7 +80,7 @@ export class HistoryClient implements History {
     return Object.freeze<Write>({ saved: (level = "local") => session.saving.version(version, level) });
   }
 
-  /** Returns false if another restore came first. The document has then merged that one. */
+  /** Returns false if an erasure has changed the version, or the document has merged another restore that came first. */
   async #tryRestore(id: string, { path, only, signal }: RestoreRequest): Promise<boolean> {
     const [doc, session, link] = [this.#doc, this.#session, this.#link];
     // Content that was just erased here must have left the version.
@@ -102,8 +102,9 @@ export class HistoryClient implements History {
       const isOvertaken = (): boolean => session.demand((raw) => raw.isRestoreOvertaken());
       if (body === undefined) return true;
       if (isOvertaken()) return false;
-      applies = admitsRestores !== true || (await this.#admit({ method: "PUT", path, body, signal }));
-      if (!applies) await link.until(isOvertaken, signal);
+      const checksum = checksumOf(state);
+      applies = admitsRestores !== true || (await this.#admit({ method: "PUT", path, query: { checksum }, body, signal }));
+      if (!applies && checksumOf(await this.#state(id, signal)) === checksum) await link.until(isOvertaken, signal);
       return applies;
     } finally {
       if (!session.closed) {
@@ -113,7 +114,7 @@ export class HistoryClient implements History {
     }
   }
 
-  /** Asks the relay to store a restore. Returns false if another one came first. */
+  /** Asks the relay to store a restore. Returns false if another one or an erasure came first. */
   async #admit(call: Call<unknown> & { body: Uint8Array }): Promise<boolean> {
     try {
       await this.#json(call);
@@ -181,6 +182,11 @@ function handlesOf(only: RestoreOptions["only"], session: Session): Uint32Array 
   const isOwn = (container: unknown): container is ContainerNode => container instanceof ContainerNode && container.session === session;
   if (containers.every(isOwn) && (only === undefined || containers.length > 0)) return Uint32Array.from(containers, ({ handle }) => handle);
   throw new DriftwoodError("INVALID_ARGUMENT", 'only must be one or more containers of this document, such as doc.text("body")');
+}
+
+/** The 32-bit FNV-1a hash, by which the relay recognizes a state from before an erasure. */
+function checksumOf(state: Uint8Array): string {
+  return String(state.reduce((hash, byte) => Math.imul(hash ^ byte, 0x01000193), 0x811c9dc5) >>> 0);
 }
 
 function checkedId(id: unknown): string {

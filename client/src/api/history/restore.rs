@@ -5,10 +5,11 @@ use std::time::{Duration, Instant};
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Path, VersionVector};
 use driftwood_net::{clock, random};
+use driftwood_sync::restore::checksum;
 use reqwest::Method;
 use serde::Deserialize;
 
-use super::{route_of, History};
+use super::{decode_state, route_of, History};
 use crate::api::Document;
 use crate::error::{Error, Result};
 
@@ -50,11 +51,12 @@ impl History {
         Ok(())
     }
 
-    /// Returns `false` if another restore came first. The document has then merged that one.
+    /// Returns `false` if an erasure has changed the version, or the document has merged another restore that came first.
     async fn try_restore(&self, id: &str, only: &[Path]) -> Result<bool> {
         // Content that was just erased here must have left the version.
         self.saved().await?;
-        let past = self.read(id).await?;
+        let state = self.state(id).await?;
+        let past = decode_state(&state)?;
         // A document that lacks a part of the version would get that part twice.
         self.wait_until(|version| version.includes(past.version()))
             .await?;
@@ -80,9 +82,11 @@ impl History {
         if self.0.read(|doc| restore.is_overtaken(doc.version())) {
             return Ok(false);
         }
-        if listing.admits_restores && !self.admit(id, &restore).await? {
-            self.wait_until(|version| restore.is_overtaken(version))
-                .await?;
+        if listing.admits_restores && !self.admit(id, &restore, &state).await? {
+            if self.state(id).await? == state {
+                self.wait_until(|version| restore.is_overtaken(version))
+                    .await?;
+            }
             return Ok(false);
         }
         self.0.commit_in(|replica| {
@@ -97,10 +101,11 @@ impl History {
         Ok(true)
     }
 
-    /// Asks the relay to store a restore. Returns `false` if another one came first.
-    async fn admit(&self, id: &str, restore: &Restore) -> Result<bool> {
+    /// Asks the relay to store a restore of `state`. Returns `false` if another one or an erasure came first.
+    async fn admit(&self, id: &str, restore: &Restore, state: &[u8]) -> Result<bool> {
         let route = (Method::PUT, route_of(id)? + "/restore");
-        let stored = self.request(route, Vec::new(), restore.delta().encode());
+        let query = vec![("checksum", checksum(state).to_string())];
+        let stored = self.request(route, query, restore.delta().encode());
         match stored.await {
             Err(Error::History(error)) if error.code() == "RESTORE_OVERTAKEN" => Ok(false),
             // An older relay in front of the keeper, or a proxy, does not take the request. The edit then syncs like any other.

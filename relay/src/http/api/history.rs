@@ -48,6 +48,7 @@ struct Parameters {
     version: Option<String>,
     path: Option<String>,
     only: Option<String>,
+    checksum: Option<u32>,
     #[serde(default)]
     texts: TextFormat,
     format: Option<Format>,
@@ -226,7 +227,7 @@ async fn route(
         return answer;
     };
     let roots = restore::root_names(call.parameters.only.as_deref())?;
-    let is_prepared = head.method == Method::PUT;
+    let (is_prepared, checksum) = (head.method == Method::PUT, call.parameters.checksum);
     let restore = restore::Restore {
         state,
         name,
@@ -237,7 +238,8 @@ async fn route(
     let task = tokio::spawn(async move {
         let _charge = charge;
         if is_prepared {
-            restore.admit(body).await
+            let missing = || Problem::Bad("the query parameter `checksum` is required".into());
+            restore.admit(body, checksum.ok_or_else(missing)?).await
         } else {
             restore.make(roots).await
         }

@@ -23,7 +23,7 @@ pub(super) enum Rejection {
     DiffTooLarge(usize),
     #[error("the response exceeds {} MiB; raise the relay's --memory", .0 >> 20)]
     ResponseTooLarge(usize),
-    #[error("another restore of the document came first; sync, and restore again")]
+    #[error("another restore or an erasure came first; sync, read the version, and restore again")]
     Overtaken,
     #[error("route not found; the routes of the history are listed in the manual")]
     NoRoute,

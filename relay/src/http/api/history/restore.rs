@@ -1,7 +1,7 @@
 //! The routes that restore a version. With `POST` the relay makes the edit, and with `PUT` the client has made it.
 //!
-//! Either edit is stored only if it has seen every earlier restore; see [`driftwood_sync::restore`]. One relay decides that under the
-//! document's lock. In a mesh that is the keeper, and on a shared database the commit checks the version again.
+//! Either edit is stored only if it has seen every earlier restore and erasure; see [`driftwood_sync::restore`]. One relay decides that
+//! under the document's lock. In a mesh that is the keeper, and on a shared database the commit checks the version again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,12 +68,14 @@ impl Restore {
         key.0[0] ^= 1;
         let deadline = Instant::now() + ADMISSION_TIME;
         loop {
-            let (delta, version) = self.revert(Arc::clone(&roots), api.last.get(key)).await?;
+            let reverted = self.revert(Arc::clone(&roots), api.last.get(key));
+            let (delta, version, checksum) = reverted.await?;
             let last = restore::last_dot(&delta);
             if let Some(last) = last {
                 // A failed change may have been forwarded, so its dots must not be reused.
                 api.last.set(key, None);
-                match self.store(&delta, delta.encode().into(), last).await {
+                let bytes = delta.encode().into();
+                match self.store(&delta, bytes, last, checksum).await {
                     Err(Rejection::Overtaken) if Instant::now() < deadline => continue,
                     result => result?,
                 }
@@ -83,12 +85,12 @@ impl Restore {
         }
     }
 
-    /// Returns the edit and the resulting version. `before` is the last dot of the caller's previous restore.
+    /// Returns the edit, the resulting version and the past state's checksum. `before` is the last dot of the caller's previous restore.
     async fn revert(
         &self,
         roots: Arc<[String]>,
         before: Option<Dot>,
-    ) -> Result<(Delta, VersionVector), Rejection> {
+    ) -> Result<(Delta, VersionVector, u32), Rejection> {
         let (api, name, id) = (&self.state.api, self.name.clone(), self.id.clone());
         let history = Arc::clone(&api.history);
         let revert = move |store: &dyn Store, builds: &Builds| {
@@ -109,15 +111,15 @@ impl Restore {
             let replica = before.map_or_else(|| restore::replica_id(random()), |it| it.replica);
             let author = (replica, clock::system().as_millis());
             let delta = restore::edit((&mut doc, &past), &only, author, None).map_err(invalid)?;
-            Ok::<_, Rejection>((delta, doc.version().clone()))
+            Ok::<_, Rejection>((delta, doc.version().clone(), restore::checksum(&state)))
         };
         let principal = self.principal.clone();
         api.read(principal, move |store, builds| Ok(revert(store, builds)))
             .await?
     }
 
-    /// Stores the edit that a client has made. Sending it again changes nothing.
-    pub(super) async fn admit(self, bytes: Bytes) -> Result<Answer, Rejection> {
+    /// Stores the edit that a client has made from a state with this checksum. Sending it again changes nothing.
+    pub(super) async fn admit(self, bytes: Bytes, checksum: u32) -> Result<Answer, Rejection> {
         let (api, bytes) = (&self.state.api, Arc::<[u8]>::from(&*bytes));
         let (from, to) = Delta::span(&bytes).map_err(invalid)?;
         let span = Delta::without_content(from, to);
@@ -127,7 +129,7 @@ impl Restore {
         if self.wait_for_base(&span).await?.is_some() {
             self.check(Arc::clone(&bytes)).await?;
             let _turn = api.lock_document(&self.name).await?;
-            self.store(&span, bytes, last).await?;
+            self.store(&span, bytes, last, checksum).await?;
         }
         Ok(json_response(&json!({ "changed": true }), None))
     }
@@ -170,13 +172,23 @@ impl Restore {
     }
 
     /// Keeps the present as a version, and commits the edit. The caller holds the document's lock.
-    async fn store(&self, edit: &Delta, bytes: Arc<[u8]>, last: Dot) -> Result<(), Rejection> {
+    async fn store(
+        &self,
+        edit: &Delta,
+        bytes: Arc<[u8]>,
+        last: Dot,
+        checksum: u32,
+    ) -> Result<(), Rejection> {
         let (api, handle) = (&self.state.api, &self.state.handle);
         let (history, name, id) = (Arc::clone(&api.history), self.name.clone(), self.id.clone());
         let span = Delta::without_content(edit.from().clone(), edit.to().clone());
-        let admit = move |_: &dyn Store, _: &Builds| Ok(history.admit_restore(&name, &id, &span));
-        if api.read(self.principal.clone(), admit).await?? == Admission::Early {
-            return Err(Problem::Busy.into());
+        let admit = move |_: &dyn Store, _: &Builds| {
+            Ok(history.admit_restore(&name, (&id, checksum), &span))
+        };
+        match api.read(self.principal.clone(), admit).await?? {
+            Admission::Early => return Err(Problem::Busy.into()),
+            Admission::Overtaken => return Err(Rejection::Overtaken),
+            Admission::Admitted | Admission::Stored => {}
         }
         let deadline = Instant::now() + ADMISSION_TIME;
         while let Some(version) = self.wait_for_base(edit).await? {
