@@ -67,6 +67,8 @@ pub(crate) struct Stored {
     pub(crate) records: SortedMap<Rc<str>, usize>,
     /// The random value that this tab last read or wrote as the stored copy's revision. Every write replaces it.
     pub(crate) revision: String,
+    /// Whether that value comes from a local edit. A sibling writes the same value when it stores the same remote change.
+    pub(crate) is_revision_local: bool,
     /// Records that could not be read.
     pub(crate) damaged: Vec<Rc<str>>,
     /// Whether the document has fully synced with a relay since the damaged records were found.

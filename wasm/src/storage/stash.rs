@@ -39,7 +39,7 @@ pub(crate) struct Changes {
     pub(crate) owner: Owner,
     /// How much of the removal log the tab had applied. A later removal of the document covers these changes.
     pub(crate) removals_seen: u64,
-    /// The revision marker of the tab's last write. If the database has it, that write has committed after all.
+    /// The revision marker of the tab's last write, or empty. If the database has it, that write has committed after all.
     pub(crate) revision: Vec<u8>,
     /// The encoded outbox entry. It is empty without a relay.
     pub(crate) outbox: Vec<u8>,

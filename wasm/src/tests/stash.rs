@@ -1,8 +1,10 @@
 use driftwood_crdt::Doc;
+use js_sys::Uint8Array;
 use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::platform::local_storage;
+use crate::storage::layout::Key;
 use crate::storage::removal::Removal;
 use crate::storage::replica_pool::{self, random_id};
 use crate::storage::stash::{self, Changes, ALL_REMOVALS};
@@ -161,4 +163,28 @@ async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() 
     page_lifecycle::resume(&document.client);
     close(&document).await;
     until("the stash is replayed", || stashed(DATABASE).is_empty()).await;
+}
+
+#[wasm_bindgen_test]
+async fn an_edit_is_replayed_although_a_sibling_has_stored_the_remote_change_after_it() {
+    let name = unique("doc");
+    let (document, remote) = (open_plain(&name).await, changes(&name, None, "remote"));
+    let (database, full) = (database().await, FullDisk::new());
+    write(&document, "local");
+    document.commit();
+    assert!(document.import(&remote.delta).is_ok());
+    page_lifecycle::suspend(&document.client);
+    drop(full);
+    let (key, record) = remote.record().expect("there is a change");
+    let row = |key: Key, bytes: &[u8]| (key.to_js(None), Some(Uint8Array::from(bytes).into()));
+    let rows = [
+        row(Key::Revision(remote.name.clone()), key.as_bytes()),
+        row(Key::Record(remote.name.clone(), key), &record),
+    ];
+    let sibling = database.write(&rows, &[]).expect("the write begins");
+    let replay = stash::replay(&database, DATABASE);
+    assert!(sibling.complete().await.is_ok() && replay.await.is_ok());
+    assert!(records(&name).await.len() > 1);
+    page_lifecycle::resume(&document.client);
+    close(&document).await;
 }

@@ -10,7 +10,9 @@ use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Listener};
-use crate::runtime::client::{account, erasures, links, page_lifecycle, siblings, storage, Client};
+use crate::runtime::client::{
+    account, erasures, links, page_lifecycle, siblings, stashing, storage, Client,
+};
 use crate::runtime::{identity, retained};
 use crate::setup::Setup;
 use crate::storage::replica_pool::{self, Lease};
@@ -156,6 +158,8 @@ async fn start(client: &Client) -> Result<(), Failure> {
         .listeners
         .replace(page_lifecycle::watch_page(client));
     siblings::join(client);
+    // Another tab may have stashed changes since the store connected, before the listeners existed.
+    stashing::take_over(client, Vec::new());
     erasures::finish(client);
     Ok(())
 }

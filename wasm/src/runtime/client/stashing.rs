@@ -10,6 +10,7 @@ use wasm_bindgen::JsValue;
 use crate::platform::host;
 use crate::runtime::client::{siblings, Client};
 use crate::runtime::document::Document;
+use crate::storage::fence::Fence;
 use crate::storage::stash::{self, Changes, ALL_REMOVALS, BYTES_MAX};
 use crate::storage::store::Store;
 use crate::storage::{indexeddb, outbox_entry};
@@ -88,11 +89,15 @@ fn unstored(document: &Document) -> Changes {
     }
     let store = client.storage.store().filter(|_| document.persistent.get());
     let outbox = (!destination.is_local()).then(|| outbox_entry::encode(&destination));
+    // Only Chromium completes the write of an unloading page, and with it a view that a needless replay would invalidate.
+    let stored = document.stored.borrow();
+    let revision =
+        (stored.is_revision_local && !Fence::delays_commit()).then_some(&*stored.revision);
     Changes {
         name: document.name.clone(),
         owner,
         removals_seen: store.map_or(ALL_REMOVALS, |it| it.removals_seen() as u64),
-        revision: document.stored.borrow().revision.as_str().into(),
+        revision: revision.unwrap_or_default().into(),
         outbox: outbox.unwrap_or_default(),
         delta,
         version: doc.version().clone(),

@@ -77,6 +77,8 @@ impl Document {
             .records
             .insert(key.clone(), bytes.len());
         self.stored.borrow_mut().revision = key.to_string();
+        self.stored.borrow_mut().is_revision_local =
+            kind == Kind::Delta && to.get(self.replica()) > from.get(self.replica());
         store.put(Key::Revision(self.name.clone()), key.as_bytes().to_vec());
         store.put(Key::Record(self.name.clone(), key), bytes);
         if kind == Kind::Snapshot {
