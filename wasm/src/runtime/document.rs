@@ -62,6 +62,7 @@ thread_local! {
 
 /// The state of a document's stored records.
 #[derive(Clone, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Stored {
     /// The records that the document in memory contains, and their sizes.
     pub(crate) records: SortedMap<Rc<str>, usize>,
