@@ -7,6 +7,7 @@ mod display;
 mod generate;
 mod history;
 mod parse;
+mod runs;
 
 use driftwood_sync::{DocumentName, Right};
 

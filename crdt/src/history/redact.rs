@@ -99,7 +99,7 @@ impl Redaction {
         self.earlier = self.earlier.difference(&awake);
     }
 
-    /// Excludes map values from redaction although they are at an erased key. Call it after [`Self::spare`].
+    /// Keeps the map values with these dots, even at an erased key. Call it after [`Self::spare`].
     pub(super) fn spare_dots(&mut self, dots: &DotSet) {
         self.alive.extend(dots);
     }

@@ -18,7 +18,7 @@ use crate::pipeline::purge_status::PeerStates;
 /// The longest time between two readings of the clock.
 const TICK_MAX: Duration = Duration::from_secs(30);
 
-/// What the relay knew at its latest reading of the stored clock.
+/// The latest reading of the stored clock, the peers and the pause.
 pub(super) struct Evidence {
     parts: Arc<Parts>,
     handle: Handle,

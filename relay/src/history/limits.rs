@@ -22,7 +22,7 @@ const SMALL_BYTES: u64 = 1 << 20;
 
 const UNNAMED_MAX: usize = 2_000;
 
-/// The limit on stored bytes spares a version for this long after it was replaced, so that a restore can be reversed.
+/// A replaced version is exempt from the size limit for this long, so that a restore can be reversed.
 const REPLACED_MS: u64 = 86_400_000;
 
 /// The limit on the decoded sizes of a history and its document together.

@@ -1,5 +1,6 @@
 //! Adds the steps to a story that make documents age: visitors, expiry, and many deletions.
 
+use super::runs::insert_runs;
 use super::{DeviceEvent, Op, Quota, RelayEvent, Setup, Step, Use, Visit};
 use crate::rng::Rng;
 
@@ -121,16 +122,5 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         runs.push([vec![(on(deleter, write), 300)], cycle.repeat(9)].concat());
     }
     setup.expires = expires;
-    for run in runs {
-        let (start, numbers) = (rng.below(steps.len() + 1), steps.len()..);
-        let run = run.into_iter().zip(numbers);
-        steps.splice(
-            start..start,
-            run.map(|((op, pause_ms), number)| Step {
-                number,
-                op,
-                pause_ms,
-            }),
-        );
-    }
+    insert_runs(rng, steps, runs);
 }

@@ -1,5 +1,6 @@
 //! Adds the steps to a story that put a history to the test: names, erasures, reused names and live backups.
 
+use super::runs::insert_runs;
 use super::{DeviceEvent, Op, RelayEvent, Setup, Step, Use};
 use crate::rng::Rng;
 use crate::secrets::PLACES;
@@ -97,16 +98,5 @@ pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: us
         }
         runs.push(run);
     }
-    for run in runs {
-        let (start, numbers) = (rng.below(steps.len() + 1), steps.len()..);
-        let run = run.into_iter().zip(numbers);
-        steps.splice(
-            start..start,
-            run.map(|((op, pause_ms), number)| Step {
-                number,
-                op,
-                pause_ms,
-            }),
-        );
-    }
+    insert_runs(rng, steps, runs);
 }

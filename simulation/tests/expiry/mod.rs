@@ -1,4 +1,4 @@
-//! What a relay keeps while its clock is wrong, or another document or a version still needs it.
+//! Expiry with a wrong clock, and with files that another document or a version refers to.
 
 use std::sync::Arc;
 

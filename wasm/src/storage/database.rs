@@ -28,7 +28,7 @@ pub(crate) type Rows = Vec<(JsValue, JsValue)>;
 /// Derives operations from the rows that a transaction has read. It runs again if the transaction is repeated.
 pub(crate) type Change = Rc<dyn Fn(Rows) -> Vec<Operation>>;
 
-/// What the browser has taken away.
+/// A loss of storage that the browser has caused.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Loss {
     /// The connection. Whether the data is intact shows after reconnecting.

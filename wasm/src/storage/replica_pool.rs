@@ -106,7 +106,7 @@ pub(crate) fn retire_until_replay(database: &str, replicas: &[ReplicaId]) {
     }
 }
 
-/// Returns the IDs of [`retire_until_replay`] to the pool, or retires them for good if some of their changes are not stashed.
+/// Returns the IDs of [`retire_until_replay`] to the pool, or retires them permanently if the stash lacks some of their changes.
 pub(crate) fn end_replay(database: &str, is_complete: bool) {
     for (key, value) in local_storage::entries(RETIRED) {
         if value != host::fingerprint(&[database]) {

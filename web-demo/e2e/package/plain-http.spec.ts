@@ -4,7 +4,7 @@ import { inFirefox } from "../support/browser";
 import { expect, respond, type Tab, test } from "./fixtures";
 import { append, expectTitles, openWorkspace } from "./workspace-helpers";
 
-test.skip(inFirefox, "Playwright's routes are used to give the page its origin");
+test.skip(inFirefox, "the page gets its insecure origin from Playwright's routes, which this test uses only in Chromium");
 
 declare const dw: typeof driftwood;
 declare const doc: driftwood.Doc;

@@ -7,7 +7,7 @@ use driftwood_crdt::{Dot, DotRun, DotSet, ReplicaId, VersionVector};
 
 use crate::base::deletion::{self, DIGEST_BITS, EXPIRY_TAG, NOTE_TAG, RECOVERER_TAG};
 
-/// What a note says about its replica.
+/// The kind of a note. Each note describes one replica.
 #[derive(Clone, Copy)]
 enum Note {
     /// It is an expiry that the recovery reverses. The value is the recovery's round.

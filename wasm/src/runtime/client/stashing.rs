@@ -15,7 +15,7 @@ use crate::storage::stash::{self, Changes, ALL_REMOVALS, BYTES_MAX};
 use crate::storage::store::Store;
 use crate::storage::{indexeddb, outbox_entry};
 
-/// What a client has stashed since its page was hidden.
+/// The client's stash entry while its page is hidden.
 #[derive(Default)]
 pub(crate) struct Stashed(RefCell<Entry>);
 

@@ -22,7 +22,7 @@ export class Browser {
   #profile = "";
   #programs: ProcessGroup[] = [];
   #lastTab = 0;
-  /** The live tabs. The first one only opens the others. */
+  /** The open tabs. The first tab only opens new tabs. */
   readonly #tabs = new Map<string, Tab>();
   /** Tabs that are free for reuse, because a new tab costs a process. */
   #spare: Tab[] = [];

@@ -1,4 +1,4 @@
-/** Generates a story from a seed: what a user and the browser do to two or three tabs that edit one document. */
+/** Generates a story from a seed: user actions and browser faults in two or three tabs that edit one document. */
 import { createHash } from "node:crypto";
 
 /** Words that a page types in the background, one for each timer. It types the rest in `pagehide`. */

@@ -123,7 +123,7 @@ impl Restore {
         let (api, bytes) = (&self.state.api, Arc::<[u8]>::from(&*bytes));
         let (from, to) = Delta::span(&bytes).map_err(invalid)?;
         let span = Delta::without_content(from, to);
-        // A new replica ID belongs to nobody, so the edit cannot be a forgery.
+        // A new replica ID has no owner, so the edit cannot forge another user's changes.
         let last = restore::last_dot(&span).filter(|it| span.from().get(it.replica) == 0);
         let last = last.ok_or_else(|| invalid("the edit is not under a new ID for restores"))?;
         if self.wait_for_base(&span).await?.is_some() {
