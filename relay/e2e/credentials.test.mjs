@@ -77,10 +77,19 @@ for (const [name, source] of [["a web identity", "web-identity"], ["a pod identi
     const { requests } = state;
     assert.equal(await list(), 200);
     assert.equal(state.requests, requests, "fresh credentials are cached");
-    assert.doesNotMatch(relay.log(), /first-token|second-token|session-key/);
+    assert.doesNotMatch(relay.log(), /first-token|second-token|session-key|169\.254/);
     assert.deepEqual(proxy.requests, []);
   });
 }
+
+await test("a container's token can be in a variable, and a token file takes precedence", async (t) => {
+  const { bucket, state, env } = await cloud(t);
+  const inVariable = { ...env, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: "" };
+  await startRelay(t, flags("container"), { ...inVariable, AWS_CONTAINER_AUTHORIZATION_TOKEN: state.token });
+  assert.match(bucket.calls[0].headers.authorization, /Credential=key-1\//);
+  await startRelay(t, flags("container"), { ...env, AWS_CONTAINER_AUTHORIZATION_TOKEN: "stale" });
+  await assert.rejects(startRelay(t, flags("container"), { ...inVariable, AWS_CONTAINER_AUTHORIZATION_TOKEN: "stale" }), /403/);
+});
 
 await test("without the option, no credential service is contacted", async (t) => {
   const { bucket, state, env } = await cloud(t);
@@ -101,6 +110,7 @@ await test("an incomplete source stops the start and names the problem", async (
     ["web-identity", { AWS_WEB_IDENTITY_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: absent }, new RegExp(`token file '${absent}'`)],
     ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: scratch("two\nlines") }, /must hold one line/],
+    ["container", { AWS_CONTAINER_AUTHORIZATION_TOKEN: "two\nlines" }, /AWS_CONTAINER_AUTHORIZATION_TOKEN must hold one line/],
   ]) await assert.rejects(startRelay(t, flags(source), Object.assign({}, env, changed)), problem);
   assert.equal(state.requests, 0);
 });

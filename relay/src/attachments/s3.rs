@@ -22,6 +22,16 @@ use crate::util::http_client::Outbound;
 /// The Tokio runtime that runs S3 requests for blocking callers. It is created when the first bucket is opened.
 pub(super) static RUNTIME: OnceLock<Runtime> = OnceLock::new();
 
+/// The region prefixes of the AWS partitions that have their own domain.
+const PARTITION_DOMAINS: [(&str, &str); 6] = [
+    ("cn-", "amazonaws.com.cn"),
+    ("eusc-", "amazonaws.eu"),
+    ("eu-isoe-", "cloud.adc-e.uk"),
+    ("us-iso-", "c2s.ic.gov"),
+    ("us-isob-", "sc2s.sgov.gov"),
+    ("us-isof-", "csp.hci.ic.gov"),
+];
+
 /// Opens `s3://BUCKET[/PREFIX]` with the settings in the `AWS_*` variables.
 pub(super) fn connect(url: &str, options: &Options) -> anyhow::Result<impl ObjectStore> {
     let location = url.strip_prefix("s3://").unwrap_or_default();
@@ -84,9 +94,11 @@ fn amazon_endpoint(service: &str, region: &str) -> anyhow::Result<Url> {
         .chars()
         .all(|it| it.is_ascii_alphanumeric() || it == '-');
     ensure!(is_name, "AWS_REGION must be a region such as eu-west-1");
-    Ok(Url::parse(&format!(
-        "https://{service}.{region}.amazonaws.com"
-    ))?)
+    let domain = PARTITION_DOMAINS
+        .iter()
+        .find(|(prefix, _)| region.starts_with(prefix))
+        .map_or("amazonaws.com", |(_, domain)| domain);
+    Ok(Url::parse(&format!("https://{service}.{region}.{domain}"))?)
 }
 
 /// Turns a service's address into the virtual-hosted address of a bucket.
@@ -101,4 +113,29 @@ fn prepend_bucket(endpoint: &mut Url, bucket: &str) -> anyhow::Result<()> {
         "the bucket {bucket} cannot be part of a host name; unset AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_endpoint_has_the_domain_of_the_regions_partition() {
+        for (service, region, host) in [
+            ("s3", "eu-west-1", "s3.eu-west-1.amazonaws.com"),
+            ("s3", "us-gov-west-1", "s3.us-gov-west-1.amazonaws.com"),
+            ("s3", "cn-north-1", "s3.cn-north-1.amazonaws.com.cn"),
+            (
+                "sts",
+                "cn-northwest-1",
+                "sts.cn-northwest-1.amazonaws.com.cn",
+            ),
+            ("s3", "eusc-de-east-1", "s3.eusc-de-east-1.amazonaws.eu"),
+            ("sts", "us-isob-east-1", "sts.us-isob-east-1.sc2s.sgov.gov"),
+        ] {
+            let url = amazon_endpoint(service, region).expect(region);
+            assert_eq!(url.as_str(), format!("https://{host}/"));
+        }
+        assert!(amazon_endpoint("s3", "storage.example/").is_err());
+    }
 }

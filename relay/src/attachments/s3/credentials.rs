@@ -16,7 +16,7 @@ use object_store::aws::{
 use object_store::{CredentialProvider, RetryConfig, StaticCredentialProvider};
 use reqwest::{ClientBuilder, Url};
 
-use super::transport::{ContainerAgent, Transport};
+use super::transport::{token_header, ContainerAgent, Transport};
 use super::variables;
 use crate::util::http_client::Outbound;
 
@@ -105,7 +105,11 @@ impl Source {
             variables::text(&["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"]).as_deref(),
             variables::url(&["AWS_CONTAINER_CREDENTIALS_FULL_URI"])?,
         )?;
+        let token = variables::text(&["AWS_CONTAINER_AUTHORIZATION_TOKEN"]).map(|text| {
+            token_header(&text).context("AWS_CONTAINER_AUTHORIZATION_TOKEN must hold one line")
+        });
         let agent = ContainerAgent {
+            token: token.transpose()?,
             url: endpoint.clone(),
             token_file: variables::text(&["AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"]),
         };
@@ -115,7 +119,7 @@ impl Source {
             endpoint,
             agent: Some(agent),
             advice:
-                "check the task role or pod identity, and AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
+                "check the task role or pod identity, and AWS_CONTAINER_AUTHORIZATION_TOKEN or its _FILE",
         })
     }
 
@@ -159,6 +163,7 @@ impl Source {
                 "--s3-credentials {name} got no credentials from {origin}; {}",
                 self.advice
             ),
+            origin,
         }))
     }
 }
@@ -196,6 +201,7 @@ fn protects_secrets(url: &Url) -> bool {
 struct Explained {
     provider: AwsCredentialProvider,
     context: String,
+    origin: String,
 }
 
 #[async_trait]
@@ -208,6 +214,8 @@ impl CredentialProvider for Explained {
                 object_store::Error::Generic { source, .. } => source.to_string(),
                 error => error.to_string(),
             };
+            // `object_store` names the ECS agent, although the transport has sent the request to the configured address.
+            let cause = cause.replace(&format!("{ECS_AGENT}/"), &format!("{}/", self.origin));
             object_store::Error::Generic {
                 store: "S3",
                 source: format!("{}: {cause}", self.context).into(),

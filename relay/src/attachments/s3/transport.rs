@@ -26,23 +26,34 @@ pub(super) struct Transport {
 #[derive(Debug, Clone)]
 pub(super) struct ContainerAgent {
     pub(super) url: Url,
+    /// The file is read for each request, and takes precedence over `token`.
     pub(super) token_file: Option<String>,
+    pub(super) token: Option<HeaderValue>,
 }
 
 impl ContainerAgent {
     fn address(&self, request: &mut Request) -> Result<(), FetchError> {
         request.url_mut().clone_from(&self.url);
-        let Some(path) = &self.token_file else {
-            return Ok(());
-        };
-        let text = driftwood_net::text::read(path)
-            .map_err(|error| FetchError(format!("cannot read the token file '{path}': {error}")))?;
-        let mut token = HeaderValue::from_str(text.trim())
-            .map_err(|_| FetchError(format!("the token file '{path}' must hold one line")))?;
-        token.set_sensitive(true);
-        request.headers_mut().insert(AUTHORIZATION, token);
+        let from_file = self.token_file.as_deref().map(read_token).transpose()?;
+        if let Some(token) = from_file.or_else(|| self.token.clone()) {
+            request.headers_mut().insert(AUTHORIZATION, token);
+        }
         Ok(())
     }
+}
+
+fn read_token(path: &str) -> Result<HeaderValue, FetchError> {
+    let text = driftwood_net::text::read(path)
+        .map_err(|error| FetchError(format!("cannot read the token file '{path}': {error}")))?;
+    token_header(&text)
+        .ok_or_else(|| FetchError(format!("the token file '{path}' must hold one line")))
+}
+
+/// Returns `None` if the text cannot be the value of a header.
+pub(super) fn token_header(text: &str) -> Option<HeaderValue> {
+    let mut token = HeaderValue::from_str(text.trim()).ok()?;
+    token.set_sensitive(true);
+    Some(token)
 }
 
 impl HttpConnector for Transport {
