@@ -162,6 +162,16 @@ impl Authorizer {
             .clone()
     }
 
+    /// Whether the latest cached answer about a document has granted a right, even if that answer has expired. It is only a hint.
+    pub(crate) fn has_granted(&self, login: &Login, document: &DocumentName) -> bool {
+        let cache = self.cache_of(login);
+        let answers = lock(&cache.answers);
+        let key = (login.token, Target::Document(document.as_str().into()));
+        let exact = answers.exact.get(&key).and_then(|it| it.get().cloned());
+        let answer = exact.or_else(|| answers.by_prefix(login.token, document.as_str()));
+        answer.is_some_and(|it| matches!(it.decision, Ok(Some(_))))
+    }
+
     /// Drops the cached answers that a revocation may have made wrong.
     pub(super) fn forget(&self, revocation: &Revocation) {
         let cache = lock(&self.cache);

@@ -25,15 +25,14 @@ use super::{
     cors, document_body, json_body_response, json_response, Answer, BODY_BYTES_MAX, BODY_TIME_MAX,
 };
 use crate::attachments::replication::{Replicator, PEER_HEADER};
-use crate::attachments::{Attachment, Attachments, Sha256, Status, Upload, PART_BYTES};
+use crate::attachments::{
+    Attachment, Attachments, Sha256, Status, Upload, PART_BYTES, POLL_TIMEOUT,
+};
 use crate::http::proxy::Remote;
 use crate::http::{HttpState, Progress};
 
 /// The bytes that one download buffers at a time, including those in the bucket's client.
 const DOWNLOAD_BUFFER_BYTES: u64 = 512 << 10;
-
-/// The most documents about which one request to copy a file asks the authorization endpoint.
-const SOURCES_ASKED_MAX: usize = 8;
 
 /// State shared by all attachment requests.
 pub(crate) struct AttachmentApi {
@@ -191,20 +190,20 @@ impl Call<'_> {
         if status.stored {
             return Ok(status);
         }
-        let mut sources = self.attachments.holders(&upload.file);
-        sources.sort_by_key(|source| !self.caller.may(source, Right::Read));
-        for source in sources.into_iter().take(SOURCES_ASKED_MAX) {
-            match self.caller.require(self.state, &source, Right::Read).await {
-                Ok(()) => {
-                    let admit = |bytes| upload::throttle(self, bytes);
-                    return upload::in_time(self.attachments.copy(upload, source, status, admit))
-                        .await;
-                }
-                Err(Problem::Forbidden) => {}
-                Err(problem) => return Err(problem.into()),
-            }
-        }
-        Ok(status)
+        let (holders, near) = (
+            self.attachments.holders(&upload.file),
+            &upload.file.document,
+        );
+        // The answers are cached, so the retry after a timeout continues the search.
+        let search = timeout(
+            POLL_TIMEOUT,
+            self.caller.find_readable(self.state, holders, near),
+        );
+        let Some(source) = search.await.map_err(|_| Rejection::NotStoredYet)?? else {
+            return Ok(status);
+        };
+        let admit = |bytes| upload::throttle(self, bytes);
+        upload::in_time(self.attachments.copy(upload, source, status, admit)).await
     }
 
     async fn list(&self) -> Result<serde_json::Value, Rejection> {

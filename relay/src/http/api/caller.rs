@@ -1,10 +1,12 @@
 //! Authenticates and authorizes the caller of an HTTP request.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{header, HeaderMap};
 use driftwood_sync::{DocumentName, Grant, Right, Scope, Shares};
+use futures_util::{stream, StreamExt as _};
 use tokio::time::timeout;
 
 use super::problem::Problem;
@@ -15,6 +17,9 @@ use crate::http::{bearer, HttpState};
 
 /// The longest wait for the authorization endpoint, queueing included.
 const AUTHORIZE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The most requests that one search for a readable document sends to the authorization endpoint at a time.
+const SEARCH_REQUESTS_MAX: usize = 8;
 
 /// The caller's login; `None` when authentication is off.
 pub(super) struct Caller(pub(super) Option<Login>);
@@ -75,6 +80,46 @@ impl Caller {
         rely_on(state, &target, right);
         let allowed = self.may(document, right) || self.ask(state, target).await?.0 >= Some(right);
         allowed.then_some(()).ok_or(Problem::Forbidden)
+    }
+
+    /// Returns one of `documents` that the caller may read. Those that the token or a cached answer allows are tried first,
+    /// and then those whose names are closest to `near`.
+    pub(super) async fn find_readable(
+        &self,
+        state: &HttpState,
+        mut documents: Vec<DocumentName>,
+        near: &DocumentName,
+    ) -> Result<Option<DocumentName>, Problem> {
+        let authorizer = state.access.as_ref().and_then(|it| it.authorizer.as_ref());
+        documents.retain(|it| authorizer.is_some() || self.may(it, Right::Read));
+        documents.sort_by_cached_key(|document| {
+            let cache = authorizer.zip(self.0.as_ref());
+            let is_cached = cache.is_some_and(|(it, login)| it.has_granted(login, document));
+            let pairs = document.as_str().bytes().zip(near.as_str().bytes());
+            let shared = pairs.take_while(|(a, b)| a == b).count();
+            Reverse((self.may(document, Right::Read), is_cached, shared))
+        });
+        let check = |document: DocumentName| async move {
+            let target = Target::Document(document.as_str().into());
+            let is_readable =
+                self.may(&document, Right::Read) || self.ask(state, target).await?.0.is_some();
+            Ok::<_, Problem>(is_readable.then_some(document))
+        };
+        // The first document is nearly always readable, so it is tried alone.
+        let others = documents.split_off(documents.len().min(1));
+        for group in [documents, others] {
+            let mut checks = stream::iter(group)
+                .map(check)
+                .buffer_unordered(SEARCH_REQUESTS_MAX);
+            while let Some(checked) = checks.next().await {
+                if let Some(document) = checked? {
+                    drop(checks);
+                    self.require(state, &document, Right::Read).await?;
+                    return Ok(Some(document));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Queries the authorization endpoint about a name prefix, and adds the granted right to the caller's rights. Returns the
