@@ -6,6 +6,7 @@ pub(crate) mod folder;
 pub(crate) mod rollback;
 #[cfg(any(feature = "legacy-sled", feature = "redb"))]
 pub(crate) mod seal;
+pub(crate) mod space;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -25,6 +25,7 @@ pub use base::folder::{
     copy_relay_id, make_folder, populate, relay_id, sync_folder, Kind, FORMAT_FILE,
 };
 pub use base::rollback::{detect_rollback, mark_restored};
+pub use base::space::{keep_ballast, make_room_for_purge};
 pub use checkpoint::{empty_document, CHECKPOINT_RECORDS, TAIL_RECORDS};
 pub use open::{kind_of, open, open_existing};
 pub use store::{Owner, Store, StoreOptions, Stored};

@@ -15,7 +15,8 @@ use crate::checkpoint;
 pub struct StoreOptions {
     /// How long to wait for the folder's lock. A killed process can hold it briefly after its exit.
     pub lock_wait: Duration,
-    /// Appends fail with [`StoreError::Full`] while the disk has fewer free bytes than this.
+    /// Appends fail with [`StoreError::Full`] while the disk has fewer free bytes than this. A delta that discards
+    /// its document may use that reserve.
     pub free_bytes_min: u64,
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use driftwood_relay::store::{open, Kind, StoreError, StoreOptions};
-use driftwood_sync::ErrorCode;
+use driftwood_sync::{expiry, ErrorCode};
 use tempfile::TempDir;
 
 use crate::store_contract::{append, replay, ON_DISK};
@@ -208,4 +208,63 @@ fn a_full_disk_refuses_appends_but_allows_reads() {
         append(&*store, "trip", &delta);
         assert_eq!(replay(&*store, "trip").canonical(), author.doc.canonical());
     }
+}
+
+#[test]
+fn a_full_disk_allows_a_discard_and_the_log_returns_its_space() -> anyhow::Result<()> {
+    // A sled store is only the source of a migration.
+    for (kind, open) in ON_DISK.into_iter().filter(|it| it.0 != "sled") {
+        let folder = TempDir::new()?;
+        let (mut small, mut large) = (Author::new(1), Author::new(2));
+        let store = open(folder.path(), &StoreOptions::default())?;
+        // The live data outweighs the discarded document, so that routine compaction would not start.
+        let mut kept = Author::new(3);
+        for round in 0..300_u32 {
+            let noise = |salt: u32| -> String {
+                let words = (0..30_u32).map(|it| {
+                    crc32fast::hash(format!("{salt} {round} {it}").as_bytes()).to_string()
+                });
+                words.collect()
+            };
+            append(&*store, "large", &large.write(&noise(0)));
+            append(&*store, "kept", &kept.write(&(noise(1) + &noise(2))));
+        }
+        append(&*store, "small", &small.write("boots"));
+        store.flush()?;
+        drop(store);
+        let log_bytes = || -> usize {
+            let all = files(folder.path()).into_iter();
+            all.filter(|(path, _)| path.extension().is_some_and(|it| it == "log"))
+                .map(|(_, it)| it.len())
+                .sum()
+        };
+        let before = log_bytes();
+
+        let options = StoreOptions {
+            free_bytes_min: 2 * fs4::available_space(folder.path())?,
+            ..StoreOptions::default()
+        };
+        let store = open(folder.path(), &options)?;
+        let edit = small.write("refused");
+        let refused = store.append(&name("small"), &edit.encode(), edit.to());
+        assert!(matches!(refused, Err(StoreError::Full)), "{kind}");
+        let discard = expiry::expire(large.doc)?;
+        store.bind(&name("large"), driftwood_crdt::ReplicaId::new(9), "ada")?;
+        let padded = [discard.encode(), vec![0; 1 << 20]].concat();
+        let refused = store.append(&name("large"), &padded, discard.to());
+        assert!(matches!(refused, Err(StoreError::Full)), "{kind}");
+        append(&*store, "large", &discard);
+        store.compact(&name("large"))?;
+        drop(store);
+
+        assert!(
+            log_bytes() <= before * 3 / 4,
+            "{kind}: {} of {before}",
+            log_bytes()
+        );
+        let store = open(folder.path(), &options)?;
+        assert!(replay(&*store, "large").root().is_empty());
+        assert_eq!(replay(&*store, "kept").canonical(), kept.doc.canonical());
+    }
+    Ok(())
 }

@@ -12,6 +12,7 @@ mod contents;
 mod disk;
 mod documents;
 mod frame;
+mod full_disk;
 mod head;
 mod index;
 #[cfg(test)]
@@ -274,6 +275,10 @@ impl LogStore {
         if !state.head.is_due() {
             lock(&self.due).remove(document);
         }
+        drop(state);
+        if entry.is_discarded() {
+            self.reclaim()?;
+        }
         Ok(())
     }
 }
@@ -317,7 +322,7 @@ impl Store for LogStore {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<(), StoreError> {
-        self.reserve_space(delta.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
+        self.reserve_for_delta(document, delta.len(), to)?;
         let entry = self.intact_or_new(document);
         let mut state = lock(&entry.state);
         let head = &mut state.head;
@@ -354,7 +359,12 @@ impl Store for LogStore {
         replica: ReplicaId,
         principal: &str,
     ) -> Result<(), StoreError> {
-        self.reserve_space(principal.len() + RECORD_BYTES_MORE, self.free_bytes_min)?;
+        // The owner of a stored document's replica may use the reserve, because its delta may be a discard.
+        let share = self.entry(document).map_or(1, |_| compaction::FREE_SHARE);
+        self.reserve_space(
+            principal.len() + RECORD_BYTES_MORE,
+            self.free_bytes_min / share,
+        )?;
         let entry = self.intact_or_new(document);
         let mut owners = lock(&self.owners);
         let key = (entry.number, replica.get());

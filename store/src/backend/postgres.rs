@@ -10,6 +10,7 @@ mod connection;
 mod exchange;
 mod expiry;
 mod history;
+mod last_backup;
 mod listing;
 mod log;
 mod pacing;

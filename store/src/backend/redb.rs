@@ -15,12 +15,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
 use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_sync::deletion::is_discarded;
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
 use self::tables::{Head, Merged, Tables};
 use crate::base::error::StoreError;
 use crate::base::folder::{self, FolderLock, Kind};
 use crate::base::lock;
+use crate::base::space;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
 use crate::checkpoint::record_bytes;
@@ -235,6 +237,19 @@ impl RedbStore {
         Ok(())
     }
 
+    /// Like [`Self::reserve_space`], but a write that `frees` space may use the reserve.
+    fn reserve_space_or(&self, bytes: usize, frees: impl Fn() -> bool) -> Result<(), StoreError> {
+        match (self.reserve_space(bytes), &self.place) {
+            (Err(StoreError::Full), Some((path, free_bytes_min))) if frees() => {
+                // redb grows its file in large steps, so a quarter of the reserve stays.
+                let needed = bytes as u64 * 2 + WRITE_BYTES_MORE + free_bytes_min / 4;
+                let fits = folder::available_bytes(path)? >= needed;
+                fits.then_some(()).ok_or(StoreError::Full)
+            }
+            (reserved, _) => reserved,
+        }
+    }
+
     fn damaged(&self, entry: &Entry, reason: &'static str) -> StoreError {
         let document = entry.name.clone();
         tracing::error!(document = document.as_str(), reason, "document is damaged");
@@ -329,7 +344,7 @@ impl RedbStore {
         let state = compaction
             .merge(pieces.iter().map(|piece| &*piece.bytes))
             .map_err(|reason| self.damaged(&entry, reason))?;
-        self.reserve_space(state.bytes.len())?;
+        self.reserve_space_or(state.bytes.len(), || is_discarded(&state.to))?;
 
         // Give up if another checkpoint of this document was written in the meantime.
         let _alone = lock(&self.writing);
@@ -383,7 +398,10 @@ impl Store for RedbStore {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<(), StoreError> {
-        self.reserve_space(delta.len())?;
+        self.reserve_space_or(delta.len(), || {
+            let stored = self.document(document).ok().flatten();
+            stored.is_some_and(|it| space::is_discard((&it.version, it.bytes), to, delta.len()))
+        })?;
         let entry = self.entry_or_new(document);
         let mut state = lock(&entry.state);
         state.check(document)?;
@@ -412,7 +430,7 @@ impl Store for RedbStore {
         replica: ReplicaId,
         principal: &str,
     ) -> Result<(), StoreError> {
-        self.reserve_space(principal.len())?;
+        self.reserve_space_or(principal.len(), || self.entry(document).is_some())?;
         let entry = self.entry_or_new(document);
         let mut owners = lock(&self.owners);
         let first = |name: &str| Owner {

@@ -16,9 +16,9 @@ use crate::checkpoint;
 use crate::checkpoint::job::Compaction;
 use crate::store::Store as _;
 
-/// Checkpoints and compaction may use the disk reserve until `free_bytes_min / FREE_SHARE` bytes remain. Otherwise a full disk
-/// could never be compacted.
-const FREE_SHARE: u64 = 4;
+/// Checkpoints may use the disk reserve until `free_bytes_min / FREE_SHARE` bytes remain. The rest is for the writes that are
+/// certain to free space.
+pub(super) const FREE_SHARE: u64 = 4;
 
 /// Compaction copies live records in batches of this size. After each batch, it syncs the log and switches reads to the copies.
 const MOVED_BYTES: usize = 16 << 20;
@@ -85,7 +85,7 @@ impl LogStore {
             merged: true,
             ..contents
         };
-        let moved = self.write_base(entry, contents)?;
+        let moved = self.write_base(entry, contents, entry.is_discarded())?;
         self.log.flush()?;
         moved.into_iter().for_each(Self::activate_base);
         Ok(())
@@ -115,7 +115,7 @@ impl LogStore {
             merged: true,
             ..contents
         };
-        let moved = self.write_base(&entry, contents)?;
+        let moved = self.write_base(&entry, contents, false)?;
         self.log.flush()?;
         moved.into_iter().for_each(Self::activate_base);
         Ok(())
@@ -126,12 +126,17 @@ impl LogStore {
         &self,
         entry: &Arc<Entry>,
         contents: Contents,
+        frees_space: bool,
     ) -> Result<Option<PendingBase>, StoreError> {
         let bytes = contents.pieces.iter();
         let bytes: usize = bytes
             .map(|piece| piece.bytes.len() + 12 * piece.to.len() + 16)
             .sum();
-        self.reserve_space(bytes + RECORD_BYTES_MORE, self.free_bytes_min / FREE_SHARE)?;
+        if frees_space {
+            self.reserve_to_free(bytes)?;
+        } else {
+            self.reserve_space(bytes + RECORD_BYTES_MORE, self.free_bytes_min / FREE_SHARE)?;
+        }
         let record = Record {
             document: entry.number,
             payload: Payload::Base(Base {
@@ -258,12 +263,15 @@ impl LogStore {
                 .iter()
                 .map(|it| it.bytes.len())
                 .sum::<usize>();
-            moved.extend(self.write_base(&entry, contents)?);
-            if moved_bytes > MOVED_BYTES {
+            let written = self.write_base(&entry, contents, true);
+            // The copies so far also take effect on a full disk, so that the next attempt does not repeat them.
+            let written = written.map(|base| moved.extend(base));
+            if moved_bytes > MOVED_BYTES || matches!(written, Err(StoreError::Full)) {
                 self.log.flush()?;
                 moved.drain(..).for_each(Self::activate_base);
                 moved_bytes = 0;
             }
+            written?;
         }
         self.log.flush()?;
         moved.drain(..).for_each(Self::activate_base);
@@ -276,6 +284,7 @@ impl LogStore {
         let Some(bound) = owners.get_mut(&key).filter(|it| it.it.place == place) else {
             return Ok(());
         };
+        self.reserve_to_free(owner.principal.len())?;
         let (place, _) = self.log.append(&Record {
             document: entry.number,
             payload: Payload::Owner(owner),

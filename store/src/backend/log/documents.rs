@@ -45,6 +45,10 @@ pub(super) struct State {
 }
 
 impl Entry {
+    pub(super) fn is_discarded(&self) -> bool {
+        driftwood_sync::deletion::is_discarded(&lock(&self.state).head.version)
+    }
+
     pub(super) fn is_intact(&self) -> bool {
         lock(&self.state).damaged.is_none()
     }

@@ -21,6 +21,8 @@ impl LogStore {
     /// Stores a purge record, replacing any earlier one. It may use the disk reserve, because a purge must work on a
     /// full disk.
     pub(super) fn add_mark(&self, mark: &PurgeRecord) -> Result<(), StoreError> {
+        // A purge record cannot be refused, so the write is tried even without space.
+        let _ = self.reserve_to_free(0);
         self.change_mark(mark.id, |marked| marked.mark = mark.clone(), Some(mark))
     }
 
@@ -63,6 +65,7 @@ impl LogStore {
     pub(super) fn move_mark(&self, place: u64, id: PurgeId) -> Result<(), StoreError> {
         let known = lock(&self.marks).get(&id).map(|known| known.it.place);
         if known == Some(place) {
+            self.reserve_to_free(0)?;
             self.change_mark(id, |_| {}, None)?;
         }
         Ok(())
@@ -114,9 +117,14 @@ impl LogStore {
             if gone.is_empty() {
                 return Ok(true);
             }
-            if !self.rewrite(&gone)? {
+            let is_rewritten = match self.rewrite(&gone) {
+                Err(StoreError::Full) => self.reclaim().and_then(|()| self.rewrite(&gone))?,
+                rewritten => rewritten?,
+            };
+            if !is_rewritten {
                 return Ok(false);
             }
+            self.reclaim()?;
             (index.meta, index.broken) = (None, false);
             self.write_index(index)?;
             if index.broken {
@@ -140,7 +148,8 @@ impl LogStore {
     /// Compacts every segment that may hold records of the purged documents in `gone`. Returns `false` if a segment
     /// could not be deleted.
     fn rewrite(&self, gone: &BTreeSet<u32>) -> Result<bool, StoreError> {
-        let mut all = true;
+        let (mut all, mut result) = (true, Ok(()));
+        self.reserve_to_free(0)?;
         for start in self.log.force_rotation()? {
             let bytes = self.log.segment_bytes(start)?;
             let touched = scan(start, &bytes).any(|step| match step {
@@ -150,12 +159,14 @@ impl LogStore {
             if !touched {
                 continue;
             }
-            if self.relocate_live_records(start)? {
-                self.log.remove(start)?;
-            } else {
-                all = false;
+            match self.relocate_live_records(start) {
+                Ok(true) => self.log.remove(start)?,
+                Ok(false) => all = false,
+                // A later segment may make room for the next attempt.
+                Err(StoreError::Full) => result = Err(StoreError::Full),
+                Err(error) => return Err(error),
             }
         }
-        Ok(all)
+        result.map(|()| all)
     }
 }

@@ -26,6 +26,16 @@ impl PostgresStore {
         Ok((row.get(0), row.get(1)))
     }
 
+    /// Returns the size of the table of histories on disk, or 0 if there is none.
+    ///
+    /// # Errors
+    /// If the database is unavailable.
+    pub fn history_bytes(&self) -> Result<u64> {
+        let sql = "select coalesce(pg_total_relation_size(to_regclass('driftwood.histories')), 0)";
+        let row = self.run(self.database.query_one(sql, &[], SHORT))?;
+        Ok(row.get::<_, i64>(0).unsigned_abs())
+    }
+
     /// Returns up to `bytes_max` bytes of a document's history, if it has one.
     ///
     /// # Errors
