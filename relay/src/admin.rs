@@ -6,6 +6,7 @@ pub(crate) mod backup;
 pub(crate) mod drop_privileges;
 pub(crate) mod histories;
 pub(crate) mod inspect;
+pub(crate) mod last_backup;
 mod near_limits;
 pub(crate) mod revocations;
 #[cfg(unix)]
@@ -22,6 +23,7 @@ use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 use crate::builds::set_aside::Place;
 use crate::builds::Builds;
+use crate::expiry::controls::Controls;
 use crate::history::health;
 use crate::history::shelf::Shelf;
 
@@ -69,7 +71,18 @@ pub(crate) fn execute(
 ) -> anyhow::Result<bool> {
     match request {
         Request::Backup => {
-            backup::write((store, builds), (files, shelf), revocations, out, stop).map(|_| true)
+            let start = backup::Start {
+                time_ms: driftwood_net::clock::system().as_millis(),
+                is_expiry_paused: Controls::new(notes.clone()).is_paused()?,
+            };
+            backup::write(
+                (store, builds),
+                (files, shelf),
+                (revocations, start),
+                out,
+                stop,
+            )
+            .map(|_| true)
         }
         Request::Verify => verify::run(store, (files, shelf), builds, out, stop),
         Request::Inspect { document } => {

@@ -6,6 +6,7 @@ mod expiry;
 mod maintenance;
 mod migrate;
 mod purge;
+mod restore;
 mod token;
 
 use std::io::{self, Write};
@@ -80,7 +81,7 @@ impl Command {
             Self::Inspect { document } => maintenance::inspect(config, options, document, out),
             Self::Doctor => doctor::run(config, options, out),
             Self::Backup { file } => maintenance::backup(config, options, &file, out),
-            Self::Restore { file } => maintenance::restore(config, options, &file, out),
+            Self::Restore { file } => restore::run(config, options, &file, out),
             Self::Purge(args) => purge::run(args, config, options, out),
             Self::Migrate { from, to } => migrate::run(config, options, &from, &to, out),
             Self::Verify { file } => maintenance::verify(config, options, file.as_deref(), out),

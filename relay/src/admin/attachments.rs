@@ -1,7 +1,7 @@
 //! The attachment side of `backup`, `restore`, `migrate` and `verify`. All functions block.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
+use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{ensure, Result};
@@ -49,8 +49,8 @@ pub(crate) fn verify(
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         match block_on(attachments.verify(&file)) {
             Ok(()) => verified.intact.push(file),
-            // The attachment's document was purged after the attachments were listed.
-            Err(AttachmentError::Missing) => {}
+            // The file was freed or purged after it was listed.
+            Err(error) if is_gone(attachments, &file, &error) => {}
             Err(error) => {
                 let (name, id) = (
                     file.document.as_str().escape_debug(),
@@ -66,43 +66,59 @@ pub(crate) fn verify(
     Ok(verified)
 }
 
+/// Writes as many bytes as the file has. Returns `false` if it was freed or purged meanwhile, and the rest is padding.
 pub(super) fn export(
     attachments: &AttachmentStore,
     file: &Attachment,
     out: &mut dyn Write,
-) -> Result<()> {
-    let mut chunks = attachments.read(file, 0..file.size);
-    while let Some(chunk) = block_on(chunks.try_next())? {
-        out.write_all(&chunk)?;
+) -> Result<bool> {
+    let (mut chunks, mut left) = (attachments.read(file, 0..file.size), file.size);
+    loop {
+        match block_on(chunks.try_next()) {
+            Ok(Some(chunk)) => {
+                out.write_all(&chunk)?;
+                left = left.saturating_sub(chunk.len() as u64);
+            }
+            Ok(None) => return Ok(true),
+            Err(error) if is_gone(attachments, file, &error) => {
+                io::copy(&mut io::repeat(0).take(left), out)?;
+                return Ok(false);
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
-    Ok(())
 }
 
-/// Reads a file's content from a backup and checks its hash. Stores it in `target`, if there is one.
+/// Whether a read has failed because the file was deleted. A bucket may then just break off its response.
+fn is_gone(attachments: &AttachmentStore, file: &Attachment, error: &AttachmentError) -> bool {
+    matches!(error, AttachmentError::Missing)
+        || matches!(
+            block_on(attachments.size(&file.document, file.sha256)),
+            Ok(None)
+        )
+}
+
+/// Reads a file's content from a backup, and returns whether it matches its hash. If so, it is stored in `target`, if there is one.
 pub(super) fn import(
     file: &Attachment,
     input: &mut impl Read,
     target: Option<&AttachmentStore>,
-) -> Result<()> {
+) -> Result<bool> {
     let chunks = (0..file.size).step_by(PART_BYTES as usize).map(|offset| {
         let mut chunk = vec![0; file.part_len(offset) as usize];
         input.read_exact(&mut chunk).map(|()| Bytes::from(chunk))
     });
     if let Some(target) = target {
-        return Ok(block_on(
-            target.write(file, stream::iter(chunks).err_into()),
-        )?);
+        return match block_on(target.write(file, stream::iter(chunks).err_into())) {
+            Err(AttachmentError::HashMismatch) => Ok(false),
+            written => Ok(written.map(|()| true)?),
+        };
     }
     let mut hash = Context::new(&SHA256);
     for chunk in chunks {
         hash.update(&anyhow::Context::context(chunk, "the backup is truncated")?);
     }
-    ensure!(
-        file.sha256 == hash.finish().into(),
-        "the backup is damaged: attachment {} does not match its hash",
-        file.sha256
-    );
-    Ok(())
+    Ok(file.sha256 == hash.finish().into())
 }
 
 /// Copies the intact attachments to another store.

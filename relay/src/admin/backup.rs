@@ -6,6 +6,7 @@
 //! ```text
 //! 0 delta       str document ‖ delta; grouped by document, in merge order
 //! 3 attachment  str document ‖ SHA-256 (32) ‖ varint size; the content follows the frame
+//! 7 outcome     from format 5, after an attachment's content: 1, or 0 if the file was deleted meanwhile and the content is void
 //! 6 history     a stored history, which names its document and follows that document's deltas
 //! 4 owner       str document ‖ u64 replica ID ‖ str user
 //! 2 purge       the purge record
@@ -14,9 +15,10 @@
 //!               from format 2 also: varint attachments ‖ varint damaged attachments
 //!               from format 3 also: varint owners ‖ varint purge records ‖ varint revocations
 //!               from format 4 also: varint histories ‖ varint damaged histories
+//!               from format 5 also: varint Unix time of the start in milliseconds ‖ varint 1 if expiry was paused, else 0
 //! ```
 //!
-//! Format 2 adds attachments, and format 3 owners and revocations. Format 4 adds histories, and is written only if there are any.
+//! Format 2 adds attachments, and format 3 owners and revocations. Format 4 adds histories, and format 5 the time and the pause.
 //! The relay ID is omitted: a backup can seed a second relay, and two relays with one ID would confirm each other's purges.
 
 use std::collections::BTreeSet;
@@ -36,12 +38,13 @@ use crate::builds::Builds;
 use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
-/// The first line of a backup file, for each of the format versions 1 to 4.
-const MAGICS: [&[u8; 19]; 4] = [
+/// The first line of a backup file, for each of the format versions 1 to 5.
+const MAGICS: [&[u8; 19]; 5] = [
     b"driftwood-backup 1\n",
     b"driftwood-backup 2\n",
     b"driftwood-backup 3\n",
     b"driftwood-backup 4\n",
+    b"driftwood-backup 5\n",
 ];
 const DELTA: u8 = 0;
 const END: u8 = 1;
@@ -50,6 +53,7 @@ const ATTACHMENT: u8 = 3;
 const OWNER: u8 = 4;
 const REVOCATION: u8 = 5;
 const HISTORY: u8 = 6;
+const OUTCOME: u8 = 7;
 
 /// A restore flushes the store each time it has written this many bytes.
 const FLUSH_BYTES: usize = 16 << 20;
@@ -72,6 +76,15 @@ pub(crate) struct Summary {
     pub(crate) revocations: u64,
     /// Whether the backup's format is too old to hold the owners of replica IDs and the access revocations.
     pub(crate) predates_revocations: bool,
+    /// `None` for a backup before format 5.
+    pub(crate) start: Option<Start>,
+}
+
+/// The relay's state when a backup began.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Start {
+    pub(crate) time_ms: u64,
+    pub(crate) is_expiry_paused: bool,
 }
 
 impl Summary {
@@ -90,14 +103,13 @@ impl Summary {
 pub(crate) fn write(
     (store, builds): (&dyn Store, &Builds),
     (files, shelf): (&AttachmentStore, &Shelf),
-    revocations: RevocationStore<'_>,
+    (revocations, start): (RevocationStore<'_>, Start),
     out: &mut dyn Write,
     stop: &AtomicBool,
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
     let with_history: BTreeSet<PurgeId> = shelf.ids()?.into_iter().collect();
-    let has_histories = !with_history.is_empty();
-    out.write_all(MAGICS[if has_histories { 3 } else { 2 }])?;
+    out.write_all(MAGICS[MAGICS.len() - 1])?;
     for stored in store.documents()? {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         // A history that is read after its document can be ahead of it.
@@ -134,7 +146,7 @@ pub(crate) fn write(
     // Attachments and replica owners are listed after the documents are read, so that the backup includes every
     // attachment and owner that those documents refer to.
     let verified = attachments::verify(store, files, stop)?;
-    summary.add_attachments(&verified);
+    summary.skipped_attachments = verified.damaged.len() as u64;
     for file in verified.intact {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         let mut body = Body::new();
@@ -143,7 +155,9 @@ pub(crate) fn write(
         body.raw(&file.sha256.0);
         body.varint(file.size);
         frame(out, &body.into_vec())?;
-        attachments::export(files, &file, out)?;
+        let is_whole = attachments::export(files, &file, out)?;
+        summary.attachments += u64::from(is_whole);
+        frame(out, &[OUTCOME, is_whole.into()])?;
     }
     for owner in store.owners()? {
         summary.owners += 1;
@@ -170,6 +184,11 @@ pub(crate) fn write(
         body.varint(entry.expires.as_millis());
         frame(out, &body.into_vec())?;
     }
+    write_end(out, &summary, start)?;
+    Ok(summary)
+}
+
+fn write_end(out: &mut dyn Write, summary: &Summary, start: Start) -> std::io::Result<()> {
     let mut body = Body::new();
     body.byte(END);
     for number in [
@@ -181,16 +200,15 @@ pub(crate) fn write(
         summary.owners,
         summary.purge_records,
         summary.revocations,
+        summary.histories,
+        summary.skipped_histories,
+        start.time_ms,
+        start.is_expiry_paused.into(),
     ] {
         body.varint(number);
     }
-    if has_histories {
-        body.varint(summary.histories);
-        body.varint(summary.skipped_histories);
-    }
     frame(out, &body.into_vec())?;
-    out.flush()?;
-    Ok(summary)
+    out.flush()
 }
 
 fn frame(out: &mut dyn Write, body: &[u8]) -> std::io::Result<()> {
@@ -208,6 +226,8 @@ pub(crate) enum Part<'a> {
     Owner(Owner),
     Revocation(RevocationEntry),
     History(&'a [u8]),
+    /// An attachment whose content has been read.
+    Attachment(&'a Attachment),
 }
 
 /// Reads and checks a whole backup. Passes records to `each`, and stores attachments in `files` if that is given.
@@ -270,34 +290,13 @@ pub(crate) fn read(
                     sha256: Sha256(fields.raw(32)?.try_into()?),
                     size: fields.varint()?,
                 };
-                attachments::import(&file, &mut input, files)?;
-                summary.attachments += 1;
+                if read_attachment(&file, &mut input, files, format)? {
+                    summary.attachments += 1;
+                    each(Part::Attachment(&file))?;
+                }
             }
             END => {
-                let mut recorded = summary;
-                recorded.documents = fields.varint()?;
-                recorded.deltas = fields.varint()?;
-                summary.skipped = fields.varint()?;
-                if format >= 2 {
-                    recorded.attachments = fields.varint()?;
-                    summary.skipped_attachments = fields.varint()?;
-                }
-                if format >= 3 {
-                    recorded.owners = fields.varint()?;
-                    recorded.purge_records = fields.varint()?;
-                    recorded.revocations = fields.varint()?;
-                }
-                if format >= 4 {
-                    recorded.histories = fields.varint()?;
-                    summary.skipped_histories = fields.varint()?;
-                    recorded.skipped_histories = summary.skipped_histories;
-                }
-                recorded.skipped = summary.skipped;
-                recorded.skipped_attachments = summary.skipped_attachments;
-                ensure!(
-                    recorded == summary,
-                    "the backup's contents do not match its recorded totals"
-                );
+                read_end(&mut fields, format, &mut summary)?;
                 ensure!(
                     input.read(&mut [0])? == 0,
                     "unexpected data after the end of the backup"
@@ -307,6 +306,65 @@ pub(crate) fn read(
             _ => bail!("unknown record type; restore with a newer version of driftwood-relay"),
         }
     }
+}
+
+/// Checks the recorded totals, and completes `summary`.
+fn read_end(fields: &mut Fields<'_>, format: usize, summary: &mut Summary) -> anyhow::Result<()> {
+    let mut recorded = *summary;
+    recorded.documents = fields.varint()?;
+    recorded.deltas = fields.varint()?;
+    summary.skipped = fields.varint()?;
+    if format >= 2 {
+        recorded.attachments = fields.varint()?;
+        summary.skipped_attachments = fields.varint()?;
+    }
+    if format >= 3 {
+        recorded.owners = fields.varint()?;
+        recorded.purge_records = fields.varint()?;
+        recorded.revocations = fields.varint()?;
+    }
+    if format >= 4 {
+        recorded.histories = fields.varint()?;
+        summary.skipped_histories = fields.varint()?;
+        recorded.skipped_histories = summary.skipped_histories;
+    }
+    recorded.skipped = summary.skipped;
+    recorded.skipped_attachments = summary.skipped_attachments;
+    ensure!(
+        recorded == *summary,
+        "the backup's contents do not match its recorded totals"
+    );
+    if format >= 5 {
+        summary.start = Some(Start {
+            time_ms: fields.varint()?,
+            is_expiry_paused: fields.varint()? != 0,
+        });
+    }
+    Ok(())
+}
+
+/// Reads an attachment's content and its outcome. Returns `false` if the file was deleted while the backup was written.
+fn read_attachment(
+    file: &Attachment,
+    input: &mut impl Read,
+    files: Option<&AttachmentStore>,
+    format: usize,
+) -> anyhow::Result<bool> {
+    let matches_hash = attachments::import(file, input, files)?;
+    let is_whole = format < 5
+        || match body(input)?[..] {
+            [OUTCOME, is_whole] => is_whole != 0,
+            _ => bail!(
+                "the backup is damaged: attachment {} has no outcome",
+                file.sha256
+            ),
+        };
+    ensure!(
+        matches_hash || !is_whole,
+        "the backup is damaged: attachment {} does not match its hash",
+        file.sha256
+    );
+    Ok(is_whole)
 }
 
 fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
@@ -330,11 +388,21 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
 /// Checks that every document in a backup can be merged. Above a decoded size of `decoded_max`, only a document's
 /// checksums are checked.
 pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summary> {
+    verify_with(input, decoded_max, |_| {})
+}
+
+/// Like [`verify`], and shows each record to `observe`.
+pub(crate) fn verify_with(
+    input: impl Read,
+    decoded_max: u64,
+    mut observe: impl FnMut(&Part<'_>),
+) -> anyhow::Result<Summary> {
     let mut last = None;
     // The partly merged document, and its remaining budget of decoded bytes.
     let mut open: Option<(Doc, usize)> = None;
     let mut unmerged = 0;
     let summary = read(input, None, |part| {
+        observe(&part);
         let Part::Delta(name, bytes) = part else {
             return Ok(());
         };
@@ -370,10 +438,14 @@ pub(crate) fn restore(
 ) -> anyhow::Result<Summary> {
     let mut unflushed = 0;
     let mut revoked = Vec::new();
-    let mut purged = BTreeSet::new();
+    // A purge that the target knows of is newer than the backup's record.
+    let marks = store.marks()?.into_iter().filter(PurgeRecord::is_purged);
+    let mut purged: BTreeSet<_> = marks.map(|it| it.id).collect();
     let summary = read(input, Some(files), |part| {
         let (name, bytes) = match part {
             Part::Delta(name, bytes) => (name, bytes),
+            Part::PurgeRecord(mark) if purged.contains(&mark.id) => return Ok(()),
+            Part::Attachment(_) => return Ok(()),
             Part::PurgeRecord(mark) => {
                 purged.extend(mark.is_purged().then_some(mark.id));
                 return Ok(store.mark(&mark)?);
@@ -463,158 +535,4 @@ pub(crate) fn copy(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::builds::set_aside::{Place, SetAside};
-    use driftwood_store::MemoryStore;
-
-    fn store() -> MemoryStore {
-        let store = MemoryStore::new();
-        for name in ["trip", "work"] {
-            let mut doc = Doc::new(ReplicaId::new(7));
-            for at in 0..3 {
-                let mut edit = doc.edit(1_000 + at);
-                edit.text("body").insert(0, "some words ").expect("fits");
-                let delta = edit.commit();
-                let name = DocumentName::new(name).expect("a name");
-                let appended = store.append(&name, &delta.encode(), delta.to());
-                appended.expect("appended");
-                store.bind(&name, doc.replica(), "ada").expect("bound");
-            }
-        }
-        store
-    }
-
-    fn files(contents: &[&'static [u8]]) -> (tempfile::TempDir, AttachmentStore) {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let files = AttachmentStore::in_folder(folder.path()).expect("opened");
-        for &(mut content) in contents {
-            let file = Attachment {
-                document: DocumentName::new("trip").expect("a name"),
-                sha256: ring::digest::digest(&ring::digest::SHA256, content).into(),
-                size: content.len() as u64,
-            };
-            attachments::import(&file, &mut content, Some(&files)).expect("stored");
-        }
-        (folder, files)
-    }
-
-    fn revoked(user: &str) -> RevocationEntry {
-        RevocationEntry {
-            subject: format!("{{\"user\":\"{user}\"}}").into(),
-            value: 1_700_000_000,
-            expires: Time::from_millis(u64::MAX),
-        }
-    }
-
-    /// Returns a backup of `store`, with one revoked user in its data folder.
-    fn backup(
-        store: &dyn Store,
-        (folder, files): &(tempfile::TempDir, AttachmentStore),
-    ) -> Vec<u8> {
-        let revocations = RevocationStore::Folder(folder.path());
-        revocations.add(&[revoked("eve")]).expect("saved");
-        let mut bytes = Vec::new();
-        let builds = Builds::new(1 << 30, 1 << 20, SetAside::open(Place::Memory));
-        write(
-            (store, &builds),
-            (files, &Shelf::in_memory()),
-            revocations,
-            &mut bytes,
-            &AtomicBool::new(false),
-        )
-        .expect("written");
-        bytes
-    }
-
-    #[test]
-    fn backup_and_restore_round_trip_exactly() {
-        let (store, other) = (store(), MemoryStore::new());
-        let bytes = backup(&store, &files(&[b"", b"photo"]));
-        assert!(bytes.starts_with(b"driftwood-backup 3\n"));
-        let target = files(&[]);
-        let revocations = RevocationStore::Folder(target.0.path());
-        let whole = Summary {
-            documents: 2,
-            deltas: 6,
-            attachments: 2,
-            owners: 2,
-            revocations: 1,
-            ..Summary::default()
-        };
-        assert_eq!(verify(&bytes[..], u64::MAX).expect("whole"), whole);
-        assert_eq!(
-            restore(
-                &bytes[..],
-                &other,
-                (&target.1, &Shelf::in_memory()),
-                revocations
-            )
-            .expect("restored"),
-            whole
-        );
-        assert_eq!(
-            other.documents().expect("read"),
-            store.documents().expect("read")
-        );
-        assert_eq!(other.owners().expect("read"), store.owners().expect("read"));
-        assert_eq!(revocations.load().expect("read"), [revoked("eve")]);
-        assert_eq!(backup(&other, &target), bytes);
-    }
-
-    #[test]
-    fn restore_keeps_revocations_already_in_the_target_folder() {
-        let bytes = backup(&store(), &files(&[]));
-        let (folder, files) = files(&[]);
-        let revocations = RevocationStore::Folder(folder.path());
-        revocations.add(&[revoked("kim")]).expect("saved");
-        restore(
-            &bytes[..],
-            &MemoryStore::new(),
-            (&files, &Shelf::in_memory()),
-            revocations,
-        )
-        .expect("restored");
-        assert_eq!(
-            revocations.load().expect("read"),
-            [revoked("eve"), revoked("kim")]
-        );
-    }
-
-    #[test]
-    fn verify_reports_documents_over_the_size_limit_as_unmerged() {
-        let bytes = backup(&store(), &files(&[]));
-        let summary = verify(&bytes[..], 100).expect("intact");
-        assert_eq!((summary.documents, summary.unmerged), (2, 2));
-    }
-
-    #[test]
-    fn verify_detects_a_missing_frame() {
-        let bytes = backup(&store(), &files(&[]));
-        let mut rest = &bytes[MAGICS[2].len()..];
-        while !rest.is_empty() {
-            let start = bytes.len() - rest.len();
-            body(&mut rest).expect("a frame");
-            assert!(
-                verify(&[&bytes[..start], rest].concat()[..], u64::MAX).is_err(),
-                "frame at {start}"
-            );
-        }
-    }
-
-    #[test]
-    fn verify_detects_every_truncation_and_flipped_byte() {
-        let bytes = backup(&store(), &files(&[b"photo"]));
-        for end in 0..bytes.len() {
-            assert!(verify(&bytes[..end], u64::MAX).is_err(), "cut at {end}");
-        }
-        for at in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 0x20;
-            assert!(verify(&damaged[..], u64::MAX).is_err(), "flipped at {at}");
-        }
-        let mut longer = bytes;
-        longer.push(0);
-        assert!(verify(&longer[..], u64::MAX).is_err());
-    }
-}
+mod tests;

@@ -61,8 +61,7 @@ struct Outlook {
 impl Outlook {
     fn read(place: &Place) -> Result<Self> {
         let controls = Controls::new(place.clone());
-        let clock = controls.read_clock()?;
-        let clock = clock.as_deref().map(Clock::parse).transpose()?;
+        let clock = controls.clock()?;
         // No note has the ID `u64::MAX` of a missing clock.
         let (id, now_ms) = clock.as_ref().map_or((u64::MAX, 0), Clock::time);
         let notes = match place {

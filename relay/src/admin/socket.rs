@@ -164,6 +164,13 @@ fn answer(
     let binary = matches!(request, Request::Backup);
     let mut out = std::io::BufWriter::new(stream);
     let done = match request {
+        // A failed write would stop the relay.
+        Request::Purge { .. } if !driftwood_store::make_room_for_purge(data)? => {
+            Err(anyhow::anyhow!(
+                "the disk of {} has no room for the purge record; free 1 MiB there, and try again",
+                data.display()
+            ))
+        }
         Request::Purge {
             document,
             lift,

@@ -360,7 +360,13 @@ impl AttachmentStore {
                 continue;
             };
             match (document.clone(), &fields[2..]) {
-                (None, []) => inventory.orphans.push(object.location),
+                // The name is also missing if the document's files were deleted after the listing.
+                (None, []) => {
+                    let is_there = optional(self.objects.head(&object.location).await)?.is_some();
+                    inventory
+                        .orphans
+                        .extend(is_there.then_some(object.location));
+                }
                 (Some(document), []) => inventory.files.push(Attachment {
                     document,
                     sha256,

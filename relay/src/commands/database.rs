@@ -12,6 +12,7 @@ use tokio::runtime::Runtime;
 use super::print_line;
 use crate::admin::revocations::RevocationStore;
 use crate::attachments::{location, AttachmentStore};
+use crate::builds::set_aside::Place;
 use crate::history::shelf::Shelf;
 use crate::pipeline::database::purged;
 use crate::settings::Options;
@@ -50,6 +51,10 @@ impl OpenDatabase {
 
     pub(super) fn revocations(&self) -> RevocationStore<'_> {
         RevocationStore::Database(&self.database, &self.runtime)
+    }
+
+    pub(super) fn place(&self) -> Place {
+        Place::Database(Arc::clone(&self.store))
     }
 
     pub(super) fn shelf(&self) -> Shelf {

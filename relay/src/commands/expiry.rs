@@ -1,7 +1,6 @@
 //! `driftwood-relay expiry`: pauses expiry, and stops it from waiting for a decommissioned peer.
 
 use std::io::Write;
-use std::sync::Arc;
 
 use anyhow::ensure;
 use clap::Subcommand;
@@ -10,7 +9,6 @@ use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::builds::set_aside::Place;
-use crate::expiry::clock::Clock;
 use crate::expiry::controls::Controls;
 use crate::settings::{Config, Options};
 
@@ -42,7 +40,7 @@ impl ExpiryCommand {
     ) -> anyhow::Result<()> {
         if let Some(url) = &options.database_url {
             let open = OpenDatabase::existing(url, options)?;
-            return self.apply(Place::Database(Arc::clone(&open.store)), out);
+            return self.apply(open.place(), out);
         }
         let data = &config.data;
         ensure!(
@@ -69,8 +67,7 @@ impl ExpiryCommand {
                 print_line(out, "expiry continues")
             }
             Self::Forget { relay } => {
-                let clock = controls.read_clock()?;
-                let clock = clock.as_deref().map(Clock::parse).transpose()?;
+                let clock = controls.clock()?;
                 ensure!(
                     clock.is_some_and(|it| it.callers.contains(&relay)),
                     "expiry does not know a relay `{}`; `inspect` shows the IDs that it waits for, and an address is a --peer",

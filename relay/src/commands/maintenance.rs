@@ -1,19 +1,18 @@
-//! The commands `inspect`, `verify`, `backup` and `restore`.
+//! The commands `inspect`, `verify` and `backup`.
 
 use std::fs::{self, File};
 use std::io::{BufReader, BufWriter, Write};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
-use std::sync::Arc;
 
-use anyhow::{bail, ensure, Context as _};
+use anyhow::{ensure, Context as _};
 use driftwood_store::files::create_private;
 
 use super::database::OpenDatabase;
 use super::print_line;
 use crate::admin::drop_privileges::AsOwner;
 use crate::admin::revocations::RevocationStore;
-use crate::admin::{self, backup, Request};
+use crate::admin::{self, backup, last_backup, Request};
 use crate::attachments::location;
 use crate::builds::set_aside::{Place, SetAside};
 use crate::builds::Builds;
@@ -65,6 +64,7 @@ pub(super) fn backup(
     let _ = fs::remove_file(partial);
     let made = create_private(partial);
     let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
+    let started_s = driftwood_net::clock::system().as_millis() / 1_000;
     let written = write_backup(config, options, &made, partial).and_then(|summary| {
         fs::rename(partial, file)?;
         // Make the rename durable.
@@ -80,6 +80,11 @@ pub(super) fn backup(
             out,
             "run `driftwood-relay verify` to list the damaged documents and attachments",
         )?;
+    } else if let Err(error) = record_backup(config, options, started_s) {
+        let text = format!(
+            "warning: the backup is complete, but the relay's metrics will not show it: {error:#}"
+        );
+        print_line(out, &text)?;
     }
     Ok(summary.is_complete())
 }
@@ -101,45 +106,14 @@ fn write_backup(
     summary.context("the backup is incomplete; if a relay is running, its log has the cause")
 }
 
-pub(super) fn restore(
-    config: &Config,
-    options: &Options,
-    file: &Path,
-    out: &mut dyn Write,
-) -> anyhow::Result<bool> {
-    let open = || File::open(file).with_context(|| format!("cannot read {}", file.display()));
-    // Verify first, so that a damaged backup is not partly restored.
-    let checked = backup::verify(BufReader::new(open()?), builds(options)?.merged_max());
-    let checked = checked.with_context(|| format!("{} cannot be used", file.display()))?;
-    let input = BufReader::new(open()?);
+/// Records a backup's time for the metric `backup_age_seconds`.
+fn record_backup(config: &Config, options: &Options, time_s: u64) -> anyhow::Result<()> {
     if let Some(url) = &options.database_url {
-        let summary = OpenDatabase::import(url, options, checked.attachments > 0, |new, files| {
-            new.mark_restored()?;
-            backup::restore(input, &*new.store, (files, &new.shelf()), new.revocations())
-        })?;
-        return print_line(out, &describe(&summary)).map(|()| true);
+        let open = OpenDatabase::existing(url, options)?;
+        return last_backup::write(&open.place(), time_s);
     }
-    let data = &config.data;
-    let _owner = AsOwner::of(data)?;
-    let store = driftwood_store::open(data, config.store)?;
-    if !store.documents()?.is_empty() {
-        bail!(
-            "{} has documents; restore into a new folder (--data)",
-            data.display()
-        );
-    }
-    let files = location::open_for_writing(data, options)?;
-    driftwood_store::mark_restored(data)?;
-    let summary = driftwood_store::populate(data, || {
-        backup::restore(
-            input,
-            &*store,
-            (&files, &Shelf::in_folder(data)),
-            RevocationStore::Folder(data),
-        )
-    })?;
-    print_line(out, &describe(&summary))?;
-    Ok(true)
+    let _owner = AsOwner::of(&config.data)?;
+    last_backup::write(&Place::Folder(config.data.clone()), time_s)
 }
 
 pub(super) fn describe(summary: &backup::Summary) -> String {
@@ -172,7 +146,7 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
 
 /// Creates the memory budget for merges that the command itself runs. Unlike a relay, it does not persist which merges
 /// failed.
-fn builds(options: &Options) -> anyhow::Result<Builds> {
+pub(super) fn builds(options: &Options) -> anyhow::Result<Builds> {
     let memory = setup::memory(options)?;
     Ok(Builds::new(
         memory.build_bytes(),
@@ -195,10 +169,7 @@ pub(super) fn answer(
             request,
             &*open.store,
             (&files, &open.shelf()),
-            (
-                open.revocations(),
-                &Place::Database(Arc::clone(&open.store)),
-            ),
+            (open.revocations(), &open.place()),
             &builds(options)?,
             out,
             &AtomicBool::new(false),

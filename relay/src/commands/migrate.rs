@@ -1,5 +1,5 @@
-//! `driftwood-relay migrate`: copies documents, attachments, histories, replica owners, purge records and revocations between
-//! data folders and databases.
+//! `driftwood-relay migrate`: copies documents, attachments, histories, replica owners, purge records, revocations and a
+//! pause of expiry between data folders and databases.
 
 use std::fs;
 use std::io::Write;
@@ -16,6 +16,8 @@ use crate::admin::drop_privileges::{self, AsOwner};
 use crate::admin::revocations::RevocationStore;
 use crate::admin::{self, backup, histories};
 use crate::attachments::{block_on, location, AttachmentStore};
+use crate::builds::set_aside::Place;
+use crate::expiry::controls::{Controls, PAUSE_KEPT};
 use crate::history::shelf::Shelf;
 use crate::settings::{Config, Options};
 
@@ -38,6 +40,7 @@ pub(super) fn run(
             shelf: old.shelf(),
             files: &files,
             revocations: old.revocations().load()?,
+            is_expiry_paused: Controls::new(old.place()).is_paused()?,
         };
         match to_url {
             Some(url) => source.to_database(&url, options, out)?,
@@ -61,6 +64,7 @@ pub(super) fn run(
             shelf: Shelf::in_folder(from),
             files: &location::open_recorded(from, options)?,
             revocations: RevocationStore::Folder(from).load()?,
+            is_expiry_paused: Controls::new(Place::Folder(from.to_owned())).is_paused()?,
         };
         let summary = match to_url {
             Some(url) => source.to_database(&url, options, out),
@@ -100,6 +104,7 @@ struct Source<'a> {
     files: &'a AttachmentStore,
     shelf: Shelf,
     revocations: Vec<RevocationEntry>,
+    is_expiry_paused: bool,
 }
 
 impl Source<'_> {
@@ -125,7 +130,7 @@ impl Source<'_> {
             self.copy(
                 &*new,
                 (&files, &Shelf::in_folder(to)),
-                RevocationStore::Folder(to),
+                (RevocationStore::Folder(to), Place::Folder(to.to_owned())),
                 out,
             )
         })
@@ -139,7 +144,12 @@ impl Source<'_> {
     ) -> anyhow::Result<backup::Summary> {
         let has_attachments = !block_on(self.files.document_ids())?.is_empty();
         OpenDatabase::import(url, options, has_attachments, |new, files| {
-            self.copy(&*new.store, (files, &new.shelf()), new.revocations(), out)
+            self.copy(
+                &*new.store,
+                (files, &new.shelf()),
+                (new.revocations(), new.place()),
+                out,
+            )
         })
     }
 
@@ -147,7 +157,7 @@ impl Source<'_> {
         &self,
         store: &dyn Store,
         (files, target): (&AttachmentStore, &Shelf),
-        revocations: RevocationStore<'_>,
+        (revocations, place): (RevocationStore<'_>, Place),
         out: &mut dyn Write,
     ) -> anyhow::Result<backup::Summary> {
         let mut summary = backup::copy(self.store, store, |name, why| {
@@ -165,6 +175,10 @@ impl Source<'_> {
             print_line(out, message)?;
         }
         summary.add_attachments(&copied);
+        if self.is_expiry_paused {
+            Controls::new(place).set_paused(true)?;
+            print_line(out, PAUSE_KEPT)?;
+        }
         Ok(summary)
     }
 }

@@ -1,4 +1,4 @@
-//! Stores the [`Clock`](super::clock::Clock), and the operator's commands. Every function here blocks.
+//! Stores the [`Clock`], and the operator's commands. Every function here blocks.
 //!
 //! A command leaves a marker that the relay reads before it frees anything, so it works whether or not the relay is running.
 
@@ -9,10 +9,15 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
 
+use super::clock::Clock;
 use crate::builds::set_aside::Place;
 
 const CLOCK: &str = "expiry-clock.json";
 const PAUSED: &str = "expiry-paused";
+
+/// The message of a command that has carried a pause over to another store.
+pub(crate) const PAUSE_KEPT: &str =
+    "expiry stays paused; continue with `driftwood-relay expiry resume`";
 
 /// The prefix of a marker's name. The ID of a decommissioned relay follows it.
 const FORGET: &str = "expiry-forget-";
@@ -61,6 +66,25 @@ impl Controls {
             }
             Place::Database(store) => store.expiry_clock()?,
         })
+    }
+
+    /// Reads the clock for a command, which does not replace a damaged one.
+    pub(crate) fn clock(&self) -> Result<Option<Clock>> {
+        let text = self.read_clock()?;
+        text.as_deref().map(Clock::parse).transpose().with_context(|| {
+            format!(
+                "{} is damaged; delete it, or let a running relay replace it, which restarts the retention periods and keeps a pause",
+                self.clock_location()
+            )
+        })
+    }
+
+    pub(super) fn clock_location(&self) -> String {
+        match &self.place {
+            Place::Memory => "the expiry clock".into(),
+            Place::Folder(folder) => folder.join(CLOCK).display().to_string(),
+            Place::Database(_) => "the row `clock` of the table driftwood.expiry".into(),
+        }
     }
 
     /// Returns `false` if another relay has replaced `old` first.

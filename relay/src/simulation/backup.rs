@@ -66,7 +66,7 @@ impl LiveBackup {
             backup::write(
                 (&*store, &builds),
                 (&files, &shelf),
-                revocations,
+                (revocations, backup::Start::default()),
                 &mut out,
                 &stop,
             )?;

@@ -162,11 +162,7 @@ impl Server {
             }
         };
         let Running { names, overdue, .. } = self.histories.running.take()?;
-        let file = match result {
-            // The command reports that a file which it has listed was freed.
-            Err(_) if self.files.has_held != self.files.holds => return None,
-            result => result.expect("the backup succeeds"),
-        };
+        let file = result.expect("the backup succeeds");
         let disk = SimulatedDisk::default();
         let store = disk.open().expect("an empty log opens");
         let folder = AttachmentFolder::restore(&file, &store).expect("the backup is intact");
