@@ -20,7 +20,7 @@ export const sidebar: DefaultTheme.SidebarItem[] = [
   section("Guides", "guides", "maps-sets-counters lists-and-trees text undo history presence many-documents accounts"),
   section("Editors", "editors", "codemirror prosemirror tiptap blocknote servers page-model"),
   section("Frameworks", "frameworks", "react vue"),
-  section("Operating a relay", "relay", "configuration authentication providers tls proxy hosting replication storage postgres cluster"),
+  section("Operating a relay", "relay", "production configuration authentication providers tls proxy hosting replication storage postgres cluster"),
   section("Reference", "reference", "limits errors cli glossary compatibility protocol"),
   section("Internals", "internals", "decisions"),
   {

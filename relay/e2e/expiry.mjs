@@ -10,8 +10,8 @@ import { run, scratch, until } from "./support.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 
-export async function device(t, relay, storage = fileStorage(scratch())) {
-  const notes = await workspace("notes/", { relay: relay.url, namespace: randomUUID(), storage });
+export async function device(t, relay, storage = fileStorage(scratch()), token) {
+  const notes = await workspace("notes/", { relay: relay.url, namespace: randomUUID(), storage, token });
   t.after(() => notes.close());
   return {
     notes,

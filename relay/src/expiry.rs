@@ -270,6 +270,7 @@ impl Sweeper {
             );
         }
         self.has_failed = error.is_some();
+        self.metrics.health.readings().is_expiry_failing = self.has_failed;
         self.next_tick = monotonic() + self.evidence.tick;
         self.timers.extend(
             std::mem::take(&mut self.retries)
@@ -282,6 +283,7 @@ impl Sweeper {
     async fn refresh(&mut self, is_needed: bool) -> Result<()> {
         let (before, _) = self.evidence.time();
         self.evidence.refresh(is_needed).await?;
+        self.evidence.report(&mut self.metrics.health.readings());
         if before > 0 && before != self.evidence.time().0 && self.has_periods() {
             // A pass restarts the periods.
             self.next_pass = Duration::ZERO;

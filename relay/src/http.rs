@@ -307,10 +307,14 @@ async fn trace_request(
     response
 }
 
-/// Handles `/readyz`. The relay is ready if the data folder exists and the event loop responds.
+/// Handles `/readyz`. The relay is ready if the data folder exists, its disk has space, and the event loop responds.
 async fn ready(Extension(state): Extension<HttpState>) -> Response<Body> {
     if let Err(gone) = state.api.store().check_place() {
         return refuse(StatusCode::SERVICE_UNAVAILABLE, format!("{gone}\n"));
+    }
+    let disk = state.metrics.health.readings().disk;
+    if disk.is_some_and(|it| it.is_full) {
+        return refuse(StatusCode::SERVICE_UNAVAILABLE, "the disk is full\n");
     }
     match state.handle.report_if_ready().await {
         Some(report) if report.database.is_some_and(|it| !it.is_available) => refuse(

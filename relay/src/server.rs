@@ -2,6 +2,7 @@
 
 mod error;
 mod listeners;
+mod monitor;
 mod peers;
 pub(crate) mod setup;
 mod storage;
@@ -26,6 +27,7 @@ use tokio::time::timeout;
 
 pub use self::error::ServeError;
 use self::listeners::{local, Listeners};
+use self::monitor::Monitor;
 use self::peers::Peers;
 use self::storage::{Place, Writer};
 use crate::access::{Access, Sessions};
@@ -83,6 +85,7 @@ pub struct Server {
     sessions: Option<Sessions>,
     webhook: Option<Webhook>,
     sweeper: Sweeper,
+    monitor: Option<Monitor>,
     exporter: Option<Exporter>,
     #[cfg(unix)]
     admin_socket: Option<crate::admin::AdminSocket>,
@@ -230,6 +233,7 @@ impl Server {
         let api = Api::new(opened.store(), document_bytes, &budgets, history.clone());
         let attachments = setup::attachments(options, data, &mut node, &handle, &metrics).await?;
         let parts = opened.expiry(data, &budgets.builds, history).await?;
+        let monitor = opened.monitor(data, &metrics);
         let (writer, done) =
             Box::pin(opened.start(options, &parts, &metrics, attachments.clone())).await?;
         let files = attachments.clone();
@@ -266,6 +270,7 @@ impl Server {
             sessions,
             webhook,
             sweeper,
+            monitor,
             exporter,
             #[cfg(unix)]
             admin_socket: None,
@@ -343,6 +348,9 @@ impl Server {
             .connect(&mut tasks, &http.links, replicator, &peer_states, &stopped);
         // The peers must be registered first.
         tasks.spawn(self.sweeper.waiting_for(peer_states).run());
+        if let Some(monitor) = self.monitor {
+            tasks.spawn(monitor.run());
+        }
         follow_keys(&mut tasks, http.access.clone(), self.identity);
         // From here on, only listeners and connections hold senders of the event channel, so it closes once they have all
         // ended.

@@ -1,5 +1,6 @@
 //! Logs, metrics and traces, and their export to Prometheus and OTLP collectors.
 
+pub(crate) mod health;
 pub mod logging;
 pub(crate) mod metrics;
 pub(crate) mod otlp;

@@ -1,4 +1,4 @@
-//! Finds or installs the database servers that the tests, the benchmarks and `cargo xtask cluster` start.
+//! Finds or installs the database servers and the other programs that the tests, the benchmarks and `cargo xtask cluster` start.
 
 use crate::workspace::Workspace;
 use crate::{process, system};
@@ -20,6 +20,8 @@ pub(crate) struct Server {
     folders: fn() -> Vec<PathBuf>,
     /// The package's name in both Debian and conda-forge.
     package: &'static str,
+    /// Whether conda-forge's package has the programs.
+    is_in_conda: bool,
     /// The minimum major version. If it is set, only the conda-forge package is installed, because Debian's may be too old.
     version_min: Option<u32>,
 }
@@ -30,6 +32,7 @@ pub(crate) const POSTGRES: Server = Server {
     programs: &["postgres", "initdb", "pg_ctl", "psql"],
     folders: postgres_folders,
     package: "postgresql",
+    is_in_conda: true,
     version_min: None,
 };
 
@@ -47,6 +50,7 @@ pub(crate) const PGBOUNCER: Server = Server {
     programs: &["pgbouncer"],
     folders: || vec!["/usr/sbin".into()],
     package: "pgbouncer",
+    is_in_conda: true,
     version_min: None,
 };
 
@@ -56,6 +60,18 @@ pub(crate) const REDIS: Server = Server {
     programs: &["redis-server"],
     folders: Vec::new,
     package: "redis-server",
+    is_in_conda: true,
+    version_min: None,
+};
+
+/// The tool of Prometheus that evaluates the alert rules.
+pub(crate) const PROMTOOL: Server = Server {
+    name: "promtool",
+    variable: "DRIFTWOOD_PROMTOOL",
+    programs: &["promtool"],
+    folders: Vec::new,
+    package: "prometheus",
+    is_in_conda: false,
     version_min: None,
 };
 
@@ -107,6 +123,9 @@ impl Server {
         if let Some(version) = self.version_min {
             let package = format!("{}>={version}", self.package);
             return system::conda_install(workspace, &package, &self.conda_prefix(workspace));
+        }
+        if !self.is_in_conda {
+            return system::try_install(workspace, &[self.package]);
         }
         if let Err(error) = system::try_install(workspace, &[self.package]) {
             println!("Setup: apt failed ({error:#}); trying micromamba");
@@ -161,8 +180,13 @@ impl Server {
             Some(_) => String::new(),
             None => format!(" (Debian: apt-get install {})", self.package),
         };
+        let conda = if self.is_in_conda {
+            ", install micromamba"
+        } else {
+            ""
+        };
         format!(
-            "install it{debian}, install micromamba, or set {} to {}",
+            "install it{debian}{conda}, or set {} to {}",
             self.variable,
             self.expected()
         )

@@ -13,6 +13,7 @@ pub(crate) struct StoppedHistories {
     stopped: Mutex<Causes>,
     deleted: Mutex<Causes>,
     deletions: AtomicU64,
+    failures: AtomicU64,
 }
 
 fn lock(causes: &Mutex<Causes>) -> MutexGuard<'_, Causes> {
@@ -21,6 +22,7 @@ fn lock(causes: &Mutex<Causes>) -> MutexGuard<'_, Causes> {
 
 impl StoppedHistories {
     pub(crate) fn stop(&self, name: &DocumentName, cause: &str) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
         let earlier = lock(&self.stopped).insert(name.clone(), cause.into());
         if earlier.is_none() {
             tracing::error!(document = name.as_str(), cause, "a history has stopped");
@@ -64,6 +66,11 @@ impl StoppedHistories {
 
     pub(crate) fn count(&self) -> usize {
         lock(&self.stopped).len()
+    }
+
+    /// How often a version could not be recorded.
+    pub(crate) fn failures(&self) -> u64 {
+        self.failures.load(Ordering::Relaxed)
     }
 
     pub(crate) fn deletions(&self) -> u64 {

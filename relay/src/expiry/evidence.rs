@@ -14,6 +14,7 @@ use super::controls::Controls;
 use super::Parts;
 use crate::pipeline::handle::Handle;
 use crate::pipeline::purge_status::PeerStates;
+use crate::telemetry::health::Readings;
 
 /// The longest time between two readings of the clock.
 const TICK_MAX: Duration = Duration::from_secs(30);
@@ -58,7 +59,7 @@ impl Reading {
             let text = controls.read_clock()?;
             let stored = text.as_deref().map(Clock::parse).transpose();
             let stored = stored.unwrap_or_else(|error| {
-                tracing::warn!(%error, "the expiry clock is damaged; retention periods start again, and peers are known again once they connect");
+                tracing::warn!(%error, clock = controls.clock_location(), "the expiry clock is damaged and is replaced; retention periods start again, and peers are known again once they connect");
                 None
             });
             let mut clock = stored.clone().unwrap_or_else(|| self.unstored_clock(epoch));
@@ -193,6 +194,20 @@ impl Evidence {
         self.time()
             .1
             .saturating_add(2 * self.tick.as_millis() as u64)
+    }
+
+    /// Copies the latest reading into the gauges.
+    pub(super) fn report(&self, readings: &mut Readings) {
+        let Some((clock, at)) = &self.seen else {
+            return;
+        };
+        let date =
+            Duration::from_millis(clock.calendar.passed_ms) + monotonic().saturating_sub(*at);
+        let doubt = date.abs_diff(Duration::from_millis(system().as_millis()));
+        readings.is_expiry_paused = self.is_paused;
+        readings.unheard_peers = clock.unheard.len();
+        // Only histories depend on the date, and it stands still without them.
+        readings.clock_doubt = self.parts.thins_histories().then_some(doubt);
     }
 
     /// Why nothing may be freed, as of the latest reading.

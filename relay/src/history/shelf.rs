@@ -258,6 +258,22 @@ impl Shelf {
         }
     }
 
+    /// Returns the size of all histories. In a folder, it is O(histories).
+    pub(crate) fn stored_bytes(&self) -> Result<u64> {
+        match self {
+            Self::Memory(files) => Ok(lock(files).values().map(|it| it.len() as u64).sum()),
+            Self::Folder(folder) => {
+                let mut bytes = 0;
+                for id in self.ids()? {
+                    let file = unless_missing(fs::metadata(folder.join(id.to_string())))?;
+                    bytes += file.map_or(0, |it| it.len());
+                }
+                Ok(bytes)
+            }
+            Self::Database(store) => Ok(store.history_bytes()?),
+        }
+    }
+
     /// Returns the documents that have a history although they are under none of the `prefixes`.
     pub(super) fn outside(&self, prefixes: &[&str]) -> Result<Vec<DocumentName>> {
         let is_covered = |name: &str| prefixes.iter().any(|it| name.starts_with(it));

@@ -568,6 +568,7 @@ impl EventLoop {
             set_aside: self.budgets.builds.set_aside.count(),
             histories_stopped: self.budgets.builds.stopped_histories.count(),
             histories_deleted: self.budgets.builds.stopped_histories.deletions(),
+            history_failures: self.budgets.builds.stopped_histories.failures(),
             build_bytes: self.budgets.builds.reserved(),
             buffer_bytes: self.budgets.buffers.used(),
             gossip_lag: self.unreplicated.lag(),

@@ -10,6 +10,7 @@ use driftwood_sync::{Node, PurgeId};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
+use super::monitor::Monitor;
 use super::{setup, ServeError};
 use crate::access::Access;
 use crate::attachments::{location, Attachments};
@@ -109,6 +110,21 @@ impl Opened {
         }
     }
 
+    fn shelf(&self, folder: Option<&Path>) -> Shelf {
+        match self.place(folder) {
+            set_aside::Place::Database(store) => Shelf::Database(store),
+            set_aside::Place::Folder(folder) => Shelf::in_folder(&folder),
+            set_aside::Place::Memory => Shelf::in_memory(),
+        }
+    }
+
+    /// Returns `None` for a caller's own store, of which the relay knows neither the disk nor the backups.
+    pub(super) fn monitor(&self, folder: Option<&Path>, metrics: &Arc<Metrics>) -> Option<Monitor> {
+        let place =
+            Some(self.place(folder)).filter(|it| !matches!(it, set_aside::Place::Memory))?;
+        Some(Monitor::new(place, self.shelf(folder), metrics))
+    }
+
     /// Checks the stored histories against the settings.
     pub(super) async fn history(
         &self,
@@ -117,11 +133,7 @@ impl Opened {
         (settings, keeper): (HistorySettings, Option<Keeper>),
         bytes_max: u64,
     ) -> Result<Arc<History>, ServeError> {
-        let histories = match self.place(folder) {
-            set_aside::Place::Database(store) => Shelf::Database(store),
-            set_aside::Place::Folder(folder) => Shelf::in_folder(&folder),
-            set_aside::Place::Memory => Shelf::in_memory(),
-        };
+        let histories = self.shelf(folder);
         let (store, builds) = (self.store(), Arc::clone(builds));
         let open = move || History::open(settings, keeper, (store, &builds, histories), bytes_max);
         let opened = tokio::task::spawn_blocking(open).await;

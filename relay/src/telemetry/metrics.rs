@@ -10,6 +10,7 @@ use driftwood_sync::{DocumentName, ErrorCode, Output, PurgeId, Reporter};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 
+use super::health::Health;
 use super::snapshot::{Data, Histogram, Metric, Point, Snapshot, BOUNDS};
 use super::traces::Traces;
 
@@ -90,6 +91,8 @@ pub(crate) struct Report {
     /// Histories that get no new versions, and those deleted because an erasure could not be applied to them.
     pub(crate) histories_stopped: usize,
     pub(crate) histories_deleted: u64,
+    /// The failed attempts to record a version.
+    pub(crate) history_failures: u64,
     /// The bytes reserved for in-memory document merges (`build_bytes`), and for buffers (`buffer_bytes`).
     pub(crate) build_bytes: u64,
     pub(crate) buffer_bytes: u64,
@@ -143,6 +146,7 @@ pub(crate) struct Metrics {
     traces: Traces,
     pub(crate) attachments: AttachmentMetrics,
     pub(crate) database: DatabaseMetrics,
+    pub(crate) health: Health,
     pub(crate) expiry_held: Gauge<u64, AtomicU64>,
     deltas_in: Counter,
     deltas_out: Counter,
@@ -188,6 +192,7 @@ impl Metrics {
             ("documents_set_aside", "Documents whose checkpoint is too large or was interrupted", gauge(report.set_aside as u64)),
             ("histories_stopped", "Histories whose last version could not be recorded", gauge(report.histories_stopped as u64)),
             ("histories_deleted", "Histories deleted since the start, because an erasure could not be applied", gauge(report.histories_deleted)),
+            ("history_failures", "Failed attempts to record a version", Data::Counter(vec![Point { label: None, value: report.history_failures }])),
             ("build_bytes", "Memory reserved for building documents", gauge(report.build_bytes)),
             ("buffer_bytes", "Memory in the buffers of connections and requests", gauge(report.buffer_bytes)),
             ("backlog_bytes", "Data queued for sending", gauge(report.backlog_bytes as u64)),
@@ -215,6 +220,7 @@ impl Metrics {
             ("attachment_errors", "Failed attachment requests by code", attachments.errors.data("code")),
         ];
         let mut metrics = Vec::from(table.map(|(name, help, data)| Metric { name, help, data }));
+        metrics.extend(self.health.metrics());
         metrics.extend(
             report
                 .database
@@ -383,6 +389,7 @@ impl ReplicationLag {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::health::{Disk, Readings};
     use driftwood_crdt::ReplicaId;
 
     #[test]
@@ -413,30 +420,51 @@ mod tests {
     }
 
     #[test]
-    fn dashboard_and_docs_match_the_exported_metrics() {
+    fn the_dashboard_the_alerts_and_the_manual_match_the_exported_metrics() {
         let metrics = Metrics::default();
         metrics.refused(ErrorCode::Gap);
         metrics.login(true);
-        let text = metrics.text(&Report::default());
-        let dashboard = include_str!("../../deploy/grafana.json");
-        let is_letter = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
-        let words = dashboard.split(|letter| !is_letter(letter));
-        let names: Vec<&str> = words
-            .filter(|word| word.starts_with("driftwood_"))
+        metrics.attachments.errors.inc("UNAVAILABLE");
+        *metrics.health.readings() = Readings {
+            disk: Some(Disk {
+                free_bytes: 1,
+                size_bytes: 2,
+                is_full: true,
+            }),
+            last_backup_s: Some(1),
+            history_bytes: Some(1),
+            clock_doubt: Some(Duration::ZERO),
+            ..Readings::default()
+        };
+        let text = metrics.text(&Report {
+            database: Some(DatabaseReport {
+                is_available: true,
+                has_bus: true,
+            }),
+            ..Report::default()
+        });
+        let served: Vec<_> = text
+            .lines()
+            .filter_map(|it| it.split([' ', '{']).next())
             .collect();
-        assert!(names.len() > 10);
-        for name in names {
-            assert!(
-                text.lines().any(|line| line.starts_with(name)),
-                "{name}: {text}"
-            );
+        let files = [
+            include_str!("../../deploy/grafana.json"),
+            include_str!("../../deploy/alerts.yml"),
+        ];
+        for file in files {
+            let words = file.split(|it: char| !it.is_ascii_alphanumeric() && it != '_');
+            let names: Vec<_> = words.filter(|it| it.starts_with("driftwood_")).collect();
+            assert!(names.len() > 10);
+            for name in names {
+                assert!(served.contains(&name), "{name}: {text}");
+            }
         }
-        let readme = include_str!("../../../docs/relay/monitoring.md");
+        let manual = include_str!("../../../docs/relay/monitoring.md");
         let types = text
             .lines()
             .filter_map(|line| line.strip_prefix("# TYPE driftwood_"));
         for name in types.filter_map(|line| line.split(' ').next()) {
-            assert!(readme.contains(name), "{name}");
+            assert!(manual.contains(name), "{name}");
         }
     }
 

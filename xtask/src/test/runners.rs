@@ -3,7 +3,7 @@
 //! All native steps select the same packages and flags, so that Cargo resolves the same features and they share build output.
 
 use super::prerequisites;
-use crate::servers::{PGBOUNCER, POSTGRES, RECENT_POSTGRES};
+use crate::servers::{PGBOUNCER, POSTGRES, PROMTOOL, RECENT_POSTGRES};
 use crate::setup::WASM_TARGET;
 use crate::shard::Shard;
 use crate::workspace::Workspace;
@@ -310,6 +310,7 @@ pub(super) fn deployment(workspace: &Workspace) -> Result<()> {
         system::try_install(workspace, &["nginx-light", "openssl"])?;
     }
     let mut test = node_tests(workspace, "relay/e2e", &[CONCURRENT_FILES])?;
+    test.envs(prerequisites::databases(workspace, &[PROMTOOL, POSTGRES])?);
     process::run(test.env("CHROMIUM_PATH", browser::HEADLESS.find()?))
 }
 

@@ -359,7 +359,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "deployment",
-        about: "the relay with an OpenID provider and behind nginx",
+        about: "the relay with an OpenID provider, behind nginx, and with its alerts",
         needs: &["browser", "binaries", "package"],
         run: runners::deployment,
         suites: Some(tally::node),
