@@ -55,7 +55,9 @@ await suite("revocations", 4, (test) => {
         for (const backup of [online, offline, undefined]) {
           const { place, flags } = await create(store);
           const args = backup ? ["restore", backup, ...flags] : ["migrate", "--from", source.place, "--to", place, "--store", store];
-          assert.match(await succeeds(...args), totals);
+          const [report, age] = (await succeeds(...args)).split("warning: the backup is ");
+          assert.match(report, totals);
+          assert.equal(age === undefined, backup === undefined);
           assert.equal(await owner(flags), expected);
           const copy = await readyRelay(t, [...flags, ...AUTHENTICATION]);
           for (const token of [dated, undated]) assert.match((await copy.read("plan", token)).text, /revoked/, args.join(" "));
