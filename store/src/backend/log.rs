@@ -23,6 +23,7 @@ mod recover;
 mod segments;
 #[cfg(any(test, feature = "simulation"))]
 pub(crate) mod simulated;
+mod sled_table;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -39,9 +40,10 @@ use self::disk::{Disk, Folder};
 use self::documents::{Documents, Entry, State};
 use self::frame::{Delta, OwnerRecord, Payload, Record};
 use self::head::{Binding, Purged};
-use self::index::{SledTable, Table};
+use self::index::Table;
 use self::recover::{recover, Indexed};
 use self::segments::{Log, Thresholds};
+use self::sled_table::SledTable;
 use crate::base::error::StoreError;
 use crate::base::folder::{self, FolderLock, Kind, INDEX};
 use crate::base::lock;

@@ -302,8 +302,9 @@ impl LogStore {
         if index.broken {
             return Ok(self.log.flush()?);
         }
-        let alone = index.meta.is_none();
-        let mut meta = index.meta.take().unwrap_or_default();
+        let meta = index.meta.take().filter(|_| !index.table.needs_rewrite());
+        let alone = meta.is_none();
+        let mut meta = meta.unwrap_or_default();
         (meta.upto, meta.segments) = (upto, segments);
         let mut entries = Vec::new();
         let documents: Vec<_> = read(&self.documents).by_number.values().cloned().collect();

@@ -4,15 +4,11 @@
 //! count and a sum of checksums. On any mismatch it is rebuilt from the log, so durability never depends on sled.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_sync::PurgeId;
 
 use super::segments::{Segment, Segments};
-use crate::base::files::open_to_sync;
 
 /// The key-value storage of the index.
 pub(super) trait Table: Send + Sync {
@@ -21,13 +17,12 @@ pub(super) trait Table: Send + Sync {
 
     /// Writes entries durably. If `alone` is set, all other entries are removed.
     fn write(&mut self, entries: Vec<(Vec<u8>, Vec<u8>)>, alone: bool) -> Result<(), String>;
+
+    /// Whether the next write should replace all entries, because that would free much space.
+    fn needs_rewrite(&self) -> bool {
+        false
+    }
 }
-
-/// How long to wait for sled to release its file lock.
-const UNLOCK_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The pause between attempts to take sled's file lock.
-const UNLOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const META: u8 = 0;
 const HEAD: u8 = 1;
@@ -160,114 +155,4 @@ pub(super) fn checksum(key: &[u8], value: &[u8]) -> u32 {
     hasher.update(key);
     hasher.update(value);
     hasher.finalize()
-}
-
-/// A table in sled.
-pub(super) struct SledTable {
-    path: PathBuf,
-    engine: Option<Engine>,
-}
-
-struct Engine {
-    db: sled::Db,
-    /// A separate handle for fsync. On Linux, sled's `flush` starts the writeback but does not sync the file.
-    file: File,
-}
-
-impl SledTable {
-    pub(super) fn new(path: &Path) -> Self {
-        Self {
-            path: path.to_owned(),
-            engine: None,
-        }
-    }
-
-    fn open(&mut self) -> Result<&Engine, String> {
-        if self.engine.is_none() {
-            let db = self.open_engine()?;
-            let file = open_to_sync(&self.path.join("db")).map_err(|error| error.to_string())?;
-            self.engine = Some(Engine { db, file });
-        }
-        Ok(self.engine.as_ref().expect("the database was just opened"))
-    }
-
-    /// Opens sled, retrying while its files are locked. A database that was just closed releases them on background
-    /// threads.
-    fn open_engine(&self) -> Result<sled::Db, String> {
-        let begun = Instant::now();
-        loop {
-            // sled asserts on the contents of its files, so corruption can cause a panic.
-            let open = std::panic::AssertUnwindSafe(|| {
-                sled::Config::new()
-                    .path(&self.path)
-                    .cache_capacity(8 << 20)
-                    .flush_every_ms(None)
-                    .open()
-            });
-            let opened = std::panic::catch_unwind(open);
-            match opened.map_err(|_panic| "it panicked".to_owned())? {
-                Err(sled::Error::Io(error)) if begun.elapsed() < UNLOCK_TIMEOUT => {
-                    tracing::debug!(%error, "the index is still locked");
-                    std::thread::sleep(UNLOCK_POLL_INTERVAL);
-                }
-                opened => return opened.map_err(|error| error.to_string()),
-            }
-        }
-    }
-
-    /// Deletes the index, so that the next use creates an empty one.
-    fn clear(&mut self) {
-        self.engine = None;
-        let _ = std::fs::remove_dir_all(&self.path);
-    }
-}
-
-impl Table for SledTable {
-    fn read(&mut self) -> Option<BTreeMap<Vec<u8>, Vec<u8>>> {
-        let read = self.open().and_then(|engine| {
-            let pair = |pair: sled::Result<(sled::IVec, sled::IVec)>| {
-                pair.map(|(key, value)| (key.to_vec(), value.to_vec()))
-            };
-            let all = std::panic::AssertUnwindSafe(|| engine.db.iter().map(pair).collect());
-            let all: Result<sled::Result<_>, _> = std::panic::catch_unwind(all);
-            let all = all.map_err(|_panic| "it panicked".to_owned())?;
-            all.map_err(|error| error.to_string())
-        });
-        if let Err(reason) = &read {
-            tracing::warn!(reason, "cannot read the index; rebuilding it");
-            self.clear();
-        }
-        read.ok()
-    }
-
-    fn write(&mut self, entries: Vec<(Vec<u8>, Vec<u8>)>, alone: bool) -> Result<(), String> {
-        if alone {
-            self.clear();
-        }
-        let engine = self.open()?;
-        let text = |error: sled::Error| error.to_string();
-        for (key, value) in entries {
-            engine.db.insert(key, value).map_err(text)?;
-        }
-        engine.db.flush().map_err(text)?;
-        engine.file.sync_all().map_err(|error| error.to_string())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn index_reopens_immediately_after_closing() {
-        let folder = tempfile::tempdir().expect("temporary folder");
-        let path = folder.path().join("index");
-        for round in 0..300_u32 {
-            let mut table = SledTable::new(&path);
-            let entries = table.read().expect("the lock is released");
-            assert_eq!(entries.len(), round as usize);
-            let entry = (head_key(round), vec![7; 100]);
-            table.write(vec![entry], false).expect("written");
-        }
-    }
 }

@@ -30,7 +30,7 @@ pub(super) struct Thresholds {
     /// reaches `segment_max`.
     pub(super) segment_min: u64,
     pub(super) segment_max: u64,
-    /// Compaction starts when the size of the obsolete records exceeds both the size of the live records and this value.
+    /// Compaction starts when the size of the obsolete records exceeds half the size of the live records by this value.
     pub(super) slack: u64,
     /// The log growth that triggers an index update.
     pub(super) index_step: u64,
@@ -340,7 +340,7 @@ impl Log {
     /// Whether obsolete records take enough space to start compaction.
     pub(super) fn is_untidy(&self) -> bool {
         let sum = self.tail().sum;
-        sum.bytes - sum.live > sum.live + self.sizes.slack
+        sum.bytes - sum.live > sum.live / 2 + self.sizes.slack
     }
 
     /// The start of the finished segment with the smallest share of live bytes, excluding the segments listed in `but`.
