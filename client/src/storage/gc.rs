@@ -12,16 +12,19 @@ use std::time::{Duration, Instant};
 use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_client_core::Settings;
 use driftwood_crdt::{Delta, VersionVector};
-use driftwood_store::{make_folder, Store as _};
-use driftwood_sync::{DocumentName, PurgeId};
+use driftwood_store::{make_folder, Store as _, Stored};
+use driftwood_sync::{deletion, DocumentName, PurgeId};
 use fs4::fs_std::FileExt;
 
 use super::{replica_pool, Storage, Transaction};
 use crate::error::{Error, Result};
 
 /// The time budget of one collection. After it, no further document is scanned until the next collection.
-const TIME_BUDGET: Duration = Duration::from_millis(250);
+pub(super) const TIME_BUDGET: Duration = Duration::from_millis(250);
 const AGES_FOLDER: &str = "tombstones";
+
+/// The most that the state of a document without content and tombstones takes beyond its version vector.
+const EMPTY_STATE_BYTES: usize = 32;
 
 /// The shared lock that each process holds while it uses the data folder. A read-only folder has none.
 #[derive(Clone, Debug)]
@@ -88,7 +91,14 @@ impl Storage {
         }
         let started = Instant::now();
         for document in store.documents()? {
-            if document.damaged || document.bytes < gc::STORED_BYTES_MIN as u64 {
+            let is_discarded = deletion::is_discarded(&document.version);
+            let bytes_min = if is_discarded {
+                let empty = Delta::without_content(VersionVector::new(), document.version.clone());
+                empty.encode().len() + EMPTY_STATE_BYTES
+            } else {
+                gc::STORED_BYTES_MIN
+            };
+            if document.damaged || document.bytes < bytes_min as u64 {
                 continue;
             }
             // Skip documents with unsent changes. Collection discards the individual deltas, so those changes would need a full
@@ -98,7 +108,11 @@ impl Storage {
                 .last_relay()
                 .map_or(Peers::None, |_| Peers::Relay(&acknowledged));
             if gc::is_safe(peers, &document.version) {
-                store.collect(&document.name, &document.version, now_ms)?;
+                if is_discarded {
+                    store.collect_discarded(&document, now_ms)?;
+                } else {
+                    store.collect(&document.name, &document.version, now_ms)?;
+                }
                 if started.elapsed() > TIME_BUDGET {
                     break;
                 }
@@ -141,6 +155,22 @@ impl Transaction {
         make_folder(&self.storage.folder.join(AGES_FOLDER))
             .and_then(|()| fs::write(&path, state))
             .map_err(Error::io("write", &path))
+    }
+
+    /// Reduces a discarded document to its version. Nothing references its tombstones since its last change, so it needs no scan.
+    fn collect_discarded(&self, document: &Stored, now_ms: u64) -> Result<()> {
+        let name = &document.name;
+        if now_ms.abs_diff(self.changed_ms(name).unwrap_or(0)) < gc::GRACE_MS {
+            return Ok(());
+        }
+        let mut doc = self.read(name)?;
+        doc.collect_garbage(now_ms, 0, &[]);
+        if (doc.encode_whole().len() as u64) < document.bytes {
+            self.storage.check(self.store.replace(name, &doc))?;
+            self.storage.check(self.store.tidy())?;
+        }
+        let _ = fs::remove_file(self.storage.ages_path(name));
+        Ok(())
     }
 
     /// Makes sure that the log has every tombstone of the whole document `state`. This is needed because the delta that restored

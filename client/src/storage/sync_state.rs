@@ -40,7 +40,9 @@ pub(crate) struct SyncState {
 #[serde(default)]
 struct Entry {
     changed_ms: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     relay: BTreeMap<String, u64>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     replicated: BTreeMap<String, u64>,
 }
 
@@ -77,7 +79,7 @@ impl SyncState {
         let folder = path.parent().unwrap_or(Path::new("."));
         let mut file = NamedTempFile::new_in(folder)?;
         (self.file, self.changes) = (Some(identity(file.as_file())?), changes);
-        file.write_all(&serde_json::to_vec_pretty(self)?)?;
+        file.write_all(&serde_json::to_vec(self)?)?;
         file.persist(path)?;
         self.dirty = false;
         sync_folder(folder)

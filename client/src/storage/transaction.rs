@@ -9,9 +9,10 @@ use std::time::{Duration, Instant};
 use driftwood_crdt::{Changes, Delta, Doc, MergeError, ReplicaId, VersionVector};
 use driftwood_net::clock::now;
 use driftwood_store::{LogStore, Store as _, StoreOptions, Stored};
-use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RelayId};
+use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord, RelayId};
 
 use super::attachments::AttachmentStore;
+use super::gc::TIME_BUDGET;
 use super::journal::Rewrites;
 use super::lock::FolderLock;
 use super::open_log::{OpenLog, Turn};
@@ -31,6 +32,8 @@ pub struct Transaction {
     pub(crate) sync_state: SyncState,
     pub(crate) rewrites: Rewrites,
     appended: bool,
+    /// The documents with an appended delta that may have discarded them.
+    maybe_discarded: BTreeSet<DocumentName>,
     /// Whether the folder may be a restored backup, whose replica IDs have been used since.
     may_be_restored: bool,
     pub(super) storage: Storage,
@@ -73,6 +76,7 @@ impl Transaction {
             sync_state: log.sync_state,
             rewrites: Rewrites::default(),
             appended: false,
+            maybe_discarded: BTreeSet::new(),
             may_be_restored: log.may_be_restored,
             storage: storage.clone(),
             lock: log.lock,
@@ -232,6 +236,9 @@ impl Transaction {
         if Delta::is_erasing(delta) {
             self.rewrites.erased.insert(name.clone());
         }
+        if deletion::may_change_state(to) {
+            self.maybe_discarded.insert(name.clone());
+        }
         Ok(())
     }
 
@@ -293,18 +300,36 @@ impl Transaction {
             // The changes are durable, so the remaining steps do not return errors. An error would make the caller repeat the
             // changes.
             let _ = self.write_sync_state();
-            let due = self.store.due();
-            self.rewrite_journals(&due);
-            for document in due {
-                let _ = self.store.checkpoint(&document);
-            }
-            if self.store.is_untidy() {
-                let _ = self.store.tidy();
-            }
+            self.compact();
         } else if self.sync_state.dirty {
             self.write_sync_state()?;
         }
         Ok(())
+    }
+
+    /// Merges long logs, and removes the content of discarded documents from theirs. Garbage collection catches up on the
+    /// discarded documents that do not fit into the time budget.
+    fn compact(&mut self) {
+        let mut discarded = std::mem::take(&mut self.maybe_discarded);
+        discarded.retain(|name| {
+            self.version(name)
+                .is_ok_and(|it| deletion::is_discarded(&it))
+        });
+        let due = self.store.due();
+        self.rewrite_journals(&Vec::from_iter(due.iter().chain(&discarded).cloned()));
+        for document in due {
+            let _ = self.store.checkpoint(&document);
+        }
+        let started = Instant::now();
+        for document in discarded
+            .iter()
+            .take_while(|_| started.elapsed() <= TIME_BUDGET)
+        {
+            let _ = self.store.compact(document);
+        }
+        if self.store.is_untidy() {
+            let _ = self.store.tidy();
+        }
     }
 
     /// Writes `ledger.json`. That destroys the evidence that the folder was restored from a backup, so in that case all replica

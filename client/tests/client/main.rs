@@ -4,6 +4,7 @@ mod attachment_references;
 mod attachments;
 mod config_example;
 mod dependencies;
+mod discarded;
 mod expiry;
 mod history;
 mod journal;
