@@ -3,10 +3,11 @@
 mod batch;
 mod metered;
 mod multiplex;
+mod when_woken;
 
 use std::future::Future;
 use std::net::IpAddr;
-use std::pin::Pin;
+use std::pin::{pin, Pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
@@ -25,6 +26,7 @@ use tokio_tungstenite::WebSocketStream;
 use self::batch::Batch;
 use self::metered::Metered;
 use self::multiplex::Sublinks;
+use self::when_woken::when_woken;
 use crate::connection::outbox::{Close, Next, Outbox, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 
@@ -127,24 +129,29 @@ impl Links {
             let sublinks = Sublinks::default();
             // A client shows that it understands batches by sending one.
             let batches = AtomicBool::new(false);
-            let (mut close, mut remote_code) = (None, None);
-            {
-                let closing = async {
-                    let close = outbox.closing().await;
-                    tokio::time::sleep(CLOSE_GRACE).await;
-                    close
-                };
-                let stopped = async {
-                    outbox.close(stop.await);
-                    std::future::pending::<()>().await;
-                };
+            let (close, remote_code) = {
+                let listening = pin!(async {
+                    let closing = async {
+                        let close = outbox.closing().await;
+                        tokio::time::sleep(CLOSE_GRACE).await;
+                        close
+                    };
+                    let stopped = async {
+                        outbox.close(stop.await);
+                        std::future::pending().await
+                    };
+                    tokio::select! {
+                        code = self.read(link, kind, address, &sublinks, &batches, &mut stream) => (None, code),
+                        late = closing => (Some(late), None),
+                        never = stopped => never,
+                    }
+                });
+                // Most wake-ups are for the writer, and each attempt to read makes the library clear its read buffer.
                 tokio::select! {
-                    code = self.read(link, kind, address, &sublinks, &batches, &mut stream) => remote_code = code,
-                    sent = self.write(link, &outbox, &sublinks, &batches, &mut sink) => close = sent,
-                    late = closing => close = Some(late),
-                    () = stopped => {}
+                    ended = when_woken(listening) => ended,
+                    sent = self.write(link, &outbox, &sublinks, &batches, &mut sink) => (sent, None),
                 }
-            }
+            };
             // Boxed, to keep the future of an open connection small.
             Box::pin(sublinks.end_all(&self)).await;
             if let Some(ending) = shut_down_halves(sink, stream, close.is_some()) {
