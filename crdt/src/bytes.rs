@@ -22,6 +22,7 @@ struct Fault {
     limit: Option<u64>,
     exceeded: Option<Limit>,
     is_over_expanded: bool,
+    is_over_size: bool,
 }
 
 /// Prints the same text as `Display`. The derived `Debug` escapes strings, which would add 5 KB to the npm package.
@@ -56,6 +57,11 @@ impl DecodeError {
     pub fn is_over_expanded(&self) -> bool {
         self.0.is_over_expanded
     }
+
+    /// Whether decoding stopped at the caller's limit on the decoded size.
+    pub(crate) fn is_over_size(&self) -> bool {
+        self.0.is_over_size
+    }
 }
 
 /// A bounds-checked decoder. Malformed input returns an error with its offset and never panics.
@@ -75,6 +81,9 @@ pub struct Reader<'a> {
     room: usize,
     /// The memory allocated for decoded items so far, measured as the minimum encoded size of those items.
     weight: usize,
+    /// The estimated memory of those items in a document, in the unit of `weight`, and the caller's limit on it.
+    size: usize,
+    size_max: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -89,6 +98,8 @@ impl<'a> Reader<'a> {
             owed: 0,
             room: usize::MAX,
             weight: 0,
+            size: 0,
+            size_max: usize::MAX,
         }
     }
 
@@ -100,16 +111,36 @@ impl<'a> Reader<'a> {
         }
     }
 
+    /// Like [`Self::with_room`], with a limit on [`Self::size`].
+    pub(crate) fn within(bytes: &'a [u8], (room, size_max): (usize, usize)) -> Self {
+        Self {
+            size_max,
+            ..Self::with_room(bytes, room)
+        }
+    }
+
     /// Charges an allocation to the reader's budget. `bytes` is the minimum encoded size of the allocated items.
     ///
     /// # Errors
     /// If the total exceeds the budget.
     pub(crate) fn weigh(&mut self, bytes: usize) -> Result<(), DecodeError> {
+        self.weigh_as(bytes, bytes)
+    }
+
+    /// Like [`Self::weigh`], for items whose memory in a document differs from their weight. The weights are part of the
+    /// format, while `size` is only an estimate.
+    pub(crate) fn weigh_as(&mut self, bytes: usize, size: usize) -> Result<(), DecodeError> {
         self.weight = self.weight.saturating_add(bytes);
-        if self.weight > self.room {
+        self.size = self.size.saturating_add(size);
+        if self.weight > self.room || self.size > self.size_max {
             return Err(self.over_expanded());
         }
         Ok(())
+    }
+
+    /// Returns the total size that [`Self::weigh_as`] has counted.
+    pub(crate) fn size(&self) -> usize {
+        self.size
     }
 
     /// Returns the total that [`Self::weigh`] has charged to the allocation budget.
@@ -164,6 +195,7 @@ impl<'a> Reader<'a> {
     pub(crate) fn over_expanded(&self) -> DecodeError {
         let mut error = self.error("compressed data exceeds the expansion limit");
         error.0.is_over_expanded = true;
+        error.0.is_over_size = self.size > self.size_max;
         error
     }
 
@@ -174,6 +206,7 @@ impl<'a> Reader<'a> {
             limit,
             exceeded: None,
             is_over_expanded: false,
+            is_over_size: false,
         }))
     }
 
@@ -256,7 +289,7 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// As [`Self::times`] and [`Self::signed`].
     pub(crate) fn ints(&mut self, count: usize) -> Result<Vec<i64>, DecodeError> {
-        self.weigh(count)?;
+        self.weigh_as(count, 0)?;
         if count > self.free() {
             return Err(self.error("input ends early"));
         }
@@ -321,6 +354,18 @@ impl<'a> Reader<'a> {
         what: &'static str,
         bytes_each: usize,
     ) -> Result<usize, DecodeError> {
+        let count = self.unweighed_count(max, what, bytes_each)?;
+        self.weigh(count.saturating_mul(bytes_each))?;
+        Ok(count)
+    }
+
+    /// Like [`Self::count`], but leaves it to the caller to weigh the items.
+    pub(crate) fn unweighed_count(
+        &mut self,
+        max: usize,
+        what: &'static str,
+        bytes_each: usize,
+    ) -> Result<usize, DecodeError> {
         let count = self.varint()?;
         if count > max as u64 {
             return Err(self.over(what, max));
@@ -329,7 +374,6 @@ impl<'a> Reader<'a> {
         if count.saturating_mul(bytes_each) > self.free() {
             return Err(self.error("input ends early"));
         }
-        self.weigh(count.saturating_mul(bytes_each))?;
         Ok(count)
     }
 
@@ -528,7 +572,16 @@ impl Writer {
 
     /// Appends the bytes of `other` and leaves `other` empty.
     pub(crate) fn append(&mut self, other: &mut Self) {
-        self.bytes.append(&mut other.bytes);
+        if other.len() < 64 << 10 {
+            self.bytes.append(&mut other.bytes);
+        } else {
+            // Leave room for what follows, or the next byte would double a large buffer.
+            if self.bytes.capacity() - self.len() < other.len() {
+                let spare = (self.len() + other.len()) / 8;
+                self.bytes.reserve_exact(other.len() + spare);
+            }
+            self.raw(&std::mem::take(&mut other.bytes));
+        }
         self.weigh(std::mem::take(&mut other.weight));
     }
 

@@ -9,6 +9,10 @@ use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 #[allow(dead_code)]
 #[path = "checks/mod.rs"]
 mod checks;
+#[path = "bounds/content.rs"]
+mod content;
+#[path = "bounds/estimate.rs"]
+mod estimate;
 mod instructions;
 #[allow(dead_code)]
 mod replay;
@@ -51,6 +55,7 @@ fn inhabited() -> Doc {
 )]
 fn hostile_deltas_stay_in_bounds() {
     decoded_size_bounds_memory();
+    estimate::decoded_size_is_close_to_the_heap();
     timeline::operations_fit_their_reservations();
     compressed_deltas_stay_in_bounds();
     for bytes in sizes(&[64 << 10]) {
@@ -171,7 +176,7 @@ fn write_seeds_to_fuzz_corpus() {
     }
 }
 
-/// Checks that building a document and encoding it again fits into the memory that a relay reserves: four times the
+/// Checks that building a document and encoding it again fits into the memory that a relay reserves: twice the
 /// delta's decoded size.
 fn decoded_size_bounds_memory() {
     let mut text = Doc::new(ReplicaId::new(1));
@@ -204,7 +209,8 @@ fn decoded_size_bounds_memory() {
         });
         let [decode, build] = [decode, build].map(|cost| cost.bytes as f64 / size as f64);
         println!("{name:23} decoded size {size:>9}: decoding x{decode:.1}, building x{build:.1}");
-        over.extend((decode.max(build) > 4.0).then_some(name));
+        // The margin is for the counting allocator, which copies a growing buffer where the system remaps it.
+        over.extend((decode.max(build) > 2.25).then_some(name));
     }
     assert!(over.is_empty(), "{over:?}");
 }

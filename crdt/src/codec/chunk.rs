@@ -93,8 +93,8 @@ pub(crate) fn read<C: ChunkContent>(
     bytes: &[u8],
     limit: &mut SizeLimit,
 ) -> Result<(Chunk, C, Vec<DotRun>), DecodeError> {
-    let (plain, room) = limit.open(bytes)?;
-    let mut input = Reader::with_room(&plain, room);
+    let (plain, limits) = limit.open(bytes)?;
+    let mut input = Reader::within(&plain, limits);
     input.weigh(replicas.len())?;
     let checked = ChunkColumns::read(&mut input, &replicas)?.check();
     let ChunkSummary {
@@ -110,7 +110,7 @@ pub(crate) fn read<C: ChunkContent>(
         return Err(input.error("cycle in element parents"));
     }
     let weight = input.weight();
-    limit.add(plain.len(), weight, 0);
+    limit.close(&input, 0);
     let chunk = match plain {
         Cow::Owned(_) => Chunk {
             replicas,

@@ -5,13 +5,13 @@ use super::compact::{read, CompactOp};
 use super::containers::WIDE_MIN;
 use super::removals::DOT_RUN_BYTES;
 use super::replica_table::ReplicaTable;
-use super::size::SizeLimit;
+use super::size::{SizeLimit, REFERENCE_SIZE};
 use super::snapshot::is_chunked;
 use super::{compact, compression, containers, payload, removals, snapshot, validate};
 use crate::bytes::{ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{BodyPayload, PayloadView, TableEntry};
 use crate::limits::{self, Limit};
-use crate::model::{Dot, DotRun, Key, Minute, ReplicaId, Timestamp, VersionVector};
+use crate::model::{Dot, DotRun, Key, Kind, Minute, ReplicaId, Timestamp, VersionVector};
 use crate::replica::Delta;
 
 /// The first byte of a delta in the full (non-compact) encoding. It is combined with the flag bits below.
@@ -146,10 +146,12 @@ pub(crate) fn read_unchunked(
     chunked: &[u32],
     limit: &mut SizeLimit,
 ) -> Result<Delta, DecodeError> {
-    let (plain, room) = limit.open(bytes)?;
-    let mut input = Reader::with_room(&plain, room);
+    let (plain, limits) = limit.open(bytes)?;
+    let mut input = Reader::within(&plain, limits);
     let delta = read_all(&mut input, chunked)?;
-    limit.add(plain.len(), input.weight(), delta.items.table.len());
+    let kinds = delta.items.table.iter().map(|it| it.segment.kind);
+    let indexes = kinds.filter(|it| matches!(it, Kind::List | Kind::Tree));
+    limit.close(&input, indexes.count());
     Ok(delta)
 }
 
@@ -441,6 +443,7 @@ fn read_dot_runs(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Vec<Dot
         "too many removals",
         DOT_RUN_BYTES,
         |input, _| {
+            input.weigh_as(0, REFERENCE_SIZE)?;
             let start = names.read_dot(input)?;
             let len = input.varint()?;
             if len == 0 || len > limits::SEQ_MAX - start.seq + 1 {

@@ -1,6 +1,7 @@
 //! Encodes keyed entries as columns of keys, replicas, sequence numbers, times and values.
 
 use super::replica_table::{read_counter, ReplicaTable};
+use super::size;
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::causal::Sibling;
 use crate::container::EntriesView;
@@ -129,10 +130,12 @@ pub(crate) fn read<'a, K: Ord, V: Default>(
     };
     let nobody = Dot::new(only.unwrap_or(ReplicaId::new(0)), 0);
     input.switch_to(Column::Counts);
-    let count = input.count(usize::MAX, "too many entries", bytes_each)?;
+    let count = input.unweighed_count(usize::MAX, "too many entries", bytes_each)?;
     if count == 0 {
         return Ok(Vec::new());
     }
+    let weight = count * bytes_each;
+    input.weigh_as(weight, size::of_entries(count, weight))?;
     input.switch_to(Column::Keys);
     let mut items = input.each(count, bytes_each, |input, before: &[MapItem<K, V>]| {
         Ok(MapItem {

@@ -99,8 +99,8 @@ fn read(
     bytes: &[u8],
     limit: &mut SizeLimit,
 ) -> Result<(MapChunk, Vec<MapItem<KeyString, Value>>), DecodeError> {
-    let (plain, room) = limit.open(bytes)?;
-    let mut input = Reader::with_room(&plain, room);
+    let (plain, limits) = limit.open(bytes)?;
+    let mut input = Reader::within(&plain, limits);
     input.weigh(replicas.len())?;
     if input.byte()? != CHUNK {
         return Err(input.error("unknown format"));
@@ -114,7 +114,7 @@ fn read(
     let first = values.first().map(|item| item.key.clone());
     let first = first.ok_or_else(|| input.error("no values"))?;
     let cost = compression::cost(plain.len(), input.weight());
-    limit.add(plain.len(), input.weight(), 0);
+    limit.close(&input, 0);
     let chunk = Chunk {
         replicas: names.replicas,
         bytes: bytes.to_vec(),

@@ -4,6 +4,7 @@ use super::chunk::ChunkContent;
 use super::entries::{ENTRY_BYTES, MARK_BYTES};
 use super::replica_table::ReplicaTable;
 use super::runs::ContentCodec;
+use super::size;
 use super::{entries, runs, value};
 use crate::bytes::{Column, ColumnWriter, DecodeError, Reader, Writer};
 use crate::container::{cell, BodyPayload, Cell, Cells, CellsView, EntriesView, MoveOp};
@@ -179,7 +180,10 @@ pub(crate) fn read(
                 input,
                 names,
                 MARK_BYTES,
-                |input, _| read_span(input, names),
+                |input, _| {
+                    input.weigh_as(0, size::MARK_SIZE)?;
+                    read_span(input, names)
+                },
                 read_values,
             )?,
         }),
@@ -232,9 +236,10 @@ fn read_living(
 ) -> Result<Cells, DecodeError> {
     input.switch_to(Column::Codes);
     let codes = input.raw(count)?;
-    input.weigh(count.saturating_mul(CELL_BYTES - 1))?;
+    let are_ints = kind == Kind::List && codes.iter().all(|&code| code == value::INT);
+    input.weigh_as(count * (CELL_BYTES - 1), size::of_cells(count, are_ints))?;
     input.switch_to(Column::Contents);
-    if kind == Kind::List && codes.iter().all(|&code| code == value::INT) {
+    if are_ints {
         return Ok(Cells::Ints(input.ints(count)?));
     }
     let mut codes = codes.iter();
@@ -311,7 +316,7 @@ fn read_cell(
     if code & AGAIN == 0 {
         return read_made(input, kind, code, names);
     }
-    input.weigh(PLACE_WEIGHT)?;
+    input.weigh_as(PLACE_WEIGHT, PLACE_WEIGHT + size::REFERENCE_SIZE)?;
     let of = names.read_dot(input)?;
     let cell = read_made(input, kind, code & !AGAIN, names)?;
     if cell.made().is_none() {
@@ -349,7 +354,7 @@ fn read_made(
     if code == NODE {
         return Ok(Cell::Node { under });
     }
-    input.weigh(PLACE_WEIGHT)?;
+    input.weigh_as(PLACE_WEIGHT, PLACE_WEIGHT + size::REFERENCE_SIZE)?;
     Ok(Cell::Place(Box::new(MoveOp {
         under,
         of: names.read_dot(input)?,

@@ -1,6 +1,7 @@
 //! Encodes a delta's removal records as columns: their dots, times in minutes, run counts and removed runs of dots.
 
 use super::replica_table::ReplicaTable;
+use super::size::REFERENCE_SIZE;
 use crate::bytes::{DecodeError, DeltaCoder, Reader, Writer};
 use crate::causal::{Removal, Removals};
 use crate::limits;
@@ -70,6 +71,7 @@ pub(crate) fn read(input: &mut Reader<'_>, names: &ReplicaTable) -> Result<Remov
         if count == 0 || total.saturating_mul(DOT_RUN_BYTES) > input.remaining() {
             return Err(input.error("invalid removal"));
         }
+        input.weigh_as(0, count * REFERENCE_SIZE)?;
         let (start, len) = (nobody, 0);
         removal.runs = vec![DotRun { start, len }; count];
     }

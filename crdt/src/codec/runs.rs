@@ -1,6 +1,7 @@
 //! Encodes the runs of a sequence as columns, in dot order.
 
 use super::replica_table::ReplicaTable;
+use super::size::RUN_SIZE;
 use crate::bytes::{Column, ColumnWriter, DecodeError, DeltaCoder, Reader, Writer};
 use crate::container::RunsView;
 use crate::limits;
@@ -221,7 +222,8 @@ pub(crate) fn read(
 /// Reads how each run divides into live and deleted pieces, and the length of each piece.
 fn read_shapes(input: &mut Reader<'_>) -> Result<(Vec<RunHeader>, Vec<Piece>), DecodeError> {
     input.switch_to(Column::Counts);
-    let count = input.count(u32::MAX as usize, "too many runs", RUN_BYTES)?;
+    let count = input.unweighed_count(u32::MAX as usize, "too many runs", RUN_BYTES)?;
+    input.weigh_as(count * RUN_BYTES, count * RUN_SIZE)?;
     input.switch_to(Column::Shapes);
     let mut heads = Vec::with_capacity(count);
     let mut total = 0u64;

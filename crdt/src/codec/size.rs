@@ -1,8 +1,8 @@
 //! The decoded size of a delta, and decoding within a limit on it.
 //!
 //! The *decoded size* estimates the memory that a delta's content takes in a document. It is twice
-//! the uncompressed length plus a fixed charge for each item and container, so it is the same on every
-//! platform.
+//! the uncompressed length plus a fixed charge for each item, so it is the same on every platform.
+//! `tests/bounds/estimate.rs` compares it with the heap.
 
 use std::borrow::Cow;
 
@@ -14,8 +14,30 @@ use crate::replica::Delta;
 /// Text and binary data count twice towards the decoded size, because the codec copies them more often than other items.
 const COPIES: usize = 2;
 
-/// The bytes that each container adds to the decoded size, in addition to its items and its table entry.
-const CONTAINER_BYTES: usize = 384;
+/// The bytes that each list or tree adds to the decoded size, for its index.
+const INDEX_BYTES: usize = 384;
+
+/// The size of a run, in units of `WEIGHT` bytes like the sizes below. Any other item's size is its weight.
+pub(super) const RUN_SIZE: usize = 2;
+
+/// The extra size of a formatting mark, and of a move, a restore, or a removed or erased run.
+pub(super) const MARK_SIZE: usize = 5;
+pub(super) const REFERENCE_SIZE: usize = 2;
+
+/// Returns the size of a container's keyed entries. A merge briefly holds the entries of one container twice, which matters only
+/// for a large one.
+pub(super) fn of_entries(count: usize, weight: usize) -> usize {
+    weight - 5 * count.min(64) / 2
+}
+
+/// Returns the size of list or tree items, apart from one unit each for those that are not packed integers.
+pub(super) fn of_cells(count: usize, are_ints: bool) -> usize {
+    if are_ints {
+        count / 4
+    } else {
+        count - count / 4
+    }
+}
 
 /// The bytes that each delta adds to the decoded size. They cover the single item of a compact delta, which is not counted.
 const DELTA_BYTES: usize = 128;
@@ -27,8 +49,6 @@ pub const DECODED_PER_BYTE_MAX: usize = 128;
 pub(crate) struct SizeLimit {
     used: usize,
     max: usize,
-    /// Whether `max`, and not the decompression ratio limit, is the tighter bound for the data being decoded.
-    is_tighter: bool,
 }
 
 impl SizeLimit {
@@ -36,7 +56,6 @@ impl SizeLimit {
         Self {
             used: DELTA_BYTES,
             max,
-            is_tighter: false,
         }
     }
 
@@ -44,32 +63,26 @@ impl SizeLimit {
         Self::new(usize::MAX)
     }
 
-    /// Decompresses one part of a delta or snapshot if it fits the limit. Returns its bytes and the remaining memory
-    /// budget for decoding them, in units of `WEIGHT` bytes.
-    pub(super) fn open<'a>(
-        &mut self,
-        bytes: &'a [u8],
-    ) -> Result<(Cow<'a, [u8]>, usize), DecodeError> {
-        self.is_tighter = true;
-        let plain_len = compression::plain_len(bytes);
-        let used = self.used.saturating_add(plain_len.saturating_mul(COPIES));
-        let left = self.max.checked_sub(used);
+    /// Decompresses one part of a delta or snapshot if it fits the limit. Returns its bytes, and the limits for
+    /// [`Reader::within`].
+    pub(super) fn open<'a>(&mut self, bytes: &'a [u8]) -> Result<Part<'a>, DecodeError> {
+        self.add(compression::plain_len(bytes).saturating_mul(COPIES));
+        let left = self.max.checked_sub(self.used);
         let left = left.ok_or_else(|| Reader::new(bytes).over_expanded())? / WEIGHT;
-        self.is_tighter = false;
-        let (plain, room) = match compression::unpack(bytes)? {
-            Some((plain, room)) => (Cow::Owned(plain), room),
-            None => (Cow::Borrowed(bytes), usize::MAX),
-        };
-        self.is_tighter = left < room;
-        Ok((plain, left.min(room)))
+        Ok(match compression::unpack(bytes)? {
+            Some((plain, room)) => (Cow::Owned(plain), (room, left)),
+            None => (Cow::Borrowed(bytes), (usize::MAX, left)),
+        })
     }
 
-    /// Adds the estimated memory use of a decoded delta or snapshot chunk to the total.
-    pub(super) fn add(&mut self, plain_len: usize, weight: usize, containers: usize) {
-        let containers = containers.saturating_mul(CONTAINER_BYTES);
-        let cost =
-            compression::cost(plain_len.saturating_mul(COPIES), weight).saturating_add(containers);
-        self.used = self.used.saturating_add(cost);
+    /// Counts the items that `input` has read from a part, which has this many lists and trees.
+    pub(super) fn close(&mut self, input: &Reader<'_>, indexes: usize) {
+        self.add(input.size().saturating_mul(WEIGHT));
+        self.add(indexes.saturating_mul(INDEX_BYTES));
+    }
+
+    fn add(&mut self, bytes: usize) {
+        self.used = self.used.saturating_add(bytes);
     }
 
     /// Pairs a decoder's result with the decoded size. Returns `None` if the limit was exceeded.
@@ -78,12 +91,14 @@ impl SizeLimit {
         decoded: Result<T, DecodeError>,
     ) -> Result<Option<(T, usize)>, DecodeError> {
         match decoded {
-            Err(error) if error.is_over_expanded() && self.is_tighter => Ok(None),
-            Err(error) => Err(error),
-            Ok(decoded) => Ok((self.used <= self.max).then_some((decoded, self.used))),
+            Err(error) if error.is_over_size() => Ok(None),
+            _ if self.used > self.max => Ok(None),
+            decoded => Ok(Some((decoded?, self.used))),
         }
     }
 }
+
+type Part<'a> = (Cow<'a, [u8]>, (usize, usize));
 
 /// Whether a delta or a snapshot has a [decoded size](Delta::decode_within) above `max`. Input that is too short to reach
 /// `max` is not decoded. Returns `false` for malformed input.

@@ -155,7 +155,7 @@ impl Delta {
     /// memory that the delta's content takes in a document. Returns `None`, without taking that
     /// memory, if the size exceeds `size_max`.
     ///
-    /// Decoding and merging can briefly take up to four times the decoded size.
+    /// Decoding and merging can briefly take about twice the decoded size.
     ///
     /// ```
     /// # use driftwood_crdt::{Delta, Doc, ReplicaId, Value};

@@ -20,27 +20,27 @@ enum Slot {
     Element(Dot),
 }
 
-fn slots(body: &BodyPayload) -> Vec<(Slot, Dot)> {
+/// Passes each slot of a payload to `visit`, with the dot of its content.
+fn visit_slots(body: &BodyPayload, visit: &mut dyn FnMut(Slot, Dot)) {
     match body {
         BodyPayload::Map { values, children } => {
             let values = values.iter().map(|it| (&it.key, it.sibling.dot));
             let children = children.iter().map(|it| (&it.key.0, it.sibling.dot));
-            let slot = |(key, dot)| (Slot::Key(String::from(key)), dot);
-            values.chain(children).map(slot).collect()
+            for (key, dot) in values.chain(children) {
+                visit(Slot::Key(String::from(key)), dot);
+            }
         }
         BodyPayload::Set(items) => {
-            let items = items.iter();
-            items
-                .map(|it| (Slot::Value(it.key.clone()), it.sibling.dot))
-                .collect()
+            for item in &**items {
+                visit(Slot::Value(item.key.clone()), item.sibling.dot);
+            }
         }
         BodyPayload::List(runs) | BodyPayload::Tree(runs) => {
-            let cells = runs.living().filter(|(_, cell)| cell.place().is_none());
-            cells
-                .map(|(dot, cell)| (Slot::Element(cell.about().unwrap_or(dot)), dot))
-                .collect()
+            for (dot, cell) in runs.living().filter(|(_, cell)| cell.place().is_none()) {
+                visit(Slot::Element(cell.about().unwrap_or(dot)), dot);
+            }
         }
-        BodyPayload::Text(_) | BodyPayload::Counter(_) => Vec::new(),
+        BodyPayload::Text(_) | BodyPayload::Counter(_) => {}
     }
 }
 
@@ -86,11 +86,11 @@ struct Lost {
 impl Lost {
     fn of(body: &BodyPayload, texts: Option<[&TextBody; 2]>, removers: &Removers) -> Self {
         let mut lost = Self::default();
-        for (slot, start) in slots(body) {
+        visit_slots(body, &mut |slot, start| {
             if removers.parts(DotRun { start, len: 1 })[0].by.is_some() {
                 lost.slots.entry(slot).or_default().push(start);
             }
-        }
+        });
         let Some([old, new]) = texts else {
             return lost;
         };
@@ -157,11 +157,15 @@ pub(super) fn follow(
     }
     let (whole, mut lost) = (old.whole(), BTreeMap::new());
     let old_paths = paths(&whole.items);
-    for (number, body) in &whole.items.bodies {
-        let path = &old_paths[*number as usize];
+    for (number, body) in whole.items.bodies {
+        let path = &old_paths[number as usize];
         let texts = text_at(old, path).zip(text_at(new, path));
-        lost.insert(path, Lost::of(body, texts.map(Into::into), &removers));
+        let here = Lost::of(&body, texts.map(Into::into), &removers);
+        if !here.slots.is_empty() || !here.gaps.is_empty() {
+            lost.insert(path.clone(), here);
+        }
     }
+    drop(old_paths);
 
     let (mut gone, mut links, mut text_links) = (DotSet::new(), Vec::new(), Vec::new());
     for step in steps {
@@ -174,17 +178,17 @@ pub(super) fn follow(
         let (paths, is_new) = (paths(&delta.items), |dot| !old.version().contains(dot));
         for (number, body) in &delta.items.bodies {
             let path = &paths[*number as usize];
-            let Some(lost) = lost.get(&path) else {
+            let Some(lost) = lost.get(path) else {
                 continue;
             };
-            for (slot, copy) in slots(body).into_iter().filter(|it| is_new(it.1)) {
+            visit_slots(body, &mut |slot, copy| {
                 let originals = lost.slots.get(&slot).into_iter().flatten();
                 links.extend(
                     originals
-                        .filter(|&&it| gone.contains(it))
+                        .filter(|&&it| is_new(copy) && gone.contains(it))
                         .map(|&it| (it, copy)),
                 );
-            }
+            });
             for (copy, text) in texts(body).into_iter().filter(|it| is_new(it.0)) {
                 let offset = text_at(new, path).and_then(|it| it.chars.span_of(copy));
                 if let Some(gap) = offset.and_then(|it| lost.gaps.get(&it.0.chars)) {

@@ -109,6 +109,7 @@ impl TimelineVersion {
         loop {
             delta.items = new.collect_with(delta.interval(), &anchors);
             let content = delta.encode();
+            delta.items = Delta::empty().items;
             let (decoded, decoded_bytes) = decode(&content)?;
             match merge(older, decoded, &removed) {
                 Ok(()) => {

@@ -44,6 +44,9 @@ pub(crate) const JOURNAL: &[u8] = b"DWJ\x1a\x01";
 pub(crate) struct Cost {
     /// The peak memory that the call allocated, in bytes.
     pub(crate) bytes: usize,
+    /// The memory that is still allocated after the call.
+    #[allow(dead_code, reason = "only the bounds tests read it")]
+    pub(crate) kept: usize,
 }
 
 /// The memory limit for decoding and merging 64 KiB.
@@ -54,7 +57,8 @@ pub(crate) fn measure<T>(call: impl FnOnce() -> T) -> (T, Cost) {
     MEMORY.reset_peak_usage();
     let result = call();
     let bytes = MEMORY.peak_usage().saturating_sub(before);
-    (result, Cost { bytes })
+    let kept = MEMORY.current_usage().saturating_sub(before);
+    (result, Cost { bytes, kept })
 }
 
 fn bounded<T>(len: usize, factor: usize, call: impl FnOnce() -> T) -> T {

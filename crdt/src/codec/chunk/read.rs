@@ -8,6 +8,7 @@ use std::ops::Range;
 use super::{CHUNK, PIECE_BYTES, RUN_BYTES};
 use crate::bytes::{DecodeError, RawReader, Reader};
 use crate::codec::runs::{side, LEFT, NEXT, RIGHT, TOP};
+use crate::codec::size::RUN_SIZE;
 use crate::limits;
 use crate::model::{Dot, DotRun, Minute, ReplicaId, Side};
 use crate::sequence::{KnownElements, ParentGraph, Piece, RunHeader, RunLink};
@@ -48,7 +49,8 @@ impl<'a> ChunkColumns<'a> {
             return Err(input.error("unknown format"));
         }
         let (base, max) = (input.varint()?, u32::MAX as usize);
-        let runs = input.count(max, "too many runs", RUN_BYTES)?;
+        let runs = input.unweighed_count(max, "too many runs", RUN_BYTES)?;
+        input.weigh_as(runs * RUN_BYTES, runs * RUN_SIZE)?;
         let pieces = input.count(max, "too many runs", 1)?;
         input.weigh(pieces.saturating_mul(PIECE_BYTES - 1))?;
         let mut counts = Reader::new(input.bytes()?);

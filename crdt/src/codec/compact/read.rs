@@ -12,6 +12,7 @@ use crate::codec::payload::{kind_of, read_key};
 use crate::codec::removals::DOT_RUN_BYTES;
 use crate::codec::replica_table::read_counter;
 use crate::codec::runs::{LEFT, NEXT, TOP};
+use crate::codec::size::REFERENCE_SIZE;
 use crate::codec::{runs, value};
 use crate::container::{BodyPayload, Cell, Cells, DeltaPayload, TableEntry, TextPayload};
 use crate::limits::{self, Limit};
@@ -233,6 +234,7 @@ impl OpContext {
         if more.is_empty() {
             return Err(input.error("invalid removal"));
         }
+        input.weigh_as(0, more.len() * REFERENCE_SIZE)?;
         Ok(more)
     }
 }
