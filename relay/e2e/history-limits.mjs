@@ -11,7 +11,7 @@ import { run, scratch, until } from "./support.mjs";
 /** @typedef {{ flags: string[], start: (flags: string[]) => Promise<Relay>, holds: (text: string) => boolean | Promise<boolean> }} Site
  * The flags that select the storage, a way to start a relay on it, and a search of its histories. */
 
-/** With these flags, a history and its document may have a decoded size of 2.4 MB. */
+/** With these flags, a history may have a decoded size of 12 MiB. */
 export const SMALL = [...HISTORY, "--memory", "64MiB"];
 
 /** Text that hardly compresses. @param {number} length */
@@ -44,6 +44,7 @@ export async function stopsAloudAndStillErases(t, { flags, start, holds }) {
   doc.map("m").set("title", "Plan");
   await doc.map("m").set("secret", secret).saved("relay");
   const named = await history.name("Outline");
+  for (let picture = 0; picture < 8; picture++) doc.map("pictures").set(`${picture}`, noise(470_000));
   await doc.text("body").insert(0, chapter).saved("relay");
   const versions = await history.list();
   await doc.text("body").insert(0, noise(600_000)).saved("relay");
@@ -88,11 +89,11 @@ export async function erasesAfterMemoryIsLowered(t, { start, holds }) {
   await doc.map("m").set("second", second).saved("relay");
   await routes(relay).list();
   for (let round = 0; round < 9; round++) {
-    await doc.map("m").set("picture", round < 8 ? noise(400_000) : "").saved("relay");
+    for (const key of ["left", "right"]) await doc.map("m").set(key, round < 8 ? noise(500_000) : "").saved("relay");
     await routes(relay).list();
   }
 
-  await restart("128MiB");
+  await restart("96MiB");
   await doc.map("m").erase("first").saved("relay");
   await until("the first secret leaves the history", async () => !(await holds(first)));
   assert.equal((await routes(relay).call("GET", "")).code, "HISTORY_TOO_LARGE");

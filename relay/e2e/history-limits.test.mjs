@@ -49,7 +49,7 @@ await describe("the limits of a history", { concurrency: 2 }, () => {
     const [doc, history] = [await connect(t, relay), routes(relay)];
     await doc.map("m").set("picture", noise(200_000)).saved("relay");
     await history.name("First");
-    for (let round = 0; round < 6; round++) await doc.map("m").set("picture", noise(200_000)).saved("relay");
+    for (let round = 0; round < 14; round++) await doc.map("m").set("picture", noise(500_000)).saved("relay");
     const { id } = await history.name("Last");
     assert.ok((await history.read(id)).m.picture === doc.map("m").get("picture"));
   });

@@ -1,28 +1,31 @@
-//! The shared memory budget for merging whole documents in memory.
+//! Builds, and their admission to the relay's memory.
 //!
-//! A *build* merges a document's stored deltas (its log) in memory, for a checkpoint, an HTTP request, a write near a
-//! size limit or a request for tombstones. It first reserves four times the log's decoded size. Builds that do not fit
-//! wait in order of arrival, and a document that can never fit is refused. Every function here blocks.
+//! A *build* merges a document's stored deltas (its log) in memory, for a checkpoint, an HTTP request, a version, a write near a
+//! size limit or a request for tombstones. It first measures the log, and reserves its memory in [`lanes`]. A document that can
+//! never fit is refused. Every function here blocks.
 
 pub(crate) mod first_download;
+mod lanes;
+mod measure;
 pub(crate) mod set_aside;
 pub(crate) mod stopped_histories;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use driftwood_crdt::codec::DECODED_PER_BYTE_MAX;
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_crdt::{Delta, Doc};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::DocumentName;
-use futures_executor::block_on;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use self::first_download::FirstDownloads;
+use self::lanes::Lanes;
+pub(crate) use self::lanes::Reservation;
+use self::measure::{measure, DecodedSize};
 use self::set_aside::SetAside;
 use self::stopped_histories::StoppedHistories;
 
-/// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds.rs` checks this factor.
-pub(crate) const BUILD_FACTOR: u64 = 4;
+/// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds/estimate.rs` checks this factor.
+pub(crate) const BUILD_FACTOR: u64 = 2;
 
 /// If the worst-case memory estimate for merging a document exceeds this, its deltas are decoded to measure the real size.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
@@ -31,12 +34,9 @@ const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
 /// process, the next process finds the record and skips the document.
 const RECORDED_BYTES_MIN: u64 = 256 << 10;
 
-/// The number of bytes that one semaphore permit stands for.
-const UNIT: u64 = 1 << 10;
-
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BuildError {
-    #[error("this needs more than the {} MiB that the relay has for building documents; raise the relay's --memory", .0 >> 20)]
+    #[error("this needs more than the {} MiB that the relay has for building a document; split the document, or raise the relay's --memory", .0 >> 20)]
     TooLarge(u64),
     #[error("the document is set aside; `driftwood-relay doctor` has the reason")]
     SetAside,
@@ -45,7 +45,9 @@ pub(crate) enum BuildError {
 }
 
 pub(crate) struct Builds {
-    permits: Arc<Semaphore>,
+    lanes: Lanes,
+    /// The value of `--memory`.
+    memory: u64,
     budget: u64,
     /// The limit on the decoded size of a document that clients write to.
     decoded_max: u64,
@@ -61,9 +63,6 @@ pub(crate) struct Builds {
 
 type CheckpointHook = dyn Fn(&DocumentName) + Send + Sync;
 
-/// Memory reserved from the merge budget. Dropping the reservation releases it.
-pub(crate) struct Reservation(OwnedSemaphorePermit);
-
 /// A document's stored deltas, together with the memory reserved for merging them.
 pub(crate) struct Build {
     pub(crate) log: Vec<Arc<[u8]>>,
@@ -72,35 +71,39 @@ pub(crate) struct Build {
     pub(crate) reservation: Reservation,
 }
 
-#[derive(Clone, Copy, Default)]
-pub(crate) struct DecodedSize {
-    /// The sum of the decoded sizes of all stored deltas.
-    pub(crate) log: u64,
-    /// The peak decoded size during a merge. It is lower than the sum over all deltas if a full-state delta repeats
-    /// earlier ones.
-    pub(crate) merged: u64,
+/// Merges a document's log. The caller holds a reservation for it.
+pub(crate) fn merge(name: &DocumentName, log: &[Arc<[u8]>]) -> Result<Doc, StoreError> {
+    let mut doc = driftwood_store::empty_document();
+    for record in log {
+        doc.merge_without_events(record)
+            .map_err(|_| StoreError::Corrupt {
+                document: name.clone(),
+                reason: "a delta in the log cannot be merged",
+            })?;
+    }
+    Ok(doc)
 }
 
-/// The memory requirements of a merge, in addition to those of the stored document.
-#[derive(Clone, Copy, Default)]
+/// What a build needs besides a merge of the stored document.
+#[derive(Clone, Copy)]
 pub(crate) struct Needs<'a> {
     /// An additional delta that will be merged after the stored ones.
     pub(crate) delta: Option<&'a [u8]>,
-    pub(crate) extra_bytes: u64,
-    /// The minimum number of bytes to reserve for the merge, however small the document is.
-    pub(crate) bytes_min: u64,
+    /// Returns the peak memory for a document of a decoded size, if that is more than the merge takes. It must not
+    /// fall as the size grows.
+    pub(crate) memory: &'a dyn Fn(u64) -> u64,
     /// Whether to always measure the decoded size, instead of using an upper bound for a small document.
     pub(crate) exact: bool,
 }
 
-impl Reservation {
-    fn bytes(&self) -> u64 {
-        self.0.num_permits() as u64 * UNIT
+impl Default for Needs<'_> {
+    fn default() -> Self {
+        Self {
+            delta: None,
+            memory: &|_| 0,
+            exact: false,
+        }
     }
-}
-
-fn permits(bytes: u64) -> u32 {
-    u32::try_from(bytes.div_ceil(UNIT)).unwrap_or(u32::MAX)
 }
 
 fn uncompressed_bytes<'a>(records: impl IntoIterator<Item = &'a [u8]>) -> u64 {
@@ -108,17 +111,17 @@ fn uncompressed_bytes<'a>(records: impl IntoIterator<Item = &'a [u8]>) -> u64 {
     lengths.fold(0, |sum, len| sum.saturating_add(len as u64))
 }
 
-/// An upper bound on the memory needed to merge this many uncompressed bytes.
+/// An upper bound on the decoded size of this many uncompressed bytes.
 fn upper_bound(uncompressed: u64) -> u64 {
-    uncompressed.saturating_mul(DECODED_PER_BYTE_MAX as u64 * BUILD_FACTOR)
+    uncompressed.min(u32::MAX.into()) * DECODED_PER_BYTE_MAX as u64
 }
 
 impl Builds {
-    pub(crate) fn new(budget: u64, decoded_max: u64, set_aside: SetAside) -> Self {
-        let count = permits(budget) as usize;
+    pub(crate) fn new(memory: u64, decoded_max: u64, set_aside: SetAside) -> Self {
         Self {
-            permits: Arc::new(Semaphore::new(count.min(Semaphore::MAX_PERMITS))),
-            budget: count.min(Semaphore::MAX_PERMITS) as u64 * UNIT,
+            lanes: Lanes::new(memory),
+            memory,
+            budget: memory / 16 * 9,
             decoded_max,
             maintenance: Mutex::default(),
             set_aside,
@@ -128,6 +131,11 @@ impl Builds {
         }
     }
 
+    pub(crate) fn memory(&self) -> u64 {
+        self.memory
+    }
+
+    /// The most memory that one build may take.
     pub(crate) fn budget(&self) -> u64 {
         self.budget
     }
@@ -141,35 +149,20 @@ impl Builds {
         self.decoded_max
     }
 
-    /// Returns requirements that reserve enough memory to merge the largest document that clients can write.
-    pub(crate) fn needs_for_any_document(&self) -> Needs<'static> {
-        Needs {
-            bytes_min: self.decoded_max * BUILD_FACTOR,
-            ..Needs::default()
-        }
-    }
-
     /// The bytes that are reserved now.
     pub(crate) fn reserved(&self) -> u64 {
-        self.budget - self.permits.available_permits() as u64 * UNIT
+        self.lanes.reserved()
     }
 
-    /// Reserves `bytes`, capped at the whole budget, and waits until they are free. The caller must hold no other
-    /// reservation.
+    /// Reserves `bytes`, capped at the budget, and waits until they are free. The caller must hold no other reservation.
     pub(crate) fn reserve(&self, bytes: u64) -> Reservation {
-        let count = permits(bytes.min(self.budget));
-        let permit = block_on(Arc::clone(&self.permits).acquire_many_owned(count));
-        Reservation(permit.expect("the semaphore is never closed"))
+        self.lanes.reserve(bytes.min(self.budget))
     }
 
     /// Reserves the worst-case memory for merging `log`. Returns `None` instead of waiting if that much is not free.
     pub(crate) fn try_reserve(&self, log: &[Arc<[u8]>]) -> Option<Reservation> {
-        self.try_take(upper_bound(uncompressed_bytes(log.iter().map(|it| &**it))))
-    }
-
-    fn try_take(&self, bytes: u64) -> Option<Reservation> {
-        let permit = Arc::clone(&self.permits).try_acquire_many_owned(permits(bytes));
-        permit.ok().map(Reservation)
+        let bound = upper_bound(uncompressed_bytes(log.iter().map(|it| &**it)));
+        self.lanes.try_reserve(bound * BUILD_FACTOR)
     }
 
     /// Reads a document's log and reserves the memory to merge it.
@@ -194,55 +187,56 @@ impl Builds {
         needs: Needs<'_>,
         before_decoding: &mut dyn FnMut(u64) -> Result<(), BuildError>,
     ) -> Result<Build, BuildError> {
-        let too_large = || BuildError::TooLarge(self.budget);
-        let room = self
-            .budget
-            .checked_sub(needs.extra_bytes)
-            .ok_or_else(too_large)?;
         let stored = store.document(name)?.map_or(0, |it| it.bytes);
-        if stored.saturating_mul(BUILD_FACTOR) > room {
-            return Err(too_large());
+        // A checkpoint also holds the old log and the new one.
+        let logs = 2 * stored;
+        let need = |size: u64| (needs.memory)(size).max(size * BUILD_FACTOR + logs);
+        let (mut wanted, small_max) = (need(stored), self.lanes.small_max());
+        if wanted > self.budget {
+            return Err(BuildError::TooLarge(self.budget));
         }
-        let mut wanted = needs
-            .bytes_min
-            .max(stored * BUILD_FACTOR + needs.extra_bytes);
+        // Measuring takes memory too. Try it in the lane for small builds first, where no large build is waited for.
+        let mut is_small = wanted <= small_max;
         loop {
             let mut reservation = self.reserve(wanted);
             let log = store.load(name)?;
-            let records = || log.iter().map(|it| &**it).chain(needs.delta);
-            let uncompressed = uncompressed_bytes(records());
+            let uncompressed = uncompressed_bytes(log.iter().map(|it| &**it).chain(needs.delta));
             let bound = upper_bound(uncompressed);
-            wanted = wanted.max(bound.min(room) + needs.extra_bytes);
-            if let Some(missing) = wanted.min(self.budget).checked_sub(reservation.bytes()) {
+            let room = if is_small { small_max } else { self.budget };
+            wanted = wanted.max(need(bound).min(room));
+            if wanted > reservation.bytes() {
                 // Waiting for more memory while holding a reservation could deadlock. Release it, wait for the full
                 // amount, and read the log again.
-                let Some(more) = self.try_take(missing) else {
+                let Some(larger) = self.lanes.try_reserve(wanted) else {
                     continue;
                 };
-                reservation.0.merge(more.0);
+                reservation = larger;
             }
             before_decoding(uncompressed)?;
-            let size = if needs.exact || bound > UNMEASURED_BYTES_MAX.min(room) {
-                measure(&log, needs.delta, room / BUILD_FACTOR).ok_or_else(too_large)?
+            let size = if needs.exact || need(bound) > UNMEASURED_BYTES_MAX.min(small_max / 2) {
+                let max = (room - logs) / BUILD_FACTOR;
+                measure(&log, needs.delta, max, !is_small)
             } else {
-                let (log, merged) = (bound / BUILD_FACTOR, bound / BUILD_FACTOR);
-                DecodedSize { log, merged }
+                let (log, merged) = (bound, bound);
+                Some(DecodedSize { log, merged })
             };
-            let kept = needs
-                .bytes_min
-                .max(size.merged * BUILD_FACTOR + needs.extra_bytes);
-            let spare = reservation.bytes().saturating_sub(kept) / UNIT;
-            drop(reservation.0.split(spare as usize));
-            return Ok(Build {
-                log,
-                size,
-                reservation,
-            });
+            if let Some(size) = size.filter(|it| need(it.merged) <= room) {
+                reservation.shrink_to(need(size.merged));
+                return Ok(Build {
+                    log,
+                    size,
+                    reservation,
+                });
+            }
+            if !std::mem::take(&mut is_small) {
+                return Err(BuildError::TooLarge(self.budget));
+            }
+            wanted = need(bound).min(self.budget);
         }
     }
 
-    /// Returns the decoded size of a document's stored deltas. It is only a lower bound if the document is too large to
-    /// merge, or if an earlier merge of it was interrupted.
+    /// Returns the decoded size of a document's stored deltas. It exceeds [`Self::merged_max`] only if the document is too
+    /// large to merge. It is a lower bound from there on, or if an earlier merge was interrupted.
     pub(crate) fn decoded_size(
         &self,
         store: &dyn Store,
@@ -256,7 +250,7 @@ impl Builds {
             ..Needs::default()
         };
         match self.load(store, name, needs) {
-            Ok(build) => Ok(build.size.log),
+            Ok(build) => Ok(build.size.log.min(self.merged_max())),
             Err(BuildError::Store(error)) => Err(error),
             Err(BuildError::TooLarge(_) | BuildError::SetAside) => Ok(self.budget),
         }
@@ -284,7 +278,7 @@ impl Builds {
             exact: delta.is_some(),
             // Reserve enough for the largest allowed document, because `merge` reads the log again and it may have
             // grown by then.
-            ..self.needs_for_any_document()
+            memory: &|_| self.decoded_max * BUILD_FACTOR,
         };
         let mut attempt = self.set_aside.attempt(name, self.budget);
         let build = self.load_with(store, name, needs, &mut |uncompressed| {
@@ -325,36 +319,6 @@ impl Builds {
             tracing::warn!(%error, "store maintenance failed");
         }
     }
-}
-
-/// Measures the decoded size of `log` and `delta`, one record at a time. Returns `None` as soon as merging them would
-/// exceed `max`.
-fn measure(log: &[Arc<[u8]>], delta: Option<&[u8]>, max: u64) -> Option<DecodedSize> {
-    let (mut size, mut version) = (DecodedSize::default(), VersionVector::new());
-    let records = log.iter().map(|it| (&**it, true));
-    for (record, is_stored) in records.chain(delta.map(|it| (it, false))) {
-        let bytes = match Delta::decode_within(record, usize::try_from(max).unwrap_or(usize::MAX)) {
-            Ok(decoded) => {
-                let (delta, bytes) = decoded?;
-                if delta.from().is_empty() && delta.to().includes(&version) {
-                    // This full-state delta repeats the content of the earlier deltas. That content stays in memory, but
-                    // is not decoded or encoded again, so the peak memory estimate counts it once instead of
-                    // `BUILD_FACTOR` times.
-                    size.merged /= BUILD_FACTOR;
-                }
-                version.merge(delta.to());
-                bytes
-            }
-            // A corrupt record counts with its encoded length here. The merge itself reports the error.
-            Err(_) => record.len(),
-        } as u64;
-        size.log += if is_stored { bytes } else { 0 };
-        size.merged += bytes;
-        if size.merged > max {
-            return None;
-        }
-    }
-    Some(size)
 }
 
 #[cfg(test)]

@@ -259,9 +259,9 @@ impl History {
         Ok(())
     }
 
-    /// The limit on a response. Buffers have the same budget as builds, and the rest of it is left to connections.
+    /// The limit on a response. Buffers have a quarter of the memory, and the rest of that is left to connections.
     pub(crate) fn response_bytes_max(&self) -> usize {
-        usize::try_from(self.builds.budget() / 4 * 3).unwrap_or(usize::MAX)
+        usize::try_from(self.builds.memory() / 16 * 3).unwrap_or(usize::MAX)
     }
 
     /// Returns a number that changes with the document's history.

@@ -45,7 +45,8 @@ fn start() -> anyhow::Result<bool> {
     }
     logging::start(&config.log).with_context(|| format!("--log {}", config.log))?;
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
-    allocator::release_freed_memory().context("cannot start the allocator thread")?;
+    allocator::release_freed_memory(driftwood_relay::server::memory_bytes(&options)?)
+        .context("cannot start the allocator thread")?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(blocking_threads(&options)?)

@@ -111,6 +111,14 @@ pub fn blocking_threads(options: &Options) -> Result<usize, ServeError> {
     Ok(setup::memory(options)?.blocking_threads())
 }
 
+/// The memory that the relay may use, in bytes: `--memory` or its default.
+///
+/// # Errors
+/// If a memory or size setting is invalid.
+pub fn memory_bytes(options: &Options) -> Result<u64, ServeError> {
+    Ok(setup::memory(options)?.total)
+}
+
 impl Server {
     /// Opens the store in `config.data` and binds the sockets.
     ///

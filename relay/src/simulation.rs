@@ -112,13 +112,19 @@ impl Relay {
         let document_bytes = capacity.document_bytes();
         // Stories are small, so they reach the limits only with less memory than a real relay accepts.
         let given = capacity::memory_bytes(options.memory.as_deref(), 0);
-        let memory = match given.map_err(|error| anyhow::anyhow!("--memory: {error}"))? {
-            Some(total) => Memory {
-                total,
-                limits: MemoryLimits::for_total(total),
-            },
-            None => Memory::new(Some(MEMORY_BYTES), None, document_bytes),
-        };
+        let (memory, build_memory) =
+            match given.map_err(|error| anyhow::anyhow!("--memory: {error}"))? {
+                Some(total) => {
+                    // Documents and histories get still less, so that a story fills them while its connections have room.
+                    let mut limits = MemoryLimits::for_total(total);
+                    limits.decoded_bytes = total / 20;
+                    (Memory { total, limits }, total / 5)
+                }
+                None => (
+                    Memory::new(Some(MEMORY_BYTES), None, document_bytes),
+                    MEMORY_BYTES,
+                ),
+            };
         let mut node = Node::new(Config {
             guarded: true,
             ..config
@@ -128,7 +134,7 @@ impl Relay {
         let unfinished = startup::restore(&mut node, &*store)?;
         rollback::report_at_start(&mut node, rollback);
         let (decoded_max, set_aside) = (memory.limits.decoded_bytes, SetAside::open(Place::Memory));
-        let mut builds = Builds::new(memory.build_bytes(), decoded_max, set_aside);
+        let mut builds = Builds::new(build_memory, decoded_max, set_aside);
         if is_eager {
             builds.first_downloads = FirstDownloads::eager();
         }

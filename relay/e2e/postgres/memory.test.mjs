@@ -23,12 +23,12 @@ await suite("memory", 3, (test) => {
   });
 
   test("the decoded size includes what other relays have accepted", async (t, server) => {
-    const flags = [...(await server.createDatabase()).flags, "--memory", "100MiB"];
-    assert.equal(await fill(await client(t, await readyRelay(t, flags), "frames"), "first", 6), 6);
+    const flags = [...(await server.createDatabase()).flags, "--memory", "64MiB"];
+    assert.equal(await fill(await client(t, await readyRelay(t, flags), "frames"), "first", 20), 20);
     const second = await client(t, await readyRelay(t, flags), "frames");
     await second.synced();
-    assert.equal(await fill(second, "second", 100), 4);
-    assert.match((await second.gets("LIMIT_DOCUMENT_SIZE")).message, /5242880 bytes/);
+    assert.equal(await fill(second, "second", 100), 5);
+    assert.match((await second.gets("LIMIT_DOCUMENT_SIZE")).message, /12582912 bytes/);
   });
 
   test("an oversized document is set aside for every relay, and is still served", async (t, server) => {
@@ -46,7 +46,7 @@ await suite("memory", 3, (test) => {
     await until("the document is set aside", async () => (await metric(first, "documents_set_aside")) === 1);
     const second = await readyRelay(t, flags);
     assert.equal(await metric(second, "documents_set_aside"), 1);
-    await prints(["doctor", ...flags], /`frames` is set aside: its checkpoint needs more than the 16 MiB/, false);
+    await prints(["doctor", ...flags], /`frames` is set aside: its checkpoint needs more than the 36 MiB/, false);
     assert.equal((await second.read("frames")).status, 507);
     await (await client(t, second, "frames")).sees("frame39", BLANK);
     assert.equal((await second.write("notes", "other documents work")).status, 200);

@@ -31,9 +31,8 @@ pub(super) fn run(
             writeln!(out, "`{}` {message}", stored.name.as_str().escape_debug())?;
         }
     }
-    // The document index gets the same share of `--memory` as in-memory merges do, so the merge budget is also the
-    // index's limit.
-    let percent = index * 100 / builds.budget();
+    let percent =
+        index * 100 / driftwood_sync::MemoryLimits::for_total(builds.memory()).index_bytes;
     if has_index && percent >= INDEX_WARNING_PERCENT {
         writeln!(
             out,

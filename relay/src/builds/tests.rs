@@ -9,8 +9,8 @@ use super::*;
 
 const MIB: u64 = 1 << 20;
 
-fn builds(budget: u64, place: Place) -> Builds {
-    Builds::new(budget, budget / 5, SetAside::open(place))
+fn builds(memory: u64, place: Place) -> Builds {
+    Builds::new(memory, memory / 16 * 3, SetAside::open(place))
 }
 
 /// Returns a store with one document of `frames` zero-filled binary values. Each adds half a megabyte to the decoded size.
@@ -30,7 +30,7 @@ fn store(frames: usize) -> anyhow::Result<(MemoryStore, DocumentName)> {
 #[test]
 fn concurrent_merges_stay_within_the_memory_budget() -> anyhow::Result<()> {
     let (store, name) = store(8)?;
-    let builds = builds(40 * MIB, Place::Memory);
+    let builds = builds(80 * MIB, Place::Memory);
     let (running, most) = (AtomicUsize::new(0), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         for _ in 0..8 {
@@ -38,7 +38,7 @@ fn concurrent_merges_stay_within_the_memory_budget() -> anyhow::Result<()> {
                 let build = builds.load(&store, &name, Needs::default());
                 let build = build.expect("one build fits");
                 most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                assert!((15 * MIB..16 * MIB).contains(&build.reservation.bytes()));
+                assert!((7 * MIB..9 * MIB).contains(&build.reservation.bytes()));
                 store.merged(&name).expect("the log is valid");
                 running.fetch_sub(1, Ordering::SeqCst);
             });
@@ -50,10 +50,52 @@ fn concurrent_merges_stay_within_the_memory_budget() -> anyhow::Result<()> {
 }
 
 #[test]
+fn a_large_build_runs_alone_in_its_turn_while_small_builds_pass_it() -> anyhow::Result<()> {
+    let ((large, name), (small, _)) = (store(40)?, store(1)?);
+    let builds = builds(80 * MIB, Place::Memory);
+    let load = |store: &MemoryStore| builds.load(store, &name, Needs::default());
+    let earlier = builds.reserve(5 * MIB);
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| load(&large));
+        // Once the large build waits, later ones cannot take the memory that it waits for.
+        while builds.lanes.try_reserve(5 * MIB).is_some() {
+            std::thread::yield_now();
+        }
+        load(&small)?;
+        assert!(!waiting.is_finished());
+        drop(earlier);
+        let running = waiting.join().expect("no panic")?;
+        assert!(running.reservation.bytes() > builds.memory() / 4);
+        assert!(builds.lanes.try_reserve(5 * MIB).is_none());
+        load(&small).map(drop)
+    })?;
+    assert_eq!(builds.reserved(), 0);
+    Ok(())
+}
+
+#[test]
+fn overwritten_content_does_not_make_a_log_too_large() -> anyhow::Result<()> {
+    let (store, name) = (MemoryStore::new(), DocumentName::new("frames")?);
+    let mut doc = Doc::new(ReplicaId::new(1));
+    for frame in 0..60 {
+        let mut edit = doc.edit(0);
+        edit.map("m").set("k", Value::Bytes(vec![frame; 250_000]))?;
+        let delta = edit.commit();
+        store.append(&name, &delta.encode(), delta.to())?;
+    }
+    let builds = builds(16 * MIB, Place::Memory);
+    let size = builds.load(&store, &name, Needs::default())?.size;
+    assert!(size.log > builds.memory() && size.merged <= builds.merged_max());
+    builds.checkpoint(&store, &name, || store.compact(&name))?;
+    assert!(builds.decoded_size(&store, &name)? < MIB);
+    Ok(())
+}
+
+#[test]
 fn oversized_document_is_not_checkpointed_until_the_memory_budget_grows() -> anyhow::Result<()> {
     let (store, name) = store(8)?;
     let folder = tempfile::tempdir()?;
-    let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
+    let start = |memory| builds(memory, Place::Folder(folder.path().to_owned()));
     let checkpoint = |it: &Builds| it.maintain(&store, &name, None, |_| store.compact(&name));
 
     assert!(matches!(
@@ -76,14 +118,17 @@ fn an_interrupted_merge_is_retried_once() -> anyhow::Result<()> {
     let (store, name) = store(2)?;
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("set-aside.json");
-    let start = |budget| builds(budget, Place::Folder(folder.path().to_owned()));
+    let start = |memory| builds(memory, Place::Folder(folder.path().to_owned()));
     // Simulates a crash during a merge by restoring the merge's in-progress record, dated `since_ms`.
     let die_in_merge = |since_ms: Option<u64>| -> anyhow::Result<()> {
         let during =
             start(20 * MIB).maintain(&store, &name, None, |_| Ok(std::fs::read(&file)?))?;
         Ok(write_record(&file, &name, &during, since_ms)?)
     };
-    let is_blocked = |budget| start(budget).set_aside.contains(&name, budget);
+    let is_blocked = |memory| {
+        let builds = start(memory);
+        builds.set_aside.contains(&name, builds.budget())
+    };
 
     die_in_merge(None)?;
     assert!(is_blocked(20 * MIB) && start(20 * MIB).set_aside.count() == 1);

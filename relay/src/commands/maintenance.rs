@@ -149,7 +149,7 @@ pub(super) fn describe(summary: &backup::Summary) -> String {
 pub(super) fn builds(options: &Options) -> anyhow::Result<Builds> {
     let memory = setup::memory(options)?;
     Ok(Builds::new(
-        memory.build_bytes(),
+        memory.total,
         memory.limits.decoded_bytes,
         SetAside::open(Place::Memory),
     ))

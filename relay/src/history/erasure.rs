@@ -11,13 +11,6 @@ use super::shelf::Head;
 use super::{discard, limits, History, ATTEMPTS};
 use crate::builds::{Builds, Needs};
 
-/// The memory of a redaction besides its document, as a multiple of the history's decoded size.
-const REDACTION_FACTOR: u64 = 3;
-
-/// A redaction may exceed the budget for builds, because the alternative is to delete the history. It accepts a history of this many
-/// times the limit, which leaves room for a lowered `--memory`.
-const OVERSIZE_MAX: u64 = 3;
-
 /// Returns a stored history without the content that its document has erased since, or `None` if it holds no such content.
 pub(crate) fn redacted(
     store: &dyn Store,
@@ -35,12 +28,12 @@ pub(crate) fn redacted(
     if !store.load_since(name, &recorded)?.iter().any(is_pending) {
         return Ok(None);
     }
-    if head.decoded_bytes > limits::decoded_max(builds) * OVERSIZE_MAX {
+    // The alternative is to delete the history, so a redaction accepts any that can be merged. That leaves room for a lowered `--memory`.
+    if head.decoded_bytes > builds.merged_max() {
         limits::check_memory(builds, head.decoded_bytes)?;
     }
     let needs = Needs {
-        bytes_min: builds.needs_for_any_document().bytes_min
-            + head.decoded_bytes * REDACTION_FACTOR,
+        memory: &|size| limits::memory(head.decoded_bytes, size).min(builds.budget()),
         ..Needs::default()
     };
     let build = builds.load(store, name, needs)?;

@@ -94,11 +94,11 @@ fn try_cut(
         ..Loaded::default()
     };
     limits::admit(&mut loaded, builds, bytes_max, now_ms())?;
-    let used = loaded.timeline.decoded_bytes() + source.decoded_bytes;
+    let used = loaded.timeline.decoded_bytes();
     let stored_bytes = loaded.timeline.to_bytes().len() as u64;
     Ok(if is_near_limit(used, max) {
         Some(format!(
-            "and its history use {used} of {max} decoded bytes; raise --memory or forget old versions, or the history will stop"
+            "has a history that uses {used} of {max} decoded bytes; raise --memory or forget old versions, or the history will stop"
         ))
     } else {
         is_near_limit(stored_bytes, bytes_max).then(|| format!(

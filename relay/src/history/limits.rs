@@ -5,27 +5,30 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc};
-use driftwood_store::{empty_document, Store, StoreError};
+use driftwood_crdt::Delta;
+use driftwood_store::Store;
 use driftwood_sync::DocumentName;
 
 use super::error::{HistoryError, Limit, Result};
 use super::Loaded;
-use crate::builds::{BuildError, Builds, Needs, Reservation, BUILD_FACTOR};
+pub(super) use crate::builds::merge;
+use crate::builds::{BuildError, Builds, Needs, Reservation};
 
-/// The peak memory of an operation, as a multiple of the decoded sizes of the history and, for a cut, its document.
+/// The peak memory of an operation, as a multiple of the decoded size of the history or its document, whichever is larger.
 /// `crdt/tests/bounds/timeline.rs` checks this factor.
-const MEMORY_FACTOR: u64 = 7;
-
-/// A cut first assumes that the document has at most this decoded size.
-const SMALL_BYTES: u64 = 1 << 20;
+const MEMORY_FACTOR: u64 = 3;
 
 const UNNAMED_MAX: usize = 2_000;
 
 /// A replaced version is exempt from the size limit for this long, so that a restore can be reversed.
 const REPLACED_MS: u64 = 86_400_000;
 
-/// The limit on the decoded sizes of a history and its document together.
+/// The peak memory of an operation on a history and a document of these decoded sizes.
+pub(super) fn memory(history_bytes: u64, document_bytes: u64) -> u64 {
+    history_bytes.max(document_bytes) * MEMORY_FACTOR
+}
+
+/// The limit on the decoded size of a history.
 pub(super) fn decoded_max(builds: &Builds) -> u64 {
     builds.budget() / MEMORY_FACTOR
 }
@@ -40,28 +43,14 @@ pub(super) fn check_memory(builds: &Builds, used: u64) -> Result<()> {
 /// Reserves the memory for an operation on a history of this decoded size, without a cut.
 pub(super) fn reserve(builds: &Builds, history_bytes: u64) -> Result<Reservation> {
     check_memory(builds, history_bytes)?;
-    Ok(builds.reserve(history_bytes * MEMORY_FACTOR))
-}
-
-pub(super) fn merge(name: &DocumentName, log: &[Arc<[u8]>]) -> Result<Doc> {
-    let mut doc = empty_document();
-    for record in log {
-        doc.merge_without_events(record)
-            .map_err(|_| StoreError::Corrupt {
-                document: name.clone(),
-                reason: "a delta in the log cannot be merged",
-            })?;
-    }
-    Ok(doc)
+    Ok(builds.reserve(memory(history_bytes, 0)))
 }
 
 /// A document's log, with the memory for recording it in a history.
 pub(super) struct Source {
     pub(super) log: Vec<Arc<[u8]>>,
-    /// The merged log, if the log itself is too large to merge next to the history.
+    /// The merged log, if the log itself is too large for a cut.
     pub(super) state: Option<Arc<[u8]>>,
-    /// The document's decoded size. Without `state`, it includes overwritten content.
-    pub(super) decoded_bytes: u64,
     pub(super) reservation: Reservation,
 }
 
@@ -72,30 +61,20 @@ impl Source {
         history_bytes: u64,
     ) -> Result<Self> {
         check_memory(builds, history_bytes)?;
-        let mut assumed = SMALL_BYTES;
-        for _ in 0..2 {
-            let needs = Needs {
-                extra_bytes: history_bytes * MEMORY_FACTOR
-                    + assumed * (MEMORY_FACTOR - BUILD_FACTOR),
-                exact: true,
-                ..Needs::default()
-            };
-            match builds.load(store, name, needs) {
-                Ok(build) if build.size.merged <= assumed => {
-                    return Ok(Self {
-                        log: build.log,
-                        state: None,
-                        decoded_bytes: build.size.merged,
-                        reservation: build.reservation,
-                    })
-                }
-                // The log may grow before it is read again.
-                Ok(build) => assumed = build.size.merged + SMALL_BYTES,
-                Err(BuildError::TooLarge(_)) => break,
-                Err(error) => return Err(error.into()),
-            }
+        let needs = Needs {
+            memory: &|size| memory(history_bytes, size),
+            exact: true,
+            delta: None,
+        };
+        match builds.load(store, name, needs) {
+            Ok(build) => Ok(Self {
+                log: build.log,
+                state: None,
+                reservation: build.reservation,
+            }),
+            Err(BuildError::TooLarge(_)) => Self::load_merged((store, builds), name, history_bytes),
+            Err(error) => Err(error.into()),
         }
-        Self::load_merged((store, builds), name, history_bytes)
     }
 
     /// Merges the log first, so that overwritten content does not count towards the limit.
@@ -108,14 +87,12 @@ impl Source {
         let state = merge(name, &build.log)?.encode_whole();
         let decoded = Delta::decode_within(&state, usize::MAX).ok().flatten();
         let decoded_bytes = decoded.map_or(build.size.merged, |(_, size)| size as u64);
-        let used = history_bytes + decoded_bytes;
-        check_memory(builds, used)?;
+        check_memory(builds, history_bytes.max(decoded_bytes))?;
         drop(build.reservation);
         Ok(Self {
             log: build.log,
             state: Some(state.into()),
-            decoded_bytes,
-            reservation: builds.reserve(used * MEMORY_FACTOR + build.size.merged),
+            reservation: builds.reserve(memory(history_bytes, decoded_bytes) + build.size.merged),
         })
     }
 }
@@ -162,7 +139,7 @@ pub(super) fn admit(
 
 #[cfg(test)]
 mod tests {
-    use driftwood_crdt::ReplicaId;
+    use driftwood_crdt::{Doc, ReplicaId};
 
     use super::*;
 

@@ -8,10 +8,11 @@ use super::error::Result;
 use super::{Cut, History};
 
 impl History {
-    /// Returns the encoded document at a version.
-    pub(crate) fn state_at(&self, name: &DocumentName, id: &str) -> Result<Vec<u8>> {
+    /// Returns the encoded document at a version, and the decoded size of the history.
+    pub(crate) fn state_at(&self, name: &DocumentName, id: &str) -> Result<(Vec<u8>, u64)> {
         let loaded = self.read(name, Cut::IfErased)?;
-        Ok(loaded.timeline.at(loaded.find(id)?)?.encode_for_reading())
+        let state = loaded.timeline.at(loaded.find(id)?)?.encode_for_reading();
+        Ok((state, loaded.timeline.decoded_bytes()))
     }
 
     /// Decides about an edit that restores the version `id`, from a state with this checksum. If it is admitted, the content that it

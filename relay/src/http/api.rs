@@ -43,7 +43,7 @@ use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
-use crate::builds::{Builds, Needs, Reservation};
+use crate::builds::{Builds, Needs, Reservation, BUILD_FACTOR};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
@@ -74,9 +74,9 @@ const PAGE: usize = 1_000;
 
 const PAGE_MAX: usize = 10_000;
 
-/// The [`LastWrites`] cache holds one document per this many bytes of the merge memory budget. That is more documents
+/// The [`LastWrites`] cache holds one document per this many bytes of `--memory`. That is more documents
 /// than a relay with its own store can hold, so only a relay on a shared database evicts any.
-const BUDGET_PER_LAST_WRITE: u64 = 512;
+const MEMORY_PER_LAST_WRITE: u64 = 2 << 10;
 
 type Answer = Response<Body>;
 
@@ -250,7 +250,7 @@ async fn read(
                 answer.headers_mut().insert(header::ETAG, now);
                 return Ok(answer);
             }
-            let built = open(store, builds, &document, 0)?;
+            let built = open(store, builds, &document, &|_| 0)?;
             let doc = built.doc.ok_or(Problem::Unknown)?;
             let tag = tag(doc.version());
             let (body, headers) = document_body::of(doc, format, built.decoded_bytes, charge)?;
@@ -376,7 +376,10 @@ async fn apply_changes(
         || known.as_ref().is_some_and(EntityTags::is_wildcard);
     let (delta, last, only_at, tag) = api
         .read(principal.clone(), move |store, builds| {
-            let built = open(store, builds, &document, change_memory::estimate(&body))?;
+            let extra = change_memory::estimate(&body);
+            let built = open(store, builds, &document, &|size| {
+                size * BUILD_FACTOR + extra
+            })?;
             let changes = serde_json::from_str::<Changes>(&body);
             let changes = changes.map_err(|error| Problem::Bad(error.to_string()))?;
             let doc = built.doc;
@@ -465,7 +468,7 @@ impl Api {
             store,
             history,
             document_bytes_max,
-            last: LastWrites::new((budgets.builds.budget() / BUDGET_PER_LAST_WRITE) as usize),
+            last: LastWrites::new((budgets.builds.memory() / MEMORY_PER_LAST_WRITE) as usize),
             readers: Arc::new(Semaphore::new(READERS_MAX)),
             turns: KeyedLock::default(),
             builds: Arc::clone(&budgets.builds),
@@ -542,15 +545,15 @@ struct Built {
     _reservation: Reservation,
 }
 
-/// Merges a stored document in memory. Reserves the memory for the merge, plus `extra_bytes`.
+/// Merges a stored document in memory. See [`Needs::memory`].
 fn open(
     store: &dyn Store,
     builds: &Builds,
     name: &DocumentName,
-    extra_bytes: u64,
+    memory: &dyn Fn(u64) -> u64,
 ) -> Result<Built, Problem> {
     let needs = Needs {
-        extra_bytes,
+        memory,
         ..Needs::default()
     };
     let build = builds.load(store, name, needs)?;

@@ -172,7 +172,7 @@ impl Opened {
         let set_aside = set_aside.map_err(|_panic| ServeError::Opening)?;
         let decoded_max = memory.limits.decoded_bytes;
         Ok(Budgets {
-            builds: Arc::new(Builds::new(memory.build_bytes(), decoded_max, set_aside)),
+            builds: Arc::new(Builds::new(memory.total, decoded_max, set_aside)),
             buffers,
             unstored_bytes: memory.unstored_bytes(),
         })

@@ -44,10 +44,6 @@ impl Memory {
         Self { total, limits }
     }
 
-    pub(crate) fn build_bytes(&self) -> u64 {
-        self.total / 4
-    }
-
     /// Returns the memory budget for buffers. Without authentication there are no users, so only the total limit applies.
     pub(crate) fn buffers(&self, has_users: bool) -> BufferBudget {
         let total = self.total / 4;

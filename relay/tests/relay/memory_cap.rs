@@ -1,6 +1,7 @@
 //! The promises of docs/relay/memory.md, checked on the relay program under a memory cap.
 
 mod content;
+mod records;
 mod scene;
 mod sizing;
 mod socket;
@@ -18,7 +19,7 @@ const MEMORY: usize = 512 << 20;
 
 /// The limits that docs/relay/memory.md derives from `--memory`: per user, per decoded document, and for merging documents.
 const SHARE: usize = MEMORY / 16;
-const DECODED_MAX: usize = MEMORY / 20;
+const DECODED_MAX: usize = MEMORY / 16 * 3;
 const BUILDS: usize = MEMORY / 4;
 
 /// The tests attempt to use this multiple of each limit.
@@ -37,7 +38,7 @@ fn assert_limited(admitted: usize, attempts: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_user_exceeding_every_limit_tenfold_does_not_crash_the_relay_or_block_others() {
-    let scene = &Scene::start(transfers::store_documents).await;
+    let scene = &Scene::start(MEMORY, &[], transfers::store_documents).await;
     drop(
         scene
             .item("compressible values", content::zeros(scene))

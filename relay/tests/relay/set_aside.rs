@@ -109,7 +109,7 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
     let stored = store_oversized(data.path())?;
     let relay = start_capped(data.path(), &[]);
     documents_set_aside(&relay, 1.0).await;
-    assert!(doctor_finding(data.path()).contains("needs more than the 48 MiB for builds"));
+    assert!(doctor_finding(data.path()).contains("needs more than the 108 MiB for builds"));
     assert_other_documents_work(&relay, 2).await;
 
     let request =
@@ -152,7 +152,7 @@ async fn raising_the_memory_limit_makes_an_oversized_document_writable_even_if_n
     let data = tempfile::tempdir()?;
     let store = LogStore::open(data.path())?;
     let mut doc = Doc::new(ReplicaId::new(1));
-    for frame in 0..20 {
+    for frame in 0..44 {
         let mut edit = doc.edit(0);
         edit.map("frames")
             .set(&frame.to_string(), Value::Bytes(vec![0; 250_000]))?;
@@ -179,10 +179,10 @@ async fn raising_the_memory_limit_makes_an_oversized_document_writable_even_if_n
     drop(writer);
     assert!(relay.signal("TERM").await.success());
 
-    let relay = Program::start_with(data.path(), "127.0.0.1:0", &["--memory", "240MiB"]);
+    let relay = Program::start_with(data.path(), "127.0.0.1:0", &["--memory", "128MiB"]);
     documents_set_aside(&relay, 0.0).await;
     let (_, report) = command(data.path(), &["doctor"]).expect("doctor runs");
-    assert!(report.contains("of 12582912 decoded bytes"), "{report}");
+    assert!(report.contains("of 25165824 decoded bytes"), "{report}");
     Ok(())
 }
 

@@ -35,7 +35,7 @@ pub(crate) type User = Option<Arc<str>>;
 ///
 /// ```
 /// let mut limits = driftwood_sync::MemoryLimits::for_total(640 << 20);
-/// assert_eq!(limits.decoded_bytes, 32 << 20);
+/// assert_eq!(limits.decoded_bytes, 120 << 20);
 /// limits.user_bytes = 8 << 20;
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ impl MemoryLimits {
     /// The limits for a relay that may use `bytes` of memory in all.
     pub fn for_total(bytes: u64) -> Self {
         Self {
-            decoded_bytes: bytes / 20,
+            decoded_bytes: bytes / 16 * 3,
             user_bytes: (bytes / 16).min(256 << 20),
             state_bytes: bytes / 4,
             transfer_bytes: bytes / 8,

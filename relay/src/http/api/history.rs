@@ -417,7 +417,7 @@ impl Call {
             ))
         };
         let Some(id) = &self.parameters.version else {
-            let built = open(store, builds, &self.name, 0)?;
+            let built = open(store, builds, &self.name, &|_| 0)?;
             return blame(built.doc.as_ref().unwrap_or(&empty_document()));
         };
         let loaded = self.history.read(&self.name, Cut::IfErased)?;

@@ -11,7 +11,7 @@ use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
 use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Extra, PassOn, Results, Task};
-use crate::builds::{BuildError, Builds};
+use crate::builds::{merge, BuildError, Builds, Needs};
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 128 << 10;
@@ -151,13 +151,14 @@ pub(crate) fn with_anchors(
     since: &VersionVector,
     anchors: &[Dot],
 ) -> Result<Option<Vec<Arc<[u8]>>>, StoreError> {
-    // Reserve enough for the largest allowed document, because the store reads the log again and it may have grown by then.
-    let _reservation = match builds.load(store, document, builds.needs_for_any_document()) {
-        Ok(build) => build.reservation,
+    let build = match builds.load(store, document, Needs::default()) {
+        Ok(build) => build,
         Err(BuildError::Store(error)) => return Err(error),
         Err(BuildError::TooLarge(_) | BuildError::SetAside) => return Ok(None),
     };
-    let delta = store.merged(document)?.delta_with_anchors(since, anchors);
+    // The store's own merge records the damage of a log.
+    let doc = merge(document, &build.log).or_else(|_| store.merged(document))?;
+    let delta = doc.delta_with_anchors(since, anchors);
     Ok(Some(vec![delta.encode().into()]))
 }
 

@@ -9,7 +9,7 @@ use super::*;
 use crate::builds::set_aside::{Place, SetAside};
 
 fn builds() -> Builds {
-    Builds::new(100 << 20, 20 << 20, SetAside::open(Place::Memory))
+    Builds::new(400 << 20, 20 << 20, SetAside::open(Place::Memory))
 }
 
 /// A gate that blocks every thread calling `pass` while it is shut.

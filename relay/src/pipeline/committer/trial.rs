@@ -105,11 +105,6 @@ pub(crate) fn run_trial(
 fn merge(store: &dyn Store, builds: &Builds, trial: &Trial) -> Option<(u64, Growth)> {
     let (name, delta) = (&trial.document, &*trial.delta);
     let merged = builds.maintain(store, name, Some(delta), |size| {
-        // Give up if the stored deltas plus this one decode to more than the limit, because the log keeps the whole
-        // delta until the next checkpoint. An extra eighth is allowed for deletions.
-        if size.merged > builds.decoded_max() + builds.decoded_max() / 8 {
-            return Ok(None);
-        }
         let mut doc = store.merged(name)?;
         let before = if doc.version().is_empty() {
             0

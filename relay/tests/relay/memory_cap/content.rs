@@ -99,7 +99,7 @@ pub(super) async fn builds(scene: &Scene) {
         ("GET", "", 200),
         ("POST", &large, 507),
     ];
-    let count = (EXCESS * BUILDS).div_ceil(4 * WRITE_BYTES);
+    let count = (EXCESS * BUILDS).div_ceil(2 * WRITE_BYTES);
     let requests = kinds
         .iter()
         .cycle()

@@ -13,10 +13,11 @@ use rustix::process::{getrlimit, setrlimit, Resource, Rlimit};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::watch;
+use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::socket::Link;
-use super::{MEMORY, SHARE};
+use super::SHARE;
 use crate::login::Office;
 use crate::loopback::http;
 use crate::operation::{get, metric};
@@ -47,9 +48,8 @@ pub(super) fn start_capped(office: &Office, data: &Path, memory: usize, flags: &
         .arg(data)
         .arg("--auth-key")
         .arg(office.key())
-        // Thread stacks and malloc arenas count towards the memory cap even if unused. Fix their numbers at the defaults of a
-        // two-core machine.
-        .envs([("TOKIO_WORKER_THREADS", "2"), ("MALLOC_ARENA_MAX", "16")]);
+        // Thread stacks count towards the memory cap even if unused. Fix their number at the default of a two-core machine.
+        .env("TOKIO_WORKER_THREADS", "2");
     Program::spawn(&mut command)
 }
 
@@ -77,6 +77,7 @@ pub(super) async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
 
 pub(super) struct Scene {
     relay: Program,
+    memory: usize,
     pub(super) address: SocketAddr,
     /// Two tokens of the user who exceeds the limits.
     pub(super) token: String,
@@ -84,12 +85,13 @@ pub(super) struct Scene {
     pub(super) second_token: String,
     /// The number of the second user's acknowledged writes.
     acknowledged: watch::Receiver<u64>,
+    writer: JoinHandle<()>,
     replicas: AtomicU64,
-    _office: Office,
+    office: Office,
 }
 
 impl Scene {
-    pub(super) async fn start(fill: impl FnOnce(&Path)) -> Self {
+    pub(super) async fn start(memory: usize, flags: &[&str], fill: impl FnOnce(&Path)) -> Self {
         let office = Office::new("hs256");
         let data = office.folder.path().join("data");
         fill(&data);
@@ -100,25 +102,27 @@ impl Scene {
             "--address-changes=0",
             "--address-bytes=0",
         ];
-        let relay = start_capped(&office, &data, MEMORY, &unlimited);
+        let relay = start_capped(&office, &data, memory, &[&unlimited, flags].concat());
         let second_token = office.token("bob", &["--doc", "*:write"]);
         let (count, mut acknowledged) = watch::channel(0);
         let mut writer = Guest::with_token(1, &second_token);
         writer.open("diary");
         writer.dial(relay.address);
-        tokio::spawn(keep_writing(writer, count));
+        let writer = tokio::spawn(keep_writing(writer, count));
         soon("the first write", acknowledged.changed())
             .await
             .expect("the writer runs");
         Self {
             address: relay.address,
             relay,
+            memory,
             token: office.token("eve", &["--doc", "*:write"]),
             read_only_token: office.token("eve", &["--doc", "*:read"]),
             second_token,
             acknowledged,
+            writer,
             replicas: AtomicU64::new(2),
-            _office: office,
+            office,
         }
     }
 
@@ -128,8 +132,15 @@ impl Scene {
         let started = Instant::now();
         let held = attempts.await;
         self.serve_second_user().await;
-        check_peak(&self.relay, MEMORY, label, started);
+        check_peak(&self.relay, self.memory, label, started);
         held
+    }
+
+    /// Stops the relay, and returns the owner of its folder.
+    pub(super) async fn stop(self) -> Office {
+        self.writer.abort();
+        assert!(self.relay.signal("TERM").await.success());
+        self.office
     }
 
     /// Closes these connections, and waits until the second user's client is the only one connected.

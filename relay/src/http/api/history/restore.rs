@@ -16,15 +16,16 @@ use serde_json::json;
 use tokio::time::{sleep, Instant};
 
 use super::{json_response, open, Answer, Problem, Rejection};
-use crate::builds::Builds;
+use crate::builds::{Builds, BUILD_FACTOR};
 use crate::http::api::last_writes::LastWrites;
 use crate::http::api::{tag, written};
 use crate::http::HttpState;
 use crate::pipeline::handle::Commit;
 use crate::util::merge;
 
-/// The memory that restoring takes for the past state and the new edit, as a multiple of that state's decoded size.
-const RESTORE_FACTOR: u64 = 8;
+/// The memory of a restore, as a multiple of a decoded size. It applies to the larger of the two states, and again to the content
+/// that the edit brings back.
+const RESTORE_FACTOR: u64 = 3;
 
 /// How long a restore waits for the changes that it reverts, and retries a commit that other relays overtake.
 const ADMISSION_TIME: Duration = Duration::from_secs(10);
@@ -94,9 +95,15 @@ impl Restore {
         let (api, name, id) = (&self.state.api, self.name.clone(), self.id.clone());
         let history = Arc::clone(&api.history);
         let revert = move |store: &dyn Store, builds: &Builds| {
-            let state = history.state_at(&name, &id)?;
-            let bytes = decoded_size(&state, u64::MAX).unwrap_or(0) * RESTORE_FACTOR;
-            let built = open(store, builds, &name, bytes)?;
+            let (state, history_size) = history.state_at(&name, &id)?;
+            let measuring = builds.reserve(history_size * BUILD_FACTOR);
+            let past_size = decoded_size(&state, u64::MAX).unwrap_or(0);
+            drop(measuring);
+            // Only content that the history has beyond the document can return.
+            let size = builds.decoded_size(store, &name).map_err(Problem::from)?;
+            let returning = past_size.min(history_size.saturating_sub(size));
+            let memory = |size: u64| (size.max(past_size) + returning) * RESTORE_FACTOR;
+            let built = open(store, builds, &name, &memory)?;
             let (mut doc, mut past) = (built.doc.unwrap_or_else(empty_document), empty_document());
             merge(&mut past, &state).map_err(Problem::Damaged)?;
             let mut only = Vec::new();
@@ -141,7 +148,8 @@ impl Restore {
         let check = move |store: &dyn Store, builds: &Builds| {
             let size = decoded_size(&bytes, builds.decoded_max());
             let size = size.ok_or_else(|| invalid("the edit is malformed or too large"))?;
-            let built = open(store, builds, &name, size * RESTORE_FACTOR)?;
+            let memory = |stored| stored * BUILD_FACTOR + size * RESTORE_FACTOR;
+            let built = open(store, builds, &name, &memory)?;
             let delta = Delta::decode(&bytes).map_err(invalid)?;
             if delta.max_stamp().map_or(0, Timestamp::millis) > latest_ms {
                 return Err(invalid("the edit is dated too far in the future"));
