@@ -188,9 +188,7 @@ impl Builds {
         before_decoding: &mut dyn FnMut(u64) -> Result<(), BuildError>,
     ) -> Result<Build, BuildError> {
         let stored = store.document(name)?.map_or(0, |it| it.bytes);
-        // A checkpoint also holds the old log and the new one.
-        let logs = 2 * stored;
-        let need = |size: u64| (needs.memory)(size).max(size * BUILD_FACTOR + logs);
+        let need = |size: u64| (needs.memory)(size).max(size * BUILD_FACTOR + stored);
         let (mut wanted, small_max) = (need(stored), self.lanes.small_max());
         if wanted > self.budget {
             return Err(BuildError::TooLarge(self.budget));
@@ -214,14 +212,15 @@ impl Builds {
             }
             before_decoding(uncompressed)?;
             let size = if needs.exact || need(bound) > UNMEASURED_BYTES_MAX.min(small_max / 2) {
-                let max = (room - logs) / BUILD_FACTOR;
+                let max = (room - stored) / BUILD_FACTOR;
                 measure(&log, needs.delta, max, !is_small)
             } else {
                 let (log, merged) = (bound, bound);
                 Some(DecodedSize { log, merged })
             };
             if let Some(size) = size.filter(|it| need(it.merged) <= room) {
-                reservation.shrink_to(need(size.merged));
+                // A checkpoint also holds the new log.
+                reservation.shrink_to(need(size.merged) + stored);
                 return Ok(Build {
                     log,
                     size,

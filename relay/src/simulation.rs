@@ -117,7 +117,7 @@ impl Relay {
                 Some(total) => {
                     // Documents and histories get still less, so that a story fills them while its connections have room.
                     let mut limits = MemoryLimits::for_total(total);
-                    limits.decoded_bytes = total / 20;
+                    limits.decoded_bytes = MemoryLimits::for_total(total / 5).decoded_bytes;
                     (Memory { total, limits }, total / 5)
                 }
                 None => (

@@ -5,7 +5,7 @@ use super::{DeviceEvent, Op, RelayEvent, Setup, Step, Use};
 use crate::rng::Rng;
 use crate::secrets::PLACES;
 
-/// The size of a large secret in a story with little memory. A history has room for about three, and a document for six.
+/// The size of a large secret in a story with little memory. A history has room for about four, and a document for five.
 const LARGE_SECRET_BYTES: usize = 60_000;
 
 /// Inserts runs of steps at random places. `notes` is the number of documents in use.

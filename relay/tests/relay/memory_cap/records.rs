@@ -241,6 +241,7 @@ const CONTENTS: [(&str, u32, Batch); 4] = [
 ];
 
 /// Prints the table of docs/reference/limits.md. It fills a document until the relay refuses a batch, and then reads it.
+/// Run it without debug assertions, with which a text takes several times its memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures"]
 async fn measure_largest_documents() {
@@ -263,6 +264,7 @@ async fn measure_largest_documents() {
                 eprintln!("{mib} MiB: {count} {unit}");
             };
             scene.item(unit, fill).await;
+            scene.stop().await;
         }
     }
 }
