@@ -13,6 +13,10 @@ use crate::model::{Dot, DotRun, DotSet, Interval, MergeError, Minute, ReplicaId,
 use crate::replica::Delta;
 use crate::state::EventLog;
 
+/// A version takes its predecessor's time if that is at most this much later. A greater step back means that a clock was wrong, and one
+/// date in the future must not become the date of all later versions.
+const SKEW_MAX_MS: u64 = 600_000;
+
 /// The versions of a document, oldest first.
 ///
 /// Unlike a [`Journal`](crate::Journal), it stores only the net change between two versions, with the author of each deletion.
@@ -262,8 +266,9 @@ impl Timeline {
         let steps = steps.chain(log.iter().map(|it| step(it.as_ref())));
         let removers = restorations::follow(removers, (&tip, &doc), steps)?;
         let previous_ms = self.versions.last().map_or(0, |it| it.time_ms);
+        let is_skew = previous_ms.saturating_sub(time_ms) <= SKEW_MAX_MS;
         self.versions.push(TimelineVersion {
-            time_ms: time_ms.max(previous_ms),
+            time_ms: time_ms.max(if is_skew { previous_ms } else { 0 }),
             ..TimelineVersion::between(&mut tip, &doc, &removers)?
         });
         self.is_open = true;

@@ -265,6 +265,19 @@ fn every_version_and_difference_is_right_after_random_edits_and_thinning() {
 }
 
 #[test]
+fn a_version_from_the_future_does_not_date_the_later_ones() {
+    let (mut doc, mut timeline) = (device(1), Timeline::default());
+    for time_ms in [2_000, 1_000, 9_000_000_000, 3_000] {
+        doc.edit(0).counter("edits").add(1).unwrap();
+        let log = [doc.edit(0).commit_encoded()];
+        timeline = timeline.record(doc.clone(), &log, time_ms).unwrap();
+        timeline.close();
+    }
+    let times: Vec<u64> = timeline.versions().iter().map(|it| it.time_ms).collect();
+    assert_eq!(times, [2_000, 2_000, 9_000_000_000, 3_000]);
+}
+
+#[test]
 fn a_deleted_key_names_the_deleter_and_not_an_earlier_overwriter() {
     let (mut keeper, [mut ann, mut ben, mut cy]) = (Keeper::new(), [1, 2, 3].map(device));
     keeper.edit(&mut ann, |it| it.map("m").set("k", 1).unwrap());
