@@ -130,12 +130,20 @@ impl Schedule {
             })
         });
         let tiers: Option<Vec<Tier>> = tiers.collect();
-        let tiers =
+        let mut tiers =
             tiers.ok_or_else(|| format!("`{text}` is not a schedule such as `{SCHEDULE}`"))?;
         if !tiers.is_sorted_by(|a, b| a.step_ms < b.step_ms && a.until_ms < b.until_ms) {
             return Err(format!(
                 "`{text}`: both the intervals and the ages must increase"
             ));
+        }
+        // Otherwise a restore would drop the version that it replaces, if both are in one interval.
+        let until_ms = tiers[0].step_ms;
+        if (1..tiers[0].until_ms).contains(&until_ms) {
+            let step_ms = 0;
+            tiers.insert(0, Tier { step_ms, until_ms });
+        } else {
+            tiers[0].step_ms = 0;
         }
         Ok(Self(tiers))
     }
@@ -146,7 +154,7 @@ impl Schedule {
         crc32fast::hash(&numbers.flat_map(u64::to_le_bytes).collect::<Vec<u8>>())
     }
 
-    /// Decides which versions stay, given their times in ascending order. The last one in each interval stays.
+    /// Decides which versions stay, given their times, oldest version first. The last one in each interval stays.
     pub(crate) fn keeps(&self, times: &[u64], now_ms: u64) -> Vec<bool> {
         let is_for_ever = self.0.last().is_some_and(|it| it.until_ms == u64::MAX);
         let keeps = times.iter().enumerate().map(|(index, &time)| {
@@ -206,6 +214,13 @@ mod tests {
             schedule.next_change_ms(&times[2..], 6 * DAY_MS),
             7 * DAY_MS - 2
         );
+    }
+
+    #[test]
+    fn a_schedule_without_all_keeps_every_version_for_its_first_interval() {
+        let (schedule, times) = (Schedule::parse("1d=30d").unwrap(), [1, 2, 3]);
+        assert_eq!(schedule.keeps(&times, DAY_MS), [true; 3]);
+        assert_eq!(schedule.keeps(&times, 2 * DAY_MS), [false, false, true]);
     }
 
     #[test]
