@@ -105,13 +105,14 @@ export async function restoresOnce(t, first, second) {
   ada.counter("votes").add(40);
   await append(ada, "Agreed");
   const { id } = await routes(first).name("Agreed");
-  const script = () => routes(second).call("POST", `/versions/${id}/restore`, { only: '["body","votes"]' });
+  const [inQuery, inBody] = [[{ only: '["body","votes"]' }], [{}, { only: ["body", "votes"] }]];
+  const script = (round) => routes(second).call("POST", `/versions/${id}/restore`, ...(round === 2 ? inBody : inQuery));
   for (let round = 0; round < 3; round++) {
     ada.counter("votes").add(100);
     ada.text("body").update("Oops");
     for (const doc of docs) await shows(doc, "Oops");
     const restore = (doc) => historyOf(doc).restore(id, { only: [doc.text("body"), doc.counter("votes")] });
-    const [{ status }] = await Promise.all([script(), restore(ada), restore(bob), cy.list("log").push(round).saved("relay")]);
+    const [{ status }] = await Promise.all([script(round), restore(ada), restore(bob), cy.list("log").push(round).saved("relay")]);
     await Promise.all(docs.map((doc) => doc.saved("relay")));
     await until("the same version", () => new Set(docs.map((doc) => doc.version().join())).size === 1);
     assert.deepEqual([status, cy.toJSON()], [200, { body: "Agreed", votes: 40, log: [0, 1, 2].slice(0, round + 1) }]);

@@ -226,8 +226,8 @@ async fn route(
         api.history.refill(&state.handle, &name).await;
         return answer;
     };
-    let roots = restore::root_names(call.parameters.only.as_deref())?;
     let (is_prepared, checksum) = (head.method == Method::PUT, call.parameters.checksum);
+    let only = call.parameters.only;
     let restore = restore::Restore {
         state,
         name,
@@ -241,6 +241,7 @@ async fn route(
             let missing = || Problem::Bad("the query parameter `checksum` is required".into());
             restore.admit(body, checksum.ok_or_else(missing)?).await
         } else {
+            let roots = restore::root_names(only.as_deref(), &body)?;
             restore.make(roots).await
         }
     });

@@ -39,9 +39,11 @@ pub(super) struct Restore {
     pub(super) id: String,
 }
 
-/// Parses the parameter `only`: the names of root containers, as a JSON array.
-pub(super) fn root_names(only: Option<&str>) -> Result<Vec<String>, Problem> {
-    let Some(only) = only else {
+/// Parses the parameter `only`: the names of root containers, as a JSON array. It may also be a field of a JSON body.
+pub(super) fn root_names(only: Option<&str>, body: &[u8]) -> Result<Vec<String>, Problem> {
+    let body = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
+    let field = body.get("only").map(ToString::to_string);
+    let Some(only) = only.or(field.as_deref()) else {
         return Ok(Vec::new());
     };
     let names = serde_json::from_str::<Vec<String>>(only).ok();
