@@ -5,6 +5,7 @@ import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { describe, it } from "node:test";
 import { deleteNote, device, expired, hasFile, inspects, pausesAndResumes } from "./expiry.mjs";
+import { routes } from "./history.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const EXPIRE = ["--expire", "notes/:deleted=1s"];
@@ -134,4 +135,38 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
       await until("the file returns", () => hasFile(relay, "notes/album", ref));
     });
   }
+});
+
+await it("a late offline recovery brings back nothing that users have erased, in the document or in a version", async (t) => {
+  const relay = await startRelay(t, ["--expire", "notes/:deleted=1s", "--history", "notes/"]);
+  const [name, ada, first, late] = ["notes/keys", ...(await Promise.all([relay, relay, relay].map((it) => device(t, it))))];
+  await ada.edit(name, (note) => note.text("body").insert(0, "Door 4711").saved("relay"));
+  for (const other of [first, late]) {
+    await other.shows(name, "Door 4711");
+    other.notes.offline(true);
+    await other.edit(name, (note) => void note.set("readers").add(note.replica));
+  }
+  await ada.notes.delete(name);
+  await expired(relay, name);
+  for (const { notes } of [first, late]) {
+    notes.offline(false);
+    await until("the offer", async () => (await notes.expiredNames()).length === 1);
+    await notes.synced();
+  }
+  late.notes.offline(true);
+  assert.equal(await first.notes.recover(name), true);
+  await ada.shows(name, "Door 4711");
+  await ada.edit(name, (note) => {
+    note.text("body").erase(5, 4);
+    return note.text("body").insert(5, "open").saved("relay");
+  });
+  assert.equal(await late.notes.recover(name), true);
+  late.notes.offline(false);
+  await late.shows(name, "Door open");
+  await late.notes.synced();
+  await ada.shows(name, "Door open");
+  const history = routes(relay, undefined, name);
+  const versions = await history.list();
+  assert.ok(versions.length > 0);
+  for (const { id } of versions) assert.doesNotMatch(JSON.stringify(await history.read(id)), /4711/);
 });

@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use driftwood_crdt::{Delta, Timeline, TimelineVersion, VersionVector};
 use driftwood_net::clock;
 use driftwood_store::Store;
-use driftwood_sync::{deletion, Authors, Credit, DocumentName, PurgeId};
+use driftwood_sync::{deletion, expiry, Authors, Credit, DocumentName, PurgeId};
 
 use self::calendar::Calendar;
 use self::error::{HistoryError, Result};
@@ -394,7 +394,12 @@ impl History {
         let mut is_changed = is_reused || log.iter().rev().any(is_needed);
         let is_extended = is_changed;
         if let Some(time_ms) = time_ms.filter(|_| is_extended) {
-            let doc = limits::merge(name, &state.map_or(log, |it| vec![it]))?;
+            let mut doc = limits::merge(name, &state.map_or(log, |it| vec![it]))?;
+            // A duplicate recovery may hold content that users have erased from the other one. Clients are about to delete it.
+            let duplicates = expiry::duplicates(doc.version());
+            if !duplicates.is_empty() {
+                doc.drop_dots(&duplicates);
+            }
             // The first version removes nothing, so it needs no deltas.
             let news = if recorded.is_empty() {
                 Vec::new()

@@ -184,7 +184,13 @@ impl Workspace {
         let Some(copy) = self.expired_copy(&document).await? else {
             return Ok(false);
         };
-        let is_recovered = commit(&document, |doc| expiry::recover(doc, copy)).await?;
+        let (name, worker) = (document.name().clone(), &self.0.worker);
+        let is_synced = worker
+            .poll(move |engine| Ok(Some(engine.node().is_synced(&name))))
+            .await?;
+        let offline_ms = (!is_synced).then(|| clock::system().as_millis());
+        let recover = |doc: &Doc| expiry::recover_with(doc, copy, offline_ms);
+        let is_recovered = commit(&document, recover).await?;
         self.remove_expired_copy(&document).await?;
         Ok(is_recovered)
     }

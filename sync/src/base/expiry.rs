@@ -82,7 +82,23 @@ pub fn is_spent(doc: &Doc, copy: &Doc) -> bool {
 ///
 /// # Errors
 /// If the document cannot take the change, or `copy` is no earlier state of it.
-pub fn recover<E>(doc: &Doc, mut copy: Doc) -> Result<Option<Delta>, E>
+pub fn recover<E>(doc: &Doc, copy: Doc) -> Result<Option<Delta>, E>
+where
+    E: From<EditError> + From<MergeError>,
+{
+    recover_with(doc, copy, None)
+}
+
+/// Like [`recover`]. `offline_ms` is the Unix time if the document is not in sync with a relay. The recovery then never replaces one
+/// that another device has made online or earlier, because users may have edited that one since.
+///
+/// # Errors
+/// As for [`recover`].
+pub fn recover_with<E>(
+    doc: &Doc,
+    mut copy: Doc,
+    offline_ms: Option<u64>,
+) -> Result<Option<Delta>, E>
 where
     E: From<EditError> + From<MergeError>,
 {
@@ -91,7 +107,7 @@ where
         return Ok(None);
     }
     let markers = unrecovered(copy.version(), version);
-    let mut recovery = Recovery::new(doc.replica(), (copy.version(), version), &dots);
+    let mut recovery = Recovery::new(doc.replica(), (copy.version(), version), &dots, offline_ms);
     let mut replaced = DotSet::new();
     if markers.is_empty() {
         replaced = drop_recovered(doc, &mut copy, &dots);
@@ -121,20 +137,25 @@ where
     Ok(Some(recovered.delta_since(version)))
 }
 
-/// Returns the delta that deletes each recovery whose content a concurrent one has brought back too, or `None` if there is no such
-/// recovery. All devices choose the same ones, and deleting twice is harmless. `doc` must have no uncommitted edits.
-pub fn remove_duplicates(doc: &Doc) -> Option<Delta> {
-    let version = doc.version();
-    let all = recoveries::all(version);
-    // An edit would list a deleted document again.
-    if all.len() < 2 || deletion::is_deleted(version) {
-        return None;
-    }
-    let mut duplicates = DotSet::new();
+/// Returns the dots of each recovery whose content a concurrent one has brought back too. All devices choose the same ones.
+pub fn duplicates(version: &VersionVector) -> DotSet {
+    let (all, mut duplicates) = (recoveries::all(version), DotSet::new());
     for recovery in &all {
         if all.iter().any(|other| other.supersedes(recovery)) {
             duplicates.insert_run(recoveries::dots_of(recovery, version));
         }
+    }
+    duplicates
+}
+
+/// Returns the delta that deletes the live [`duplicates`], if there are any. Deleting twice is harmless. `doc` must have no uncommitted
+/// edits.
+pub fn remove_duplicates(doc: &Doc) -> Option<Delta> {
+    let version = doc.version();
+    let duplicates = duplicates(version);
+    // An edit would list a deleted document again.
+    if duplicates.is_empty() || deletion::is_deleted(version) {
+        return None;
     }
     let duplicates = duplicates.intersection(&doc.live_dots(false));
     if duplicates.is_empty() {

@@ -47,7 +47,12 @@ impl Device {
     }
 
     fn recover(&mut self) {
-        let delta = expiry::recover::<Box<dyn Error>>(&self.doc, self.copy.take().unwrap());
+        self.recover_with(None);
+    }
+
+    fn recover_with(&mut self, offline_ms: Option<u64>) {
+        let copy = self.copy.take().unwrap();
+        let delta = expiry::recover_with::<Box<dyn Error>>(&self.doc, copy, offline_ms);
         self.doc.merge(&delta.unwrap().unwrap()).unwrap();
     }
 }
@@ -120,6 +125,49 @@ fn concurrent_recoveries_leave_the_newest_copy_once() {
             assert!(expiry::remove_duplicates(&device.doc).is_none());
         }
     }
+}
+
+#[test]
+fn a_late_offline_recovery_undoes_no_edit_of_the_first_one() {
+    const NOW_MS: u64 = 1_800_000_255_000;
+    for (id, first_ms) in (2..20).flat_map(|id| [(id, None), (id, Some(NOW_MS))]) {
+        let mut relay = first_draft();
+        let [mut first, mut late] = [id, 100].map(|id| Device::offline(id, &relay));
+        expire(&mut relay);
+        first.sync(&mut relay);
+        late.sync(&mut relay);
+        first.recover_with(first_ms);
+        edit(&mut first.doc, |it| {
+            it.text("body").insert(4, "large ").unwrap();
+            it.text("body").delete(0..4).unwrap();
+            it.map("meta").erase("title").unwrap();
+        });
+        first.sync(&mut relay);
+        let expected = relay.clone();
+        late.recover_with(Some(NOW_MS + 1_000));
+        late.sync(&mut relay);
+        first.sync(&mut relay);
+        assert_eq!(relay.text("body").to_string(), "large eggs.");
+        assert!(relay.map("meta").keys().is_empty());
+        assert_has_content_of(&first.doc, &expected);
+    }
+}
+
+#[test]
+fn a_late_offline_recovery_from_a_newer_copy_deletes_nothing_of_the_first_one() {
+    let mut relay = first_draft();
+    let mut first = Device::offline(2, &relay);
+    revise(&mut relay);
+    let mut late = Device::offline(3, &relay);
+    expire(&mut relay);
+    first.sync(&mut relay);
+    late.sync(&mut relay);
+    first.recover();
+    first.sync(&mut relay);
+    late.recover_with(Some(0));
+    late.sync(&mut relay);
+    assert!(expiry::duplicates(relay.version()).is_empty());
+    assert!(relay.text("body").to_string().contains("Salt."));
 }
 
 #[test]

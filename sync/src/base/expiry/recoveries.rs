@@ -3,6 +3,8 @@
 //! A recovery is one edit under a replica ID of its own. It comes with *notes*: entries without content, whose IDs derive from that ID
 //! and from the replica that they describe. Apps never see them, and released peers store them like any other entry.
 
+use std::cmp::Reverse;
+
 use driftwood_crdt::{Dot, DotRun, DotSet, ReplicaId, VersionVector};
 
 use crate::base::deletion::{self, DIGEST_BITS, EXPIRY_TAG, NOTE_TAG, RECOVERER_TAG};
@@ -18,6 +20,10 @@ enum Note {
     Lacked,
 }
 
+/// The kinds of the notes that hold the four bytes of [`Recovery::offline_s`], each plus 1. Clients add up sequence numbers to count
+/// unsent changes, so one note must not hold the whole time.
+const OFFLINE_KINDS: [u64; 4] = [4, 5, 6, 7];
+
 /// One recovery.
 pub(super) struct Recovery {
     pub(super) id: ReplicaId,
@@ -26,6 +32,8 @@ pub(super) struct Recovery {
     round: u64,
     last: VersionVector,
     lacked: VersionVector,
+    /// The Unix time in seconds, if its author was not in sync with a relay.
+    offline_s: Option<u32>,
 }
 
 fn tagged(tag: u64, entries: &[(ReplicaId, u64)]) -> ReplicaId {
@@ -33,8 +41,8 @@ fn tagged(tag: u64, entries: &[(ReplicaId, u64)]) -> ReplicaId {
     ReplicaId::new(tag << DIGEST_BITS | digest >> (64 - DIGEST_BITS))
 }
 
-fn note_id(recovery: ReplicaId, note: Note, about: ReplicaId) -> ReplicaId {
-    tagged(NOTE_TAG, &[(recovery, 4), (about, note as u64)])
+fn note_id(recovery: ReplicaId, kind: u64, about: ReplicaId) -> ReplicaId {
+    tagged(NOTE_TAG, &[(recovery, 4), (about, kind)])
 }
 
 /// Returns the expiries that `after` has and `before` lacks.
@@ -51,12 +59,12 @@ pub(super) fn all(version: &VersionVector) -> Vec<Recovery> {
         if deletion::tag_of(id) != RECOVERER_TAG {
             continue;
         }
-        let read = |note| {
+        let read = |note: Note| {
             let mut values = VersionVector::new();
             for (about, _) in version.iter() {
                 // The notes of all kinds about the recovery itself have the same ID.
                 if about != id || matches!(note, Note::Last) {
-                    values.advance(about, version.get(note_id(id, note, about)));
+                    values.advance(about, version.get(note_id(id, note as u64, about)));
                 }
             }
             values
@@ -64,13 +72,16 @@ pub(super) fn all(version: &VersionVector) -> Vec<Recovery> {
         // A random replica ID can have the tag too, but it has no round.
         let rounds = read(Note::Round);
         let first = rounds.iter().next();
-        if let Some((_, round)) = first {
+        if let Some((expiry, round)) = first {
+            let notes = OFFLINE_KINDS.map(|kind| version.get(note_id(id, kind, expiry)));
+            let bytes = notes.map(|it| it.saturating_sub(1).to_le_bytes()[0]);
             all.push(Recovery {
                 id,
                 expiries: rounds.iter().map(|it| it.0).collect(),
                 round,
                 last: read(Note::Last),
                 lacked: read(Note::Lacked),
+                offline_s: (notes[0] > 0).then(|| u32::from_le_bytes(bytes)),
             });
         }
     }
@@ -90,6 +101,7 @@ impl Recovery {
         author: ReplicaId,
         (copy, now): (&VersionVector, &VersionVector),
         dots: &DotSet,
+        offline_ms: Option<u64>,
     ) -> Self {
         let expiries = expiries(copy, now);
         let (mut last, mut lacked) = (VersionVector::new(), VersionVector::new());
@@ -108,6 +120,7 @@ impl Recovery {
             expiries,
             last,
             lacked,
+            offline_s: offline_ms.map(|it| u32::try_from(it / 1_000).unwrap_or(u32::MAX)),
         }
     }
 
@@ -122,11 +135,15 @@ impl Recovery {
     /// Adds the recovery's notes to a version.
     pub(super) fn write(&self, version: &mut VersionVector) {
         for &expiry in &self.expiries {
-            version.advance(note_id(self.id, Note::Round, expiry), self.round);
+            version.advance(note_id(self.id, Note::Round as u64, expiry), self.round);
+            let bytes = self.offline_s.iter().flat_map(|it| it.to_le_bytes());
+            for (kind, byte) in OFFLINE_KINDS.into_iter().zip(bytes) {
+                version.advance(note_id(self.id, kind, expiry), u64::from(byte) + 1);
+            }
         }
         for (note, values) in [(Note::Last, &self.last), (Note::Lacked, &self.lacked)] {
             for (about, value) in values.iter() {
-                version.advance(note_id(self.id, note, about), value);
+                version.advance(note_id(self.id, note as u64, about), value);
             }
         }
     }
@@ -155,14 +172,21 @@ impl Recovery {
         other.last.get(other.id) == 0 && !other.last.iter().any(is_lacked)
     }
 
-    /// Whether this recovery makes a concurrent one redundant. Of two that cover each other, exactly one does.
+    /// Orders recoveries by the likelihood that users have edited their content. An offline recovery may arrive weeks after a rival, so
+    /// it ranks below an online one, and below an earlier offline one. Online rivals are nearly simultaneous, so the newest copy leads.
+    ///
+    /// The rank must never change after the recovery is made. Otherwise two devices could each delete the other's recovery.
+    fn rank(&self) -> impl Ord {
+        let size = match self.offline_s {
+            Some(_) => 0,
+            None => self.last.ahead_of(&VersionVector::new()),
+        };
+        (Reverse((self.round, self.offline_s)), size, self.id)
+    }
+
+    /// Whether this recovery makes a concurrent one redundant.
     pub(super) fn supersedes(&self, other: &Self) -> bool {
-        let rank = |it: &Self| (it.last.ahead_of(&VersionVector::new()), it.id);
-        self.id != other.id
-            && self.expiries == other.expiries
-            && self.round <= other.round
-            && self.covers(other)
-            && (!other.covers(self) || self.round < other.round || rank(self) > rank(other))
+        self.expiries == other.expiries && self.rank() > other.rank() && self.covers(other)
     }
 }
 

@@ -147,12 +147,15 @@ fn edit(document: &Document, task: Task, copy: Option<Doc>) -> Result<bool, Fail
     }
     let (doc, now_ms) = (document.doc.borrow(), host::now_ms());
     let may_count = document.client.driver.node().may_count_deletions();
+    let is_synced = document.client.driver.node().is_synced(&document.name);
     let delta = match (task, copy) {
         (Task::Mark(action, content), _) => {
             action.delta::<Failure>(&doc, content, may_count, now_ms)?
         }
         (Task::Settle, _) => expiry::remove_duplicates(&doc),
-        (_, Some(copy)) => expiry::recover::<Failure>(&doc, copy)?,
+        (_, Some(copy)) => {
+            expiry::recover_with::<Failure>(&doc, copy, (!is_synced).then_some(now_ms))?
+        }
         _ => None,
     };
     drop(doc);
