@@ -10,7 +10,8 @@ pub(crate) mod missing;
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc, ImportError, ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, ImportError, ReplicaId, VersionVector};
+use driftwood_sync::deletion::removes_stored_content;
 
 use self::catch_up::{Builder, CatchUp};
 
@@ -54,20 +55,20 @@ pub(crate) fn record_bytes(record: &[u8]) -> u64 {
     (record.len() - delta.len()) as u64 + driftwood_sync::counted_bytes(delta)
 }
 
-/// Whether a record erases content that earlier records may hold, so that a checkpoint must remove it. `at` is the
+/// Whether a record erases or discards content that earlier records may hold, so that a checkpoint must remove it. `at` is the
 /// record's position in the log, starting at 1.
 pub(crate) fn forces_checkpoint(at: u64, delta: &[u8]) -> bool {
-    at > 1 && Delta::is_erasing(delta)
+    at > 1 && removes_stored_content(delta)
 }
 
-/// How many of the newest deltas a checkpoint leaves unmerged. A delta that erases content, and all before it, are always merged.
+/// How many of the newest deltas a checkpoint leaves unmerged. A delta that erases or discards content, and all before it, are always merged.
 pub(crate) fn tail<'a>(deltas: impl DoubleEndedIterator<Item = &'a [u8]>) -> usize {
     let mut sum = 0;
     let newest = deltas.rev().take(TAIL_RECORDS as usize);
     newest
         .take_while(|delta| {
             sum += delta.len();
-            sum <= TAIL_BYTES && !Delta::is_erasing(delta)
+            sum <= TAIL_BYTES && !removes_stored_content(delta)
         })
         .count()
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::Delta;
 use driftwood_store::Store;
-use driftwood_sync::{DocumentName, PurgeId};
+use driftwood_sync::{deletion, DocumentName, PurgeId};
 
 use super::error::{HistoryError, Result};
 use super::shelf::Head;
@@ -85,9 +85,12 @@ impl History {
         Err(HistoryError::Contended)
     }
 
-    /// Whether the log has an erasure that no checkpoint has processed. Each earlier one has had its cut.
+    /// Whether the log has an erasure or a discard that no checkpoint has processed. Each earlier one has had its cut.
     fn has_recent_erasure(&self, name: &DocumentName) -> Result<bool> {
         let log = self.store.load(name)?;
-        Ok(log.iter().skip(1).any(|it| Delta::is_erasing(it)))
+        Ok(log
+            .iter()
+            .skip(1)
+            .any(|it| deletion::removes_stored_content(it)))
     }
 }

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{DecodeError, Delta, Doc, VersionVector};
+use driftwood_sync::deletion::removes_stored_content;
 
 /// Marks a checkpoint with catch-up deltas. No delta begins with this byte.
 const CATCH_UP_TAG: u8 = 0x3f;
@@ -90,7 +91,7 @@ impl Builder {
             self.start = doc.version().clone();
             return;
         }
-        if Delta::is_erasing(record.delta) {
+        if removes_stored_content(record.delta) {
             self.clear();
         }
         self.stretch_records += 1;

@@ -59,6 +59,18 @@ pub fn was_discarded_between(before: &VersionVector, after: &VersionVector) -> b
     })
 }
 
+/// Whether an encoded delta erases content or discards its document. Earlier deltas must then be merged with it, or they would keep that
+/// content. For a discard this holds even if a later edit has listed the document again.
+pub fn removes_stored_content(delta: &[u8]) -> bool {
+    let discards = |(from, mut to): (VersionVector, VersionVector)| {
+        may_change_state(&to) && {
+            to.merge(&from);
+            was_discarded_between(&from, &to)
+        }
+    };
+    Delta::is_erasing(delta) || Delta::span(delta).is_ok_and(discards)
+}
+
 /// Whether a delta that raises these entries may delete, restore, expire or recover its document. O(entries).
 pub fn may_change_state(to: &VersionVector) -> bool {
     let tags = RECOVERER_TAG..=RESTORE_TAG;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_crdt::VersionVector;
 
 use crate::base::deletion;
 use crate::base::hash::{mix, GOLDEN};
@@ -169,7 +169,9 @@ fn next_record(document: &Document, stamp: u64, replicas_max: usize) -> Option<A
         version.len() > document.durable.len() && version.len() + REPLICAS_MARGIN > replicas_max;
     Some(Append {
         stamp,
-        erases: deltas.iter().any(|delta| Delta::is_erasing(delta)),
+        erases: deltas
+            .iter()
+            .any(|delta| deletion::removes_stored_content(delta)),
         deltas,
         raises,
         owners,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use driftwood_crdt::{Delta, ReplicaId, VersionVector};
+use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::shared::{Append, Exchange};
 use driftwood_sync::{deletion, DocumentName, PurgeId, PurgeRecord};
 use tokio::runtime::Handle;
@@ -137,7 +137,10 @@ impl PostgresStore {
                 deltas: record.deltas.clone(),
                 raises: record.raises.clone(),
                 owners: record.owners.clone(),
-                erases: record.deltas.iter().any(|it| Delta::is_erasing(it)),
+                erases: record
+                    .deltas
+                    .iter()
+                    .any(|it| deletion::removes_stored_content(it)),
                 exact: true,
                 digest: version.digest(),
                 deleted: deletion::is_deleted(&version),
