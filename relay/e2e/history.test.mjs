@@ -91,6 +91,40 @@ await describe("version history", { concurrency: 3 }, () => {
     await dropsTheVersionsOfAReusedName(t, await startRelay(t, [...HISTORY, "--data", scratch()]));
   });
 
+  void it("leaves discarded content out of backups, also if the name is reused at once", async (t) => {
+    const data = scratch();
+    const { notes, edit } = await device(t, await startRelay(t, [...HISTORY, "--data", data]));
+    const isInBackup = async () => {
+      const [backup, restored] = [scratch(), scratch()];
+      await succeeds("backup", backup, "--data", data);
+      await succeeds("restore", backup, "--data", restored);
+      return holds(restored, "Door code");
+    };
+    await edit(NAME, (note) => note.text("body").insert(0, "Door code").saved("relay"));
+    assert.ok(await isInBackup());
+    notes.offline(true);
+    await notes.delete(NAME, { discard: true });
+    await edit(NAME, (note) => void note.text("body").insert(0, "Shopping"));
+    notes.offline(false);
+    await notes.synced();
+    await until("the content leaves new backups", async () => !(await isInBackup()));
+  });
+
+  void it("drops no version for its age right after a restore, when only the system clock tells the date", async (t) => {
+    const [data, backup, restored] = [scratch(), scratch(), scratch()];
+    const relay = await startRelay(t, [...HISTORY, "--data", data]);
+    for (const value of [1, 2, 3]) {
+      await relay.write(NAME, value);
+      await routes(relay).list();
+    }
+    const versions = await routes(relay).list();
+    await succeeds("backup", backup, "--data", data);
+    await succeeds("restore", backup, "--data", restored);
+    await until("the versions are older than the schedule", () => versions.every(({ time }) => Date.now() > time + 1_000));
+    const again = await startRelay(t, [...HISTORY, "--history-keep", "all=1s", "--data", restored]);
+    assert.deepEqual([versions.length, await routes(again).list()], [3, versions]);
+  });
+
   void it("gives a document the changes that only its history has", async (t) => {
     const [data, backup, restored] = [scratch(), scratch(), scratch()];
     const relay = await startRelay(t, [...HISTORY, "--data", data]);
@@ -175,6 +209,8 @@ await describe("version history", { concurrency: 3 }, () => {
     assert.deepEqual([code, /backup/.test(error)], ["STORE_CORRUPT", true]);
     const { ok, output } = await run(["verify", "--data", data]);
     assert.deepEqual([ok, /1 histories, 1 damaged/.test(output)], [false, true]);
+    await relay.stop();
+    assert.match((await run(["doctor", ...HISTORY, "--data", data])).output, /notes\/plan.*damaged/);
   });
 
   void it("lets readers see the history only with --history-access read", async (t) => {

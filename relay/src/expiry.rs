@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use driftwood_net::clock::{monotonic, system};
+use driftwood_net::clock::monotonic;
 use driftwood_store::Store;
 use driftwood_sync::{deletion, DocumentName, PurgeId};
 use tokio::task::spawn_blocking;
@@ -98,7 +98,8 @@ impl Parts {
         // The task reports a failure, and no version is dropped for its age meanwhile.
         if let Ok(text) = notebook.controls.read_clock() {
             let stored = text.and_then(|it| Clock::parse(&it).ok());
-            let passed_ms = stored.map_or(system().as_millis(), |it| it.calendar.passed_ms);
+            let passed_ms =
+                stored.map_or_else(|| history.first_date_ms(), |it| it.calendar.passed_ms);
             history.calendar.set(passed_ms, monotonic());
         }
         Self {

@@ -184,6 +184,15 @@ impl History {
         self.keeper.is_none() && self.settings.covers(name)
     }
 
+    /// Returns the date for a store without a clock, such as a restored one. If it has versions, they must not age by one reading of the
+    /// system clock. Blocks.
+    pub(crate) fn first_date_ms(&self) -> u64 {
+        match self.shelf.ids() {
+            Ok(ids) if ids.is_empty() => now_ms(),
+            _ => 0,
+        }
+    }
+
     fn lock(&self, id: PurgeId) -> MutexGuard<'_, ()> {
         self.locks[usize::from(id.0[0])]
             .lock()

@@ -59,13 +59,13 @@ impl Date {
 }
 
 impl Clock {
-    pub(super) fn new(epoch: u64, system_ms: u64) -> Self {
+    pub(super) fn new(epoch: u64, passed_ms: u64, system_ms: u64) -> Self {
         Self {
             format: FORMAT,
             id: driftwood_net::random().max(1),
             epoch,
             now_ms: 0,
-            calendar: Date::new(system_ms, system_ms),
+            calendar: Date::new(passed_ms, system_ms),
             callers: BTreeSet::new(),
             unheard: Vec::new(),
         }

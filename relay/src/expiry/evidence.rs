@@ -45,6 +45,8 @@ struct Reading {
     /// Whether anything depends on the clock. An idle relay does not write it.
     is_needed: bool,
     system_ms: u64,
+    /// The date of the histories' calendar.
+    passed_ms: u64,
     epoch: u64,
     links: Vec<PeerLink>,
     callers: BTreeSet<RelayId>,
@@ -87,7 +89,7 @@ impl Reading {
     fn unstored_clock(&self, epoch: u64) -> Clock {
         match &self.seen {
             Some((seen, _)) => seen.restarted(),
-            None => Clock::new(epoch, self.system_ms),
+            None => Clock::new(epoch, self.passed_ms, self.system_ms),
         }
     }
 
@@ -167,6 +169,7 @@ impl Evidence {
             step_max: self.step_max,
             is_needed: is_needed || self.parts.thins_histories(),
             system_ms: system().as_millis(),
+            passed_ms: self.parts.history.calendar.passed_ms(),
             epoch,
             unreached: self.dialled.unheard(dialled.count()),
             links,

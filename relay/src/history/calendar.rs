@@ -17,7 +17,7 @@ impl Calendar {
         *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = Some((passed_ms, at));
     }
 
-    fn passed_ms(&self) -> u64 {
+    pub(crate) fn passed_ms(&self) -> u64 {
         let anchor = *self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
         anchor.map_or(0, |(passed_ms, at)| {
             passed_ms.saturating_add(clock::monotonic().saturating_sub(at).as_millis() as u64)

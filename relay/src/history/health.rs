@@ -73,7 +73,8 @@ fn try_cut(
     bytes_max: u64,
 ) -> Result<Option<String>> {
     let (id, max) = (PurgeId::of(&stored.name), limits::decoded_max(builds));
-    let head = shelf.head(id)?.1;
+    let decoded = shelf.read(id)?.map(|it| Head::decode(&it)).transpose()?;
+    let (head, timeline) = decoded.unzip();
     let history_bytes = head.as_ref().map_or(0, |it| it.decoded_bytes);
     // A document is about as large as its newest version at most.
     let is_current = head.is_some_and(|it| it.newest == stored.version.digest());
@@ -86,8 +87,7 @@ fn try_cut(
         return Ok(None);
     }
     let source = Source::load_merged((store, builds), &stored.name, history_bytes)?;
-    let decoded = shelf.read(id)?.map(|it| Head::decode(&it)).transpose()?;
-    let timeline = decoded.map(|it| it.1).unwrap_or_default();
+    let timeline = timeline.unwrap_or_default();
     let doc = limits::merge(&stored.name, source.state.as_slice())?;
     let mut loaded = Loaded {
         timeline: timeline.record(doc, &[] as &[&[u8]], now_ms())?,
