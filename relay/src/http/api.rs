@@ -29,7 +29,7 @@ use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use driftwood_net::connection::{BufferBudget, Charge};
 use driftwood_net::{clock, random};
 use driftwood_store::{empty_document, Store, StoreError, Stored};
-use driftwood_sync::{DocumentName, ErrorCode, Limits, RateLimiter, Right};
+use driftwood_sync::{deletion, DocumentName, ErrorCode, Limits, RateLimiter, Right};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::{OwnedMutexGuard, Semaphore};
@@ -49,7 +49,7 @@ use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
 use crate::pipeline::purge_status::Lift;
 use crate::settings::memory::HTTP_CONNECTION_BYTES;
-use crate::util::json::TextFormat;
+use crate::util::json::{Shape, TextFormat, TreeFormat};
 use crate::util::keyed_lock::KeyedLock;
 use crate::util::merge;
 
@@ -214,6 +214,10 @@ fn entry(stored: &Stored) -> serde_json::Value {
 struct ReadQuery {
     #[serde(default)]
     texts: TextFormat,
+    #[serde(default)]
+    trees: TreeFormat,
+    /// With `hide`, a deleted document counts as unknown.
+    deleted: Option<String>,
     /// The most bytes of JSON that the caller accepts, before compression.
     max: Option<u64>,
 }
@@ -228,9 +232,14 @@ async fn read(
     let read = async {
         let caller = Caller::authenticate(&state, remote, &headers)?;
         let name = document(&name)?;
-        let Query(ReadQuery { texts, max }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
-        let format = Format {
+        let Query(ReadQuery {
             texts,
+            trees,
+            deleted,
+            max,
+        }) = query.map_err(|bad| Problem::Bad(bad.body_text()))?;
+        let format = Format {
+            shape: Shape { texts, trees },
             bytes_max: max,
             accepts_gzip: gzip::is_accepted(&headers),
         };
@@ -238,11 +247,11 @@ async fn read(
         caller.require(&state, &name, Right::Read).await?;
         let api = Arc::clone(&state.api);
         let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
-        let document = name.clone();
+        let (document, hides_deleted) = (name.clone(), deleted.as_deref() == Some("hide"));
         let read = api.read(caller.principal().cloned(), move |store, builds| {
             let version = store
                 .version(&document)?
-                .filter(|version| !version.is_empty());
+                .filter(|it| !(it.is_empty() || hides_deleted && deletion::is_deleted(it)));
             let now = tag(&version.ok_or(Problem::Unknown)?);
             if known.is_some_and(|known| known.name(Some(&now))) {
                 let mut answer = Response::new(Body::empty());

@@ -58,51 +58,64 @@ pub(crate) enum TextFormat {
     Delta,
 }
 
-/// Writes a document as one line of JSON. With plain texts, it equals [`from_value`] of [`Doc::to_value`].
+/// How a document's JSON represents trees.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum TreeFormat {
+    /// A node has `data`, and `children` unless it is a leaf.
+    #[default]
+    Plain,
+    /// Every node has `id`, `data` and `children`, as in the npm package.
+    Nodes,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Shape {
+    pub(crate) texts: TextFormat,
+    pub(crate) trees: TreeFormat,
+}
+
+/// Writes a document as one line of JSON. In the default shape, it equals [`from_value`] of [`Doc::to_value`].
 ///
 /// It builds no JSON tree, which takes 32 bytes for each byte of a binary value.
-pub(crate) fn write_document(
-    doc: &Doc,
-    texts: TextFormat,
-    mut out: impl io::Write,
-) -> io::Result<()> {
-    let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map), texts);
+pub(crate) fn write_document(doc: &Doc, shape: Shape, mut out: impl io::Write) -> io::Result<()> {
+    let root = Borrowed(ItemRef::Container(doc.top().into(), Kind::Map), shape);
     serde_json::to_writer(&mut out, &root)?;
     out.write_all(b"\n")
 }
 
 /// The length of [`write_document`]'s output, or `None` as soon as it exceeds `max`.
-pub(crate) fn document_len(doc: &Doc, texts: TextFormat, max: u64) -> Option<u64> {
+pub(crate) fn document_len(doc: &Doc, shape: Shape, max: u64) -> Option<u64> {
     let mut count = ByteCount { len: 0, max };
-    write_document(doc, texts, &mut count).ok()?;
+    write_document(doc, shape, &mut count).ok()?;
     Some(count.len)
 }
 
 /// Serializes a value or container directly from the document. Only text and tree containers are copied first, one at a time.
-struct Borrowed<'a>(ItemRef<'a>, TextFormat);
+struct Borrowed<'a>(ItemRef<'a>, Shape);
 
 impl Serialize for Borrowed<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let texts = self.1;
+        let shape = self.1;
         match self.0 {
             ItemRef::Value(value) => value.serialize(out),
             ItemRef::Container(node, Kind::Map) => {
                 let entries = node.as_map().items().into_iter();
-                out.collect_map(entries.map(|(key, item)| (key, Self(item, texts))))
+                out.collect_map(entries.map(|(key, item)| (key, Self(item, shape))))
             }
             ItemRef::Container(node, Kind::List) => {
-                out.collect_seq(node.as_list().items().map(|item| Self(item, texts)))
+                out.collect_seq(node.as_list().items().map(|item| Self(item, shape)))
             }
             ItemRef::Container(node, Kind::Set) => out.collect_seq(node.as_set().iter()),
-            ItemRef::Container(node, Kind::Text) if texts == TextFormat::Delta => {
+            ItemRef::Container(node, Kind::Text) if shape.texts == TextFormat::Delta => {
                 let mut ops = out.serialize_seq(None)?;
                 node.as_text().try_for_each_segment(|text, embed, marks| {
                     ops.serialize_element(&Insertion { text, embed, marks })
                 })?;
                 ops.end()
             }
-            ItemRef::Container(node, Kind::Tree) if texts == TextFormat::Delta => {
-                TreeLevel::below(node.as_tree(), None, 0).serialize(out)
+            ItemRef::Container(node, Kind::Tree) if shape != Shape::default() => {
+                TreeLevel::below(node.as_tree(), shape, None, 0).serialize(out)
             }
             item => item.to_value().serialize(out),
         }
@@ -134,16 +147,17 @@ impl Serialize for Insertion<'_> {
 /// The depth at which [`TreeRef::to_value`] flattens a tree.
 const TREE_DEPTH_MAX: usize = limits::DEPTH_MAX / 2;
 
-/// Sibling nodes of a tree in the shape of [`TreeRef::to_value`], with their texts as deltas.
+/// Sibling nodes of a tree, nested as by [`TreeRef::to_value`].
 struct TreeLevel<'a> {
     tree: TreeRef<'a>,
+    shape: Shape,
     nodes: Vec<Dot>,
     depth: usize,
 }
 
 impl<'a> TreeLevel<'a> {
     /// The nodes that are listed under `parent`, at `depth`. The deepest level lists all descendants, parents first.
-    fn below(tree: TreeRef<'a>, parent: Option<Dot>, depth: usize) -> Self {
+    fn below(tree: TreeRef<'a>, shape: Shape, parent: Option<Dot>, depth: usize) -> Self {
         let mut nodes = Vec::new();
         if depth <= TREE_DEPTH_MAX {
             let mut open: Vec<Dot> = tree.children(parent).iter().rev().copied().collect();
@@ -154,18 +168,25 @@ impl<'a> TreeLevel<'a> {
                 }
             }
         }
-        Self { tree, nodes, depth }
+        Self {
+            tree,
+            shape,
+            nodes,
+            depth,
+        }
     }
 }
 
 impl Serialize for TreeLevel<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let is_whole = self.shape.trees == TreeFormat::Nodes;
         out.collect_seq(self.nodes.iter().map(|&node| {
-            let children = Self::below(self.tree, Some(node), self.depth + 1);
+            let children = Self::below(self.tree, self.shape, Some(node), self.depth + 1);
             let data = ItemRef::Container(self.tree.data(node).into(), Kind::Map);
             TreeNode {
-                children: (!children.nodes.is_empty()).then_some(children),
-                data: Borrowed(data, TextFormat::Delta),
+                children: (is_whole || !children.nodes.is_empty()).then_some(children),
+                data: Borrowed(data, self.shape),
+                id: is_whole.then(|| format!("{}:{}", node.replica, node.seq)),
             }
         }))
     }
@@ -176,6 +197,8 @@ struct TreeNode<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     children: Option<TreeLevel<'a>>,
     data: Borrowed<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
 }
 
 /// Counts written bytes, and fails once they exceed `max`.
@@ -225,10 +248,10 @@ mod tests {
         edit.tree("tree").create(None, 0)?;
         drop(edit);
         let mut text = Vec::new();
-        write_document(&doc, TextFormat::Plain, &mut text)?;
+        write_document(&doc, Shape::default(), &mut text)?;
         let len = text.len() as u64;
-        assert_eq!(document_len(&doc, TextFormat::Plain, len), Some(len));
-        assert_eq!(document_len(&doc, TextFormat::Plain, len - 1), None);
+        assert_eq!(document_len(&doc, Shape::default(), len), Some(len));
+        assert_eq!(document_len(&doc, Shape::default(), len - 1), None);
         assert_eq!(
             String::from_utf8(text)?,
             format!("{}\n", from_value(&doc.to_value()))
@@ -249,8 +272,15 @@ mod tests {
         }
         drop(edit);
         let (mut plain, mut delta) = (Vec::new(), Vec::new());
-        write_document(&doc, TextFormat::Plain, &mut plain)?;
-        write_document(&doc, TextFormat::Delta, &mut delta)?;
+        write_document(&doc, Shape::default(), &mut plain)?;
+        write_document(
+            &doc,
+            Shape {
+                texts: TextFormat::Delta,
+                ..Shape::default()
+            },
+            &mut delta,
+        )?;
         assert_eq!(String::from_utf8(delta)?, String::from_utf8(plain)?);
         Ok(())
     }

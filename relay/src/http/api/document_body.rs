@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::gzip;
 use super::problem::Problem;
-use crate::util::json::{self, TextFormat};
+use crate::util::json::{self, Shape, TextFormat};
 
 /// The memory for the stack and buffers of a thread that streams a document.
 const STREAM_BYTES: u64 = 4 << 20;
@@ -51,7 +51,7 @@ pub(super) fn charged(text: Vec<u8>, mut charge: Charge) -> Result<Body, Problem
 /// The options of a read request.
 #[derive(Clone, Copy)]
 pub(super) struct Format {
-    pub(super) texts: TextFormat,
+    pub(super) shape: Shape,
     /// The limit on the JSON before compression.
     pub(super) bytes_max: Option<u64>,
     pub(super) accepts_gzip: bool,
@@ -60,7 +60,7 @@ pub(super) struct Format {
 impl Format {
     /// The length of the document's JSON. Counting stops at the lowest limit that applies.
     fn measure(self, doc: &Doc, decoded_bytes: u64) -> Result<u64, Problem> {
-        let own_max = match self.texts {
+        let own_max = match self.shape.texts {
             TextFormat::Plain => u64::MAX,
             TextFormat::Delta => MARKED_BYTES_BASE + MARKED_GROWTH_MAX * decoded_bytes,
         };
@@ -68,7 +68,7 @@ impl Format {
             Some(max) if max <= own_max => (max, Problem::OverMax(max)),
             _ => (own_max, Problem::MarksTooLarge(own_max)),
         };
-        json::document_len(doc, self.texts, max).ok_or(problem)
+        json::document_len(doc, self.shape, max).ok_or(problem)
     }
 }
 
@@ -81,7 +81,7 @@ pub(super) fn of(
     decoded_bytes: u64,
     mut charge: Charge,
 ) -> Result<(Body, HeaderMap), Problem> {
-    let (texts, len) = (format.texts, format.measure(&doc, decoded_bytes)?);
+    let (shape, len) = (format.shape, format.measure(&doc, decoded_bytes)?);
     let level = gzip::level(len).filter(|_| format.accepts_gzip);
     let mut headers = HeaderMap::new();
     headers.insert(header::VARY, header::ACCEPT_ENCODING.into());
@@ -91,7 +91,7 @@ pub(super) fn of(
     };
     if len <= decoded_bytes + STREAM_BYTES {
         let mut text = Vec::with_capacity(len as usize);
-        write(&doc, texts, level, &mut text).expect("writing to a Vec does not fail");
+        write(&doc, shape, level, &mut text).expect("writing to a Vec does not fail");
         text.shrink_to_fit();
         headers.insert(header::CONTENT_LENGTH, text.len().into());
         return Ok((charged(text, charge)?, headers));
@@ -101,7 +101,7 @@ pub(super) fn of(
     tokio::task::spawn_blocking(move || {
         let mut out = BufWriter::with_capacity(CHUNK_BYTES, ChunkSender(chunks));
         // An error means that the client has gone.
-        let _ = write(&doc, texts, level, &mut out).and_then(|()| out.flush());
+        let _ = write(&doc, shape, level, &mut out).and_then(|()| out.flush());
         drop((doc, charge));
     });
     let stream = futures_util::stream::poll_fn(move |context| received.poll_recv(context));
@@ -109,18 +109,13 @@ pub(super) fn of(
 }
 
 /// Writes the document's JSON, and compresses it if there is a `level`.
-fn write(
-    doc: &Doc,
-    texts: TextFormat,
-    level: Option<Compression>,
-    out: impl Write,
-) -> io::Result<()> {
+fn write(doc: &Doc, shape: Shape, level: Option<Compression>, out: impl Write) -> io::Result<()> {
     let Some(level) = level else {
-        return json::write_document(doc, texts, out);
+        return json::write_document(doc, shape, out);
     };
     // The serializer writes a few bytes at a time, and each call to the compressor is expensive.
     let mut buffered = BufWriter::with_capacity(CHUNK_BYTES, GzEncoder::new(out, level));
-    json::write_document(doc, texts, &mut buffered)?;
+    json::write_document(doc, shape, &mut buffered)?;
     buffered.into_inner()?.finish().map(drop)
 }
 

@@ -29,7 +29,7 @@ use crate::builds::Builds;
 use crate::history::{Cut, History};
 use crate::http::proxy::Remote;
 use crate::http::HttpState;
-use crate::util::json::TextFormat;
+use crate::util::json::{Shape, TextFormat};
 
 const PAGE: usize = 100;
 const PAGE_MAX: usize = 3_000;
@@ -328,7 +328,10 @@ impl Call {
             .map_err(Rejection::damaged)?;
         if self.parameters.format != Some(Format::Binary) {
             let format = document_body::Format {
-                texts: self.parameters.texts,
+                shape: Shape {
+                    texts: self.parameters.texts,
+                    ..Shape::default()
+                },
                 bytes_max: None,
                 accepts_gzip: false,
             };
