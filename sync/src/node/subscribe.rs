@@ -440,7 +440,11 @@ impl Node {
         // An unknown channel means that both sides closed the document at the same time, or that its `Open`
         // message is still pending.
         if let Some(key) = session.channels.remove(&channel) {
+            let refused = self.cx.peer_mut(link, key).and_then(|it| it.refused);
             self.leave(link, key);
+            if refused == Some(ErrorCode::Purged) && self.cx.is_uplink(link) {
+                opens::keep_refused(&mut self.cx, link, key, ErrorCode::Purged);
+            }
         } else if let Some(access) = self.cx.link_access(link) {
             access.shut(channel);
         }

@@ -48,6 +48,15 @@ pub(crate) fn open_once(cx: &mut Context, link: LinkId, key: DocumentKey) {
     acks::send_first_acks(cx, link, key);
 }
 
+/// Leaves a document that a relay has closed in the state of one whose `Open` message it has refused.
+pub(crate) fn keep_refused(cx: &mut Context, link: LinkId, key: DocumentKey, code: ErrorCode) {
+    if let (Some(session), Some(document)) = (cx.links.get_mut(&link), cx.documents.get_mut(key)) {
+        let peer = document.peers.entry(link).or_default();
+        (peer.open_sent, peer.refused) = (true, Some(code));
+        session.documents.insert(key);
+    }
+}
+
 /// Repeats the `Open` message on all links, with the current version and replica ID.
 pub(crate) fn reopen(cx: &mut Context, key: DocumentKey) {
     let Some(document) = cx.documents.get(key) else {
