@@ -230,6 +230,19 @@ impl Journal {
     /// # Errors
     /// [`JournalError::LongLabel`] if the name is too long.
     pub fn name(&mut self, label: &str, now_ms: u64) -> Result<(), JournalError> {
+        self.name_at(label, self.version.clone(), now_ms)
+    }
+
+    /// Like [`Self::name`], for a version that another journal of the document has named. It need not be recorded yet.
+    ///
+    /// # Errors
+    /// [`JournalError::LongLabel`] if the name is too long.
+    pub fn name_at(
+        &mut self,
+        label: &str,
+        version: VersionVector,
+        now_ms: u64,
+    ) -> Result<(), JournalError> {
         let max = limits::KEY_BYTES_MAX;
         if label.len() > max {
             return Err(JournalError::LongLabel { max });
@@ -237,7 +250,7 @@ impl Journal {
         self.names.retain(|named| named.label != label);
         self.names.push(NamedVersion {
             label: label.to_owned(),
-            version: self.version.clone(),
+            version,
             minute: Timestamp::new(now_ms, 0).into(),
         });
         Ok(())

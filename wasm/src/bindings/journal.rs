@@ -1,7 +1,6 @@
 //! Journal methods: named versions, past states and revert.
 
 use driftwood_client_core::journal;
-use driftwood_crdt::VersionVector;
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
 
@@ -30,11 +29,8 @@ impl RawDocument {
     #[wasm_bindgen(js_name = journalName)]
     pub fn journal_name(&self, label: &str) -> Result<Vec<u8>, Failure> {
         let document = self.document();
-        let version = document.with_journal(|journal| {
-            journal.name(label, host::now_ms())?;
-            Ok::<_, Failure>(journal.version().encode())
-        })??;
-        document.put_journal();
+        let version = document.with_journal(|journal| journal.version().encode())?;
+        document.change_journal(Some(label), &version)?;
         Ok(version)
     }
 
@@ -79,10 +75,7 @@ impl RawDocument {
     /// `BAD_BYTES`, `INVALID_ARGUMENT`, `STORE_CORRUPT`.
     #[wasm_bindgen(js_name = journalForget)]
     pub fn journal_forget(&self, before: &[u8]) -> Result<(), Failure> {
-        let (document, before) = (self.document(), VersionVector::decode(before)?);
-        document.with_journal(|journal| journal.compact(&before))??;
-        document.put_journal();
-        Ok(())
+        self.document().change_journal(None, before)
     }
 
     /// Restores the content of a recorded version with a new edit. Returns the changes.

@@ -55,6 +55,20 @@ pub(crate) enum Notice {
     AskOwner(String),
     /// The stored copies of the named documents have changed.
     Written(Vec<String>),
+    /// A tab has changed a journal. Each tab stores its whole journal, so all must repeat the change.
+    Journal(JournalChange),
+}
+
+/// A version that was named, or before which the history was dropped.
+#[derive(serde::Serialize)]
+pub(crate) struct JournalChange {
+    pub(crate) document: String,
+    pub(crate) owner: Option<String>,
+    /// `None` drops the history.
+    pub(crate) label: Option<String>,
+    /// The encoded version vector, as a `Uint8Array`.
+    #[serde(with = "serde_wasm_bindgen::preserve")]
+    pub(crate) version: JsValue,
 }
 
 /// Reads serde's form of an enum: an object whose only key names the variant.
@@ -63,6 +77,15 @@ impl FromJs for Notice {
         let owner = host::member(notice, "Owner");
         if owner.is_object() {
             return Some(Self::Owner(field(&owner, "0")?, field(&owner, "1")?));
+        }
+        let change = host::member(notice, "Journal");
+        if change.is_object() {
+            return Some(Self::Journal(JournalChange {
+                document: field(&change, "document")?,
+                owner: field(&change, "owner")?,
+                label: field(&change, "label")?,
+                version: host::member(&change, "version"),
+            }));
         }
         field(notice, "Removed")
             .map(Self::Removed)

@@ -36,6 +36,22 @@ test("doc.replica is the author of the edits before and after the relay is reach
   expect(first, "an ID that no relay has confirmed is not used").not.toBe(replica);
 });
 
+test("tabs keep each other's named versions, and forget the same history", async ({ tab, newTab }) => {
+  const tabs = [tab, await newTab(tab)];
+  const labels = (one) => one.run(() => doc.journal.names().map(({ label }) => label));
+  for (const one of tabs) await one.open("note", { journal: true });
+  for (const [index, label] of ["first", "second", "third"].entries()) {
+    await tabs[index % 2].write(label);
+    await tabs[index % 2].run((label) => void doc.journal.name(label), label);
+    await expect.poll(() => tabs[(index + 1) % 2].run((label) => doc.journal.names().some((it) => it.label === label) && doc.text("body").toString().includes(label), label)).toBe(true);
+  }
+  await tab.run(() => doc.journal.forget("second"));
+  await expect.poll(() => labels(tabs[1])).toEqual(["second", "third"]);
+  for (const one of tabs) await one.close();
+  await tab.open("note", { journal: true });
+  expect(await labels(tab)).toEqual(["second", "third"]);
+});
+
 test("a journal has the versions that a workspace downloaded and another tab wrote while it was closed", async ({ tab, newTab, relay }) => {
   const [remote, sibling] = [await newTab(), await newTab(tab)];
   const versions = {};

@@ -129,6 +129,12 @@ fn on_notice(client: &Client, notice: Notice) {
                 client.workspaces.on_written(&name);
             }
         }
+        Notice::Journal(change) => {
+            let name = DocumentName::new(&*change.document).ok();
+            if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
+                document.repeat_journal_change(&change);
+            }
+        }
         Notice::Removed(removal) => eviction::removal_announced(client, &removal),
         Notice::Owner(name, owner) => {
             if let Some(document) = tokenless_copy(&name) {

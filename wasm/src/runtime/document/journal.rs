@@ -8,7 +8,9 @@ use driftwood_client_core::journal::{self, RevertError};
 use driftwood_crdt::{Delta, Doc, Journal, JournalError, ReplicaId, VersionVector};
 use js_sys::Uint8Array;
 
+use crate::net::tabs::{JournalChange, Notice};
 use crate::platform::error::Failure;
+use crate::platform::host;
 use crate::runtime::document::events::Event;
 use crate::runtime::document::Document;
 use crate::storage::database::{between, Queued};
@@ -107,6 +109,47 @@ impl Document {
                 self.put_journal_of(journal);
             }
         }
+    }
+
+    /// Names a version, or without a label drops the history before it. The other tabs do the same.
+    pub(crate) fn change_journal(
+        &self,
+        label: Option<&str>,
+        version: &[u8],
+    ) -> Result<(), Failure> {
+        self.apply_journal_change(label, version)?;
+        if let Some(tabs) = self
+            .client
+            .siblings
+            .channel()
+            .filter(|_| self.persistent.get())
+        {
+            tabs.notify(&Notice::Journal(JournalChange {
+                document: self.name.as_str().into(),
+                owner: self.owner.borrow().as_deref().map(Into::into),
+                label: label.map(Into::into),
+                version: Uint8Array::from(version).into(),
+            }));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn repeat_journal_change(&self, change: &JournalChange) {
+        if self.persistent.get() && self.owner.borrow().as_deref() == change.owner.as_deref() {
+            let version = Uint8Array::new(&change.version).to_vec();
+            // This fails if the journal is not open here. The tab then keeps the stored one.
+            let _ = self.apply_journal_change(change.label.as_deref(), &version);
+        }
+    }
+
+    fn apply_journal_change(&self, label: Option<&str>, version: &[u8]) -> Result<(), Failure> {
+        let version = VersionVector::decode(version)?;
+        self.with_journal(|journal| match label {
+            Some(label) => journal.name_at(label, version, host::now_ms()),
+            None => journal.compact(&version).map(drop),
+        })??;
+        self.put_journal();
+        Ok(())
     }
 
     /// Queues the journal to be stored.
