@@ -10,7 +10,7 @@ export type {
   Attributes, Blame, Change, Conflict, Container, DeltaInsert, DeltaOp, Difference, Differences, Doc, DocChange,
   DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, DriftwoodErrorShape, Expand,
   ExportOptions, Item, Journal, Kind, Level, ListChange, ListPatch, ListSnapshot, MapChange, MapSnapshot,
-  NamedVersion, OpenOptions, Origin, Presence, Range, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
+  NamedVersion, OpenOptions, Origin, Presence, Range, SavedOptions, Seed, Side, Status, StorageOptions, StorageReport, TextChange, TextPatch, TokenProvider,
   TreeChange, TreeNode, TreeSnapshot, UndoManager, UndoOptions, UndoState, Unsubscribe, Value, Write,
 } from "./types.js";
 export type { UpdateOptions, UpdateResult, Workspace, WorkspaceChange, WorkspaceEvents, WorkspaceOptions, WorkspaceStatus } from "./workspace/types.js";

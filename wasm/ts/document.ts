@@ -18,7 +18,7 @@ import { put } from "./snapshot.js";
 import { onPoison, untilPoisoned } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Origin, Presence, Seed,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Origin, Presence, SavedOptions, Seed,
   Status, StorageReport, TokenProvider, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
@@ -54,7 +54,7 @@ export class DocumentFace implements Doc {
   readonly #subscribers = new Listeners<[DocSnapshot, DocChange]>(this.#audience);
   /** Asks how far all that is here got, also what came since. */
   readonly #soFar: Write = Object.freeze<Write>({
-    saved: (level = "local") => this.#session.saving.version(this.version(), level),
+    saved: (level = "local", options) => this.#session.saving.version(this.version(), level, options),
   });
   /** Deltas that are still to be told. */
   readonly #deltas: Uint8Array[] = [];
@@ -270,9 +270,9 @@ export class DocumentFace implements Doc {
     this.#statusMoved();
   }
 
-  async saved(level?: Level): Promise<void> {
-    await this.#soFar.saved(level);
-    if ((level ?? "local") !== "local") await this.#session.status.downloaded();
+  async saved(level?: Level, options?: SavedOptions): Promise<void> {
+    await this.#soFar.saved(level, options);
+    if ((level ?? "local") !== "local") await this.#session.status.downloaded(options?.rejectOnRefusal);
   }
 
   synced(): Promise<void> {
@@ -440,6 +440,8 @@ export class DocumentFace implements Doc {
       this.#session.saving.look();
       this.#session.saving.end(new DriftwoodError("CLOSED", "the document was closed before it was saved"));
       this.#session.status.end(new DriftwoodError("CLOSED", "the document was closed before it had synced"));
+      // A `wipe` or another holder may have closed the document, and this one still shows its status.
+      this.#statusMoved();
       this.ended();
     }
   }

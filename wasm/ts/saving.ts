@@ -1,9 +1,10 @@
-import { checkedName } from "./check.js";
+import { checkedName, checkOptions } from "./check.js";
 import type { Mark } from "./core.js";
 import { DriftwoodError } from "./error.js";
 import type { Session } from "./session.js";
+import { refusalOf } from "./status.js";
 import { untilPoisoned } from "./trap.js";
-import type { Level, Write } from "./types.js";
+import type { Level, SavedOptions, Write } from "./types.js";
 
 const LEVELS = ["local", "relay", "replicated"] as const satisfies readonly Level[];
 
@@ -36,13 +37,13 @@ export class Saving {
   }
 
   /** Waits until a local change is saved. */
-  change(mark: Mark, level: Level): Promise<void> {
-    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => this.session.raw.isSaved(n, mark));
+  change(mark: Mark, level: Level, options?: SavedOptions): Promise<void> {
+    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => this.session.raw.isSaved(n, mark), options);
   }
 
   /** Waits until the document is saved as far as it is now. */
-  version(version: Uint8Array, level: Level): Promise<void> {
-    return this.#wait(level, ALL_WRITERS, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version));
+  version(version: Uint8Array, level: Level, options?: SavedOptions): Promise<void> {
+    return this.#wait(level, ALL_WRITERS, this.#versions++, (n) => this.session.raw.isVersionSaved(n, version), options);
   }
 
   /** Something was saved: resolves those who waited for it. */
@@ -71,17 +72,21 @@ export class Saving {
   }
 
   /** A change can refer to any file that was attached before it, so it waits for those too. */
-  async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
+  async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, options?: SavedOptions): Promise<void> {
+    // `levels.map(write.saved)` passes an index.
+    if (typeof options === "object") checkOptions("saved", options, ["rejectOnRefusal"]);
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
-    const changes = this.#waitForChanges(level, writer, place, isSaved);
+    const changes = this.#waitForChanges(level, writer, place, isSaved, level !== "local" && Boolean(options?.rejectOnRefusal));
     return files === undefined ? changes : untilPoisoned(Promise.all([changes, files])).then(() => undefined);
   }
 
-  async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean): Promise<void> {
+  async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, rejectsOnRefusal: boolean): Promise<void> {
     const number = checkedName(level, LEVELS, "the level");
     const ask = (): boolean => this.session.ask((raw) => {
       if (isSaved(number)) return true;
       if (level === "replicated") raw.checkReplication();
+      const refusal = rejectsOnRefusal ? refusalOf(this.session.status.ofChanges) : undefined;
+      if (refusal !== undefined) throw refusal;
       return false;
     });
     if (ask()) return;
@@ -96,7 +101,7 @@ export class Saving {
     // A version may have other clients' changes, which a relay otherwise acknowledges in batches.
     if (level !== "local" && writer === ALL_WRITERS) this.session.ask((raw) => raw.requestAck());
     await new Promise<void>((resolve, reject) => {
-      this.#waiting.add({ line: level + writer, place, isSaved: ask, resolve, reject });
+      this.#waiting.add({ line: `${level}${writer}${rejectsOnRefusal}`, place, isSaved: ask, resolve, reject });
     });
   }
 }
@@ -112,6 +117,6 @@ class LocalWrite implements Write {
   }
 
   get saved(): Write["saved"] {
-    return (level = "local") => this.#saving.change(this.#mark, level);
+    return (level = "local", options) => this.#saving.change(this.#mark, level, options);
   }
 }

@@ -14,6 +14,10 @@ interface Waiter {
   readonly reject: (error: DriftwoodError) => void;
 }
 
+export function refusalOf({ refusal }: Pick<Status, "refusal">): DriftwoodError | undefined {
+  return refusal && new DriftwoodError(refusal.code, refusal.message);
+}
+
 export class StatusTracker {
   /** The browser's eviction does not apply to a storage adapter. */
   usesAdapter = false;
@@ -56,12 +60,12 @@ export class StatusTracker {
 
   synced(): Promise<void> {
     const isConfirmed = (): boolean => !this.#session.ask((raw) => raw.client().liveness());
-    return this.#until(({ synced, refusal }) => (synced && isConfirmed()) || (refusal !== undefined && new DriftwoodError(refusal.code, refusal.message)));
+    return this.#until((status) => (status.synced && isConfirmed()) || (refusalOf(status) ?? false));
   }
 
   /** Waits for the first download, unless no relay can be reached. */
-  downloaded(): Promise<void> {
-    return this.#until(({ loaded, state }) => loaded || state === "offline" || state === "local");
+  downloaded(rejectsOnRefusal = false): Promise<void> {
+    return this.#until((status) => status.loaded || status.state === "offline" || status.state === "local" || (rejectsOnRefusal && (refusalOf(status) ?? false)));
   }
 
   /** Settles the promises whose condition is decided. */

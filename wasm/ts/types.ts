@@ -60,7 +60,16 @@ export interface Write {
    *
    * Above `"local"`, it also waits for the document's pending attachments, and rejects if a relay refuses one.
    */
-  saved(level?: Level): Promise<void>;
+  saved(level?: Level, options?: SavedOptions): Promise<void>;
+}
+
+/** The options of {@link Write.saved}. */
+export interface SavedOptions {
+  /**
+   * Rejects with the code of {@link Status.refusal} while the relay refuses the changes. They stay on this device, and the client still
+   * retries. By default, the promise stays pending until the refusal ends.
+   */
+  readonly rejectOnRefusal?: boolean;
 }
 
 /** One step of a text change: at offset `at`, `deleted` code units went and `inserted` came. */
@@ -302,7 +311,7 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * Resolves when everything that the document holds now is saved at `level`; rejects as {@link Write.saved} does.
    * Above `"local"`, it also waits for the first download if a relay is reachable.
    */
-  saved(level?: Level): Promise<void>;
+  saved(level?: Level, options?: SavedOptions): Promise<void>;
   /**
    * Resolves when the document has caught up with a relay; see {@link Status.synced}. It stays pending while offline.
    * After the page or process has slept, it also waits until the relay has answered again.
