@@ -23,7 +23,7 @@ use crate::session::{earliest, Call, Session};
 use crate::settings::Settings;
 use crate::status::{Goal, Status};
 use crate::token::Renewal;
-use crate::workspace::{Deletion, Outcome, Readiness, Workspaces};
+use crate::workspace::{Deletion, Knowledge, Outcome, Purpose, Readiness, Workspaces};
 
 /// A client's protocol node with the policies around it. The [crate documentation](crate) shows how a shell drives it.
 #[derive(Debug)]
@@ -573,6 +573,32 @@ impl Core {
     /// Returns whether a deletion or restoration can be applied. `may_connect` is whether a relay is connected or being dialled.
     pub fn readiness(&self, deletion: &Deletion, may_connect: bool) -> Readiness {
         deletion.readiness(&self.session, may_connect)
+    }
+
+    /// Returns what this device knows about a document of the workspace with this prefix.
+    pub fn knowledge(&self, prefix: &str, name: &DocumentName) -> Knowledge {
+        Knowledge::of(&self.session, prefix, name)
+    }
+
+    /// Returns the wait for [`Self::readiness`] that must end before the app uses a document, if there is one. The document must be
+    /// open during that wait. `is_volatile` is whether the client has no storage.
+    pub fn wait_before(
+        &self,
+        (prefix, name): (&str, &DocumentName),
+        purpose: Purpose,
+        is_volatile: bool,
+    ) -> Option<Deletion> {
+        // A client without storage borrows a replica ID when the document syncs. And a relay can grant more on an open document than its
+        // listing shows.
+        let edits_after_sync = is_volatile || self.is_read_only(prefix, name);
+        self.knowledge(prefix, name)
+            .wait(name, purpose, edits_after_sync)
+    }
+
+    /// Returns why a relay would refuse an edit, as far as this device knows. Ask after [`Self::wait_before`].
+    pub fn edit_refusal(&self, prefix: &str, name: &DocumentName) -> Option<ProtocolError> {
+        self.knowledge(prefix, name)
+            .refusal(self.is_read_only(prefix, name))
     }
 
     /// Returns whether the user may not change a document, according to the connected relay or else the last listing.

@@ -59,4 +59,4 @@ pub use progress::{Access, Acks, Fault, LocalCopy, Progress};
 pub use settings::Settings;
 pub use status::{Goal, Status};
 pub use token::renewal_delay;
-pub use workspace::{Action, Deletion, Outcome, Readiness};
+pub use workspace::{Action, Deletion, Knowledge, Outcome, Purpose, Readiness};

@@ -1,6 +1,7 @@
 //! Runs the downloads of open workspaces. The protocol node decides what to download.
 
 mod deletion;
+mod knowledge;
 mod outcome;
 
 use std::collections::VecDeque;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, WorkspaceEntry};
 
 pub use self::deletion::{Action, Deletion, Readiness};
+pub use self::knowledge::{Knowledge, Purpose};
 pub use self::outcome::Outcome;
 use crate::scheduler::Scheduler;
 use crate::session::{Call, Session};

@@ -57,6 +57,7 @@ export async function checkShares(t, start) {
 
   await share("issues/1", "none");
   await lists("issues/2", "issues/4");
+  assert.deepEqual((await issues.update(["issues/1"], (issue) => issue.map("m").set("value", 3))).failed.map(({ error }) => error.code), ["FORBIDDEN"]);
   const open = await issues.open("issues/2");
   await open.synced();
   await share("issues/2", "none");

@@ -84,6 +84,13 @@ test("an aborted update lists exactly the unedited documents as failed", async (
   expect(new Set(failed.map(({ error }) => (error as { code?: string }).code))).toEqual(new Set(["ABORTED"]));
 });
 
+test("an exception in onProgress becomes one error event, and the update continues", async () => {
+  const [issues, codes] = [await openIssues(), [] as string[]];
+  issues.on("error", ({ code }) => codes.push(code));
+  const { updated } = await issues.update(numbered(3), close, { onProgress() { throw new Error("closed pipe"); } });
+  await expect.poll(() => [updated.length, codes]).toEqual([3, ["PROGRESS_FAILED"]]);
+});
+
 test("update stores a document that the app has open, and leaves it open", async () => {
   const issues = await openIssues();
   const doc = await issues.open("issues/0");

@@ -194,7 +194,7 @@ export interface WorkspaceSink {
   error(error: unknown, isFatal?: boolean): void;
 }
 
-export type WorkspaceAction = "store" | "download" | "delete" | "discard" | "restore" | "recover";
+export type WorkspaceAction = "store" | "open" | "read" | "edit" | "delete" | "discard" | "restore" | "recover";
 export type StorageWrite = [key: unknown, value: unknown];
 /** A local copy. It has no `indexKey` if it is open and not stored. */
 export type CopyInfo = [name: string, indexKey: unknown, marker: string, version: Uint8Array, bytes: number, content: unknown];

@@ -47,7 +47,7 @@ export function preview<V = DocSnapshot>(name: string, options: PreviewOptions<V
     if (!fromRelay || relays.length === 0 || /^\.\.?$/.test(name)) return undefined;
     const token = await getToken();
     const content = await Promise.any(relays.map(async (relay): Promise<DocSnapshot> => {
-      const url = `${apiUrl(relay, "documents")}/${encodeURIComponent(name)}?max=${maxBytes}&texts=${texts}`;
+      const url = `${apiUrl(relay, "documents")}/${encodeURIComponent(name)}?max=${maxBytes}&texts=${texts}&trees=nodes&deleted=hide`;
       // The HTTP cache would keep the content after `wipe()`.
       const response = await fetch(url, { headers: token ? { authorization: `Bearer ${token}` } : {}, cache: "no-store", signal });
       if (!response.ok) throw new Error(response.statusText);
@@ -80,7 +80,7 @@ export function previewWorkspace<T = unknown>(prefix: string, options: Workspace
         found.set(name, format === 1 && marker === markerText(markers!.get(name)) && summarizer === list[1] ? summary : undefined);
       }
     }
-    const names = [...found.keys()].sort();
+    const names = [...new Set([...found.keys(), ...list[3] ?? []])].sort();
     return { names, summaries: new Map(names.flatMap((name) => (found.get(name) === undefined ? [] : [[name, found.get(name) as T]]))), source: "device" };
   });
 }

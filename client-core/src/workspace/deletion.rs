@@ -101,6 +101,14 @@ impl Deletion {
         }
     }
 
+    /// Starts an action that cannot do without the relay's version.
+    pub(crate) fn after_download(document: DocumentName) -> Self {
+        Self {
+            lacks_state: true,
+            ..Self::after_sync(document)
+        }
+    }
+
     pub(crate) fn readiness(&self, session: &Session, may_connect: bool) -> Readiness {
         let prefers_sync = self.prefers_sync || session.settings.deletes_after_sync;
         let must_sync = self.lacks_state || prefers_sync && may_connect;

@@ -37,7 +37,8 @@ impl Workspace {
     /// their upload. Dropping the future stops the update, and keeps the edits made so far.
     ///
     /// The update is not atomic. A failure affects only its own document, which keeps the operations that preceded the failure.
-    /// A listed document that this device lacks is downloaded first, or fails with [`Error::NotFound`] while offline.
+    /// A document that this device lacks is downloaded first. While offline, it fails with [`Error::NotFound`] if it is listed or
+    /// deleted. A document that is known to be read-only, revoked or purged fails too.
     ///
     /// ```no_run
     /// # async fn example(issues: driftwood_client::Workspace) -> driftwood_client::Result<()> {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_client_core::{Action, Deletion};
+use driftwood_client_core::{Action, Deletion, Purpose};
 use driftwood_crdt::{Delta, Doc};
 use driftwood_net::clock;
 use driftwood_sync::deletion::Content;
@@ -89,21 +89,13 @@ impl Workspace {
                 prefix: self.prefix().to_owned(),
             });
         }
-        let (prefix, name) = (Arc::clone(&self.0.prefix), document.clone());
-        let is_missing = self.0.worker.poll(move |engine| {
-            let entry = engine.node().workspace_entry(&prefix, &name);
-            Ok(Some(entry.is_some_and(|it| {
-                it.state() == DocumentState::Deleted && !it.is_stored()
-            })))
-        });
-        let is_missing = is_missing.await?;
+        let download = self.wait_before(document.clone(), Purpose::Open).await?;
         let document = Document::open(&self.0.worker, document).await?;
-        if is_missing {
-            let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-            let (download, started) = (Deletion::after_sync(name.clone()), Instant::now());
+        if let Some(download) = download {
+            let (name, started) = (document.name().clone(), Instant::now());
             // If the download fails, the document's status tells why.
             let has_ended = move |engine: &Engine| {
-                let is_ready = engine.is_ready(&prefix, &name, &download, started.elapsed());
+                let is_ready = engine.has_waited(&name, &download, started.elapsed());
                 Ok(is_ready.unwrap_or(true) || started.elapsed() >= DOWNLOAD_WAIT)
             };
             self.0.worker.wait_until(has_ended).await?;
@@ -115,18 +107,21 @@ impl Workspace {
     pub(super) async fn open_for_edit(&self, name: &str) -> Result<Document> {
         let document = self.open(name).await?;
         let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let needs_relay = self.0.worker.poll(move |engine| {
-            let entry = engine.node().workspace_entry(&prefix, &name);
-            // The relay can grant more on an open document than its listing shows.
-            Ok(Some(entry.is_some_and(|it| {
-                it.is_read_only() || it.state() == DocumentState::Live && !it.is_stored()
-            })))
-        });
-        if needs_relay.await? {
-            let download = Deletion::after_sync(document.name().clone());
-            self.wait(&document, download).await?;
-        }
+        let wait = self.wait_before(name.clone(), Purpose::Edit).await?;
+        let started = Instant::now();
+        let may_edit = move |engine: &Engine| {
+            engine.may_edit(&prefix, &name, wait.as_ref(), started.elapsed())
+        };
+        self.0.worker.wait_until(may_edit).await?;
         Ok(document)
+    }
+
+    async fn wait_before(&self, name: DocumentName, purpose: Purpose) -> Result<Option<Deletion>> {
+        let prefix = Arc::clone(&self.0.prefix);
+        self.0
+            .worker
+            .poll(move |engine| Ok(Some(engine.wait_before(&prefix, &name, purpose))))
+            .await
     }
 
     /// Deletes a document on all devices, and returns once the deletion is stored locally.

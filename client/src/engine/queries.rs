@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use driftwood_client_core::{Deletion, Outcome, Readiness};
+use driftwood_client_core::{Deletion, Outcome, Purpose, Readiness};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Liveness, Node, ProtocolError, Reporter};
 
@@ -149,23 +149,13 @@ impl Engine {
         deletion: &Deletion,
         waited: Duration,
     ) -> Result<bool> {
-        /// How long a token callback may delay an action on a document that is on this device.
-        const TOKEN_PATIENCE: Duration = Duration::from_secs(2);
-
-        let core = self.client.core();
-        let stops_waiting = waited >= TOKEN_PATIENCE
-            && self.client.tokens.is_some()
-            && core.readiness(deletion, false) == Readiness::Ready;
-        let is_connecting = self.uplink.state == Connection::Connecting && !stops_waiting;
-        match core.readiness(deletion, self.is_online() || is_connecting) {
-            Readiness::Waiting => return self.is_downloaded(name).map(|_| false),
-            Readiness::Failed(error) => return Err(Error::Protocol(error)),
-            Readiness::Ready | Readiness::Offline => {}
+        if !self.has_waited(name, deletion, waited)? {
+            return Ok(false);
         }
         if self.document_status(name)?.changes == 0 {
             return Err(Error::NotFound(name.clone()));
         }
-        if core.is_read_only(prefix, name) {
+        if self.client.core().is_read_only(prefix, name) {
             return Err(Error::Protocol(ProtocolError {
                 code: ErrorCode::Forbidden,
                 value: 0,
@@ -173,5 +163,59 @@ impl Engine {
             }));
         }
         Ok(true)
+    }
+
+    pub(crate) fn wait_before(
+        &self,
+        prefix: &str,
+        name: &DocumentName,
+        purpose: Purpose,
+    ) -> Option<Deletion> {
+        self.client
+            .core()
+            .wait_before((prefix, name), purpose, false)
+    }
+
+    /// Like [`Self::is_ready`], for a bulk edit, which may also create the document.
+    pub(crate) fn may_edit(
+        &self,
+        prefix: &str,
+        name: &DocumentName,
+        wait: Option<&Deletion>,
+        waited: Duration,
+    ) -> Result<bool> {
+        let core = self.client.core();
+        if let Some(wait) = wait {
+            if !self.has_waited(name, wait, waited)? {
+                return Ok(false);
+            }
+            if core.readiness(wait, false) == Readiness::Offline {
+                return Err(Error::NotFound(name.clone()));
+            }
+        }
+        let refusal = core.edit_refusal(prefix, name);
+        refusal.map_or(Ok(true), |error| Err(Error::Protocol(error)))
+    }
+
+    /// Returns whether the document has synced, or no relay can be reached.
+    pub(crate) fn has_waited(
+        &self,
+        name: &DocumentName,
+        wait: &Deletion,
+        waited: Duration,
+    ) -> Result<bool> {
+        /// How long a token callback may delay an action on a document that is on this device.
+        const TOKEN_PATIENCE: Duration = Duration::from_secs(2);
+
+        let core = self.client.core();
+        let stops_waiting = waited >= TOKEN_PATIENCE
+            && self.client.tokens.is_some()
+            && core.readiness(wait, false) == Readiness::Ready;
+        let is_connecting = self.uplink.state == Connection::Connecting && !stops_waiting;
+        match core.readiness(wait, self.is_online() || is_connecting) {
+            Readiness::Waiting => self.is_downloaded(name).map(|_| false),
+            Readiness::Failed(error) => Err(Error::Protocol(error)),
+            Readiness::Ready | Readiness::Offline => Ok(true),
+        }
     }
 }

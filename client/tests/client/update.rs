@@ -51,6 +51,29 @@ fn update_edits_each_document_once_and_reports_progress_and_failures() -> Result
 }
 
 #[test]
+fn update_downloads_a_document_before_the_listing_has_arrived() -> Result<()> {
+    run(async |dir| {
+        let relay = Relay::start(dir).await?;
+        let author = relay.repo("a").await?;
+        let originals = author.workspace("notes/").await?;
+        create_notes(&author, 2)?;
+        originals.delete("notes/1").await?;
+        originals.synced().await?;
+
+        let repo = relay.repo("b").await?;
+        let notes = repo.workspace_with("notes/", Keep::Opened).await?;
+        // The index is valid only in the downloaded texts.
+        let result = notes
+            .update(["notes/0", "notes/1"], |edit, _| {
+                edit.text("body").insert(7, "!")
+            })
+            .await;
+        assert!(result.failed.is_empty(), "{result:?}");
+        Ok(())
+    })
+}
+
+#[test]
 fn update_downloads_a_missing_document_or_fails_offline() -> Result<()> {
     run(async |dir| {
         let relay = Relay::start(dir).await?;

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::{Action, Core, Outcome};
+use driftwood_client_core::{Action, Core, Outcome, Purpose};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, Keep};
@@ -194,13 +194,15 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Deletes, discards, restores, recovers, downloads or stores a document. Resolves to whether that has changed it.
+    /// Deletes, discards, restores, recovers or stores a document, or prepares it for a use. Resolves to whether that has changed it.
     pub fn run(&self, name: String, action: &str) -> Promise {
         let task = match action {
             "delete" => Task::Mark(Action::Delete, Content::Kept),
             "discard" => Task::Mark(Action::Delete, Content::Discarded),
             "restore" => Task::Mark(Action::Restore, Content::Kept),
-            "download" => Task::Download,
+            "open" => Task::Prepare(Purpose::Open),
+            "read" => Task::Prepare(Purpose::Read),
+            "edit" => Task::Prepare(Purpose::Edit),
             "recover" => Task::Recover,
             _ => Task::Store,
         };

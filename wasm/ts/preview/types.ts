@@ -29,11 +29,11 @@ export interface Preview<V = DocSnapshot> {
 /** The options of `previewWorkspace`. Summaries that were stored with another `summaryVersion` are not used. */
 export interface WorkspacePreviewOptions extends CommonPreviewOptions, Pick<WorkspaceOptions, "summaryVersion"> {}
 
-/** The listed documents of a workspace that are on this device. */
+/** The documents that a workspace has last listed on this device. */
 export interface WorkspacePreview<T = unknown> {
   /** The names, sorted. */
   readonly names: readonly string[];
-  /** The summaries, by name. A document that has changed since it was summarized has none. */
+  /** The summaries, by name. A document that is not on this device, or has changed since it was summarized, has none. */
   readonly summaries: ReadonlyMap<string, T>;
   readonly source: "device";
 }

@@ -74,6 +74,8 @@ export class Synchronizer implements WorkspaceSink {
   #hasWork = false;
   #needsScan = false;
   #hasListing = false;
+  /** Whether a name has left the list since the listing was stored, and no local copy shows that. */
+  #hasRemoval = false;
   /** Whether the stored documents have been listed once. */
   #hasScanned = false;
   #updateDueMs = 0;
@@ -120,6 +122,11 @@ export class Synchronizer implements WorkspaceSink {
 
   checkOpen(): void {
     this.#lifetime.signal.throwIfAborted();
+  }
+
+  /** Throws if a `wipe`, another user or a crash has ended the workspace. Call it after each wait. A call that began before `close` may finish. */
+  checkAccount(): void {
+    if ((this.#lifetime.signal.reason as DriftwoodError | undefined)?.code !== "CLOSED") this.checkOpen();
   }
 
   /** The catalog, including this tab's latest edits. */
@@ -172,6 +179,8 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   entry(name: string, state: string, change: string | undefined): void {
+    // After a reload, only the stored listing could tell of this removal.
+    this.#hasRemoval ||= state !== "live" && this.catalog.live.has(name) && (state === "purged" || state === "forbidden" || !this.catalog.copies.has(name));
     this.catalog.setEntry(name, state, change);
     if (this.#listingDueMs === Infinity) this.#listingDueMs = performance.now() + IDLE_INTERVAL_MS;
     this.wake();
@@ -299,9 +308,16 @@ export class Synchronizer implements WorkspaceSink {
     this.#listingDueMs = Infinity;
     this.#isStoringListing = true;
     await nextTask();
-    // The listing is a cache. If it cannot be stored, the relay sends it again.
-    await this.raw.write([this.raw.listingRecord()], this.raw.fence()).catch(() => undefined);
+    await this.#writeListing();
     this.#isStoringListing = false;
+  }
+
+  async #writeListing(): Promise<void> {
+    this.#hasRemoval = false;
+    if (!this.raw.status().persistent) return;
+    // The listing is a cache. If it cannot be stored, the relay sends it again.
+    const written = this.raw.write([this.raw.listingRecord()], this.raw.fence()).catch(() => undefined);
+    await Promise.all([written, this.#hidden?.write(this.catalog)]);
   }
 
   /** As {@link publish}, but during the pause after a costly status it emits only the change. */
@@ -323,7 +339,8 @@ export class Synchronizer implements WorkspaceSink {
     const endMs = performance.now();
     this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
     if (!isStoring) this.catalog.dropEarlyNames();
-    if (raw.persistent) this.#hidden?.update(this.catalog);
+    if (raw.persistent && this.#hasRemoval && this.#hasListing) void this.#writeListing();
+    else if (raw.persistent) this.#hidden?.update(this.catalog);
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
@@ -358,6 +375,7 @@ export class Synchronizer implements WorkspaceSink {
       const detail = reason === undefined ? "; open the document for details" : `: ${reason.message} (${reason.code})`;
       return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"${detail}`);
     }
+    if (failed === 0) this.#lastError = undefined;
     return failed > 0 ? (this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${failed} documents could not be downloaded`)) : undefined;
   }
 

@@ -1,7 +1,7 @@
 /** `workspace.update()`: edits many documents, of which only a few are in memory at a time. */
 import { checkedFunction, checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
-import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Doc } from "../types.js";
 import { forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
 import type { UpdateOptions, UpdateResult } from "./types.js";
@@ -15,6 +15,8 @@ export interface UpdateHost {
   open(name: string): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
+  /** Emits the workspace's `error` event. */
+  report(error: DriftwoodError): void;
 }
 
 export async function update(host: UpdateHost, names: Iterable<string>, edit: (document: Doc, name: string) => unknown, options?: UpdateOptions): Promise<UpdateResult> {
@@ -28,7 +30,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
 
   const [all, errors] = [[...new Set(names)], new Map<string, Error>()];
   const unstored = new Set<string>();
-  let [done, busyMs] = [0, 0];
+  let [done, busyMs, hasReported] = [0, 0, false];
   let pause: Promise<void> | undefined;
   const checkSignal = (): void => {
     if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
@@ -61,8 +63,9 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
     done += 1;
     try {
       onProgress?.({ done, total: all.length });
-    } catch (error) {
-      reportUncaught(error);
+    } catch (cause) {
+      if (!hasReported) host.report(new DriftwoodError("PROGRESS_FAILED", `onProgress failed, and the update continues: ${String(cause)}`, { cause }));
+      hasReported = true;
     }
   });
   return {

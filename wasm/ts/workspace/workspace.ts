@@ -80,34 +80,35 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     synchronizer.publish();
     return hasChanged;
   };
-  /** A deleted document is downloaded only when the app asks for its content. If that fails or is slow, the local state is used. */
-  const fetchIfDeleted = async (name: string): Promise<void> => {
-    if (!synchronizer.keepsAll || !catalog.deleted.has(name) || catalog.copies.has(name)) return;
-    let timer: ReturnType<typeof setTimeout> | undefined;
-    await Promise.race([run(name, "download").catch(() => false), new Promise((resolve) => { timer = setTimeout(resolve, DOWNLOAD_WAIT_MS); })]);
-    clearTimeout(timer);
-    synchronizer.checkOpen();
+  /** Downloads a document if the use needs that. The core decides, and rejects if the use must not proceed. */
+  const prepare = (name: string, purpose: "open" | "read" | "edit"): Promise<unknown> => guardedAsync(() => raw.run(name, purpose));
+  const prepareInTime = (name: string, purpose: "open" | "read"): Promise<unknown> => new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and the relay does not answer`)), DOWNLOAD_WAIT_MS);
+    prepare(name, purpose).then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+  /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
+  const openChecked = async (name: string, options?: OpenOptions, finish?: (document: Doc) => Promise<void>): Promise<Doc> => {
+    const document = await open(name, options);
+    try {
+      synchronizer.checkAccount();
+      await finish?.(document);
+      return document;
+    } catch (error) {
+      await document.close();
+      throw error;
+    }
   };
   const updateHost: UpdateHost = {
     async open(name) {
       check(name);
-      await fetchIfDeleted(name);
-      const document = await open(name);
-      // The callback must not mistake a document that is not downloaded yet for an empty one. One byte encodes the empty version.
-      const isMissing = (): boolean => document.version().length === 1 && catalog.live.has(name) && document.status.state !== "local";
-      try {
-        // The relay can grant more on an open document than its listing shows.
-        if (isMissing() || raw.isReadOnly(name)) await guardedAsync(() => raw.run(name, "download"));
-        if (raw.isReadOnly(name)) throw new DriftwoodError("FORBIDDEN", `this user has no write access to "${name}"`);
+      return openChecked(name, undefined, async (document) => {
+        await prepare(name, "edit");
+        synchronizer.checkAccount();
         const { persistent, unreadable } = raw.status();
         if ((persistent || unreadable) && !document.status.persistent && !document.status.loaded) throw unreadableError();
-        if (isMissing() && !document.status.synced) throw new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and no relay is connected`);
-        return document;
-      } catch (error) {
-        await document.close();
-        throw error;
-      }
+      });
     },
+    report: (error) => synchronizer.error(error),
     async close(document) {
       await document.close();
       if (!DocumentFace.sessionOf(document as DocumentFace).closed) await guardedAsync(() => raw.run(document.name, "store"));
@@ -123,17 +124,22 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
     async read(name) {
       check(name);
-      await fetchIfDeleted(name);
+      await prepareInTime(name, "read");
       const { unreadable } = raw.status();
       const copy = await guardedAsync(() => raw.inspect(name, true));
+      synchronizer.checkAccount();
+      // A closed workspace sees no copy.
+      if (copy === undefined) synchronizer.checkOpen();
       if (copy === undefined && unreadable) throw unreadableError();
       return copy?.[5] as Partial<S> | undefined;
     },
     async open<D, P>(name: string, options?: OpenOptions<P>) {
       check(name);
       checkOptions("workspace.open", options, ["presence", "journal", "view"]);
-      await fetchIfDeleted(name);
-      return (await open(name, options)) as unknown as Doc<D, P>;
+      // The document's status shows a download that is slow or fails.
+      await prepareInTime(name, "open").catch(() => undefined);
+      synchronizer.checkAccount();
+      return (await openChecked(name, options)) as unknown as Doc<D, P>;
     },
     async update(names, edit, options) {
       synchronizer.checkOpen();

@@ -197,6 +197,36 @@ test("a new device previews from a relay, if the user may read the document and 
   expect(await preview(author, name, team.first)).toBeUndefined();
 });
 
+test("previews omit deleted documents, and have the trees and names that the open document and workspace have", async ({ tab, newTab, relay }) => {
+  const [author, options] = [await newTab(), { relay: relay.url }];
+  await openWorkspace(author, options);
+  const outline = await author.run(async () => {
+    const [note, deleted] = [await ws.open("notes/outline"), await ws.open("notes/deleted", { view: true })];
+    const tree = note.tree("tree");
+    tree.data(tree.create(tree.create())).text("title").insert(0, "Leaf");
+    await deleted.text("body").insert(0, "Draft").saved();
+    await ws.delete("notes/deleted");
+    await Promise.all([note.close(), deleted.close()]);
+    return ws.read("notes/outline");
+  });
+  await append(author, "notes/purged", "Gone soon");
+  await synced(author);
+  expect(await storedViews(author)).toEqual([]);
+  expect([(await preview(tab, "notes/outline", options)).value, await preview(tab, "notes/deleted", options)]).toEqual([outline, undefined]);
+
+  await openWorkspace(tab, { ...options, keep: "opened" });
+  await synced(tab);
+  expect(await list(tab, options)).toEqual({ "notes/outline": null, "notes/purged": null });
+  await fetch(`http://127.0.0.1:${relay.port}/api/documents/notes/purged`, { method: "DELETE" });
+  for (const device of [tab, author]) await expect.poll(async () => Object.keys(await list(device, options))).toEqual(["notes/outline"]);
+  await relay.kill();
+  for (const device of [tab, author]) {
+    await device.reload();
+    await openWorkspace(device, options);
+    expect(await call(device, "names")).toEqual(["notes/outline"]);
+  }
+});
+
 test("a relay that sends no CORS headers, as releases before 0.1.2 do, gives no preview", async ({ tab, newTab, relay }) => {
   test.skip(inFirefox, "Firefox reports the blocked response as a page error");
   const author = await newTab();

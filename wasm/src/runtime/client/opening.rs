@@ -186,7 +186,7 @@ pub(crate) async fn close(document: &Rc<Document>) -> Result<(), Failure> {
 }
 
 /// Waits until a document is uploaded or refused, the connection is lost, or the upload stalls.
-async fn wait_for_upload(document: &Document) {
+pub(crate) async fn wait_for_upload(document: &Document) {
     let client = &document.client;
     let (mut last, mut deadline) = (None, host::monotonic_ms() + CLOSE_UPLOAD_MS);
     while client.links.may_reach_relay()

@@ -2,6 +2,7 @@
 //!
 //! The row quotes the document's revision marker, so the next write of any tab invalidates it. `ts/view.ts` computes the value.
 
+use driftwood_sync::deletion;
 use js_sys::Array;
 use wasm_bindgen::JsValue;
 
@@ -17,7 +18,7 @@ impl Document {
         (self.persistent.get() && stored.listed).then(|| stored.revision.clone())
     }
 
-    /// Writes the view, or deletes it if `value` is `undefined`. The transaction begins at once, after the queued records, so a
+    /// Writes the view, or deletes it if `value` is `undefined` or the document is deleted. The transaction begins at once, after the queued records, so a
     /// closing page completes it and a later erasure deletes its result. A failure only costs the next visit its preview.
     pub(crate) fn store_view(&self, value: &JsValue) {
         let store = self.client.storage.store();
@@ -28,7 +29,8 @@ impl Document {
         let stored = self.stored.borrow();
         let key = Key::View(self.name.clone()).to_js(self.owner.borrow().as_deref());
         let row = Array::of2(&stored.revision.as_str().into(), value);
-        let row = (!value.is_undefined()).then(|| row.into());
+        let is_deleted = deletion::is_deleted(self.doc.borrow().version());
+        let row = (!value.is_undefined() && !is_deleted).then(|| row.into());
         let queued = store
             .database()
             .write_fenced(&[(key, row)], &[], Some(&store.fence()));

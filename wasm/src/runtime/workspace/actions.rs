@@ -2,10 +2,10 @@
 
 use std::rc::Rc;
 
-use driftwood_client_core::{Action, Deletion, Goal, Readiness};
+use driftwood_client_core::{Action, Deletion, Goal, Purpose, Readiness};
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion::Content;
-use driftwood_sync::{expiry, DocumentName};
+use driftwood_sync::{expiry, DocumentName, ErrorCode};
 
 use super::Workspace;
 use crate::platform::error::Failure;
@@ -18,8 +18,8 @@ use crate::runtime::workspace;
 #[derive(Clone, Copy)]
 pub(crate) enum Task {
     Store,
-    /// Stores the relay's copy, if a relay is reachable.
-    Download,
+    /// Stores the relay's copy if the use needs it. Fails if the use must not proceed.
+    Prepare(Purpose),
     Mark(Action, Content),
     Recover,
     /// Deletes duplicate recoveries, and removes a snapshot that has nothing left to recover.
@@ -29,6 +29,26 @@ pub(crate) enum Task {
 impl Workspace {
     /// Runs a task, and waits until the document is stored. Returns whether the task has changed it.
     pub(crate) async fn run(&self, name: &DocumentName, task: Task) -> Result<bool, Failure> {
+        let Task::Prepare(purpose) = task else {
+            return self.run_on_document(name, task).await;
+        };
+        if self.wait_before(name, purpose).is_some() {
+            self.run_on_document(name, task).await?;
+        }
+        let refusal = self.client.driver.core().edit_refusal(&self.prefix, name);
+        match refusal.filter(|_| purpose == Purpose::Edit) {
+            Some(error) if error.code == ErrorCode::Forbidden => Err(forbidden(name)),
+            Some(error) => Err(error.into()),
+            None => Ok(false),
+        }
+    }
+
+    fn wait_before(&self, name: &DocumentName, purpose: Purpose) -> Option<Deletion> {
+        let core = self.client.driver.core();
+        core.wait_before((&self.prefix, name), purpose, self.store().is_none())
+    }
+
+    async fn run_on_document(&self, name: &DocumentName, task: Task) -> Result<bool, Failure> {
         let client = self.client.lifetime.retain();
         client.driver.core_mut().acquire(name, Goal::Upload);
         let result = loop {
@@ -54,6 +74,10 @@ impl Workspace {
             },
         };
         let result = self.apply(&document, task).await;
+        if matches!(result, Ok(Some(true))) && document.is_background() && self.store().is_none() {
+            // The process may end as soon as the call returns.
+            opening::wait_for_upload(&document).await;
+        }
         if is_ours && client.documents.contains(&document) {
             background::close(&document);
         }
@@ -68,13 +92,15 @@ impl Workspace {
     }
 
     async fn apply(&self, document: &Rc<Document>, task: Task) -> Result<Option<bool>, Failure> {
+        self.check_open()?;
         let name = document.name.clone();
         let deletion = match task {
             Task::Store | Task::Settle => None,
             Task::Mark(action, _) => {
                 Some(Deletion::new(name, action, document.doc.borrow().version()))
             }
-            Task::Download | Task::Recover => Some(Deletion::after_sync(name)),
+            Task::Prepare(purpose) => self.wait_before(&name, purpose),
+            Task::Recover => Some(Deletion::after_sync(name)),
         };
         let mut has_changed = false;
         if let Some(deletion) = deletion {
@@ -86,9 +112,8 @@ impl Workspace {
                 return Ok(None);
             }
             let (core, name) = (self.client.driver.core(), &document.name);
-            if core.is_read_only(&self.prefix, name) && !matches!(task, Task::Download) {
-                let message = format!("this user has no write access to \"{name}\"");
-                return Err(Failure::new("FORBIDDEN", message));
+            if core.is_read_only(&self.prefix, name) && !matches!(task, Task::Prepare(_)) {
+                return Err(forbidden(name));
             }
             drop(core);
             has_changed = edit(document, task, copy)?;
@@ -136,6 +161,11 @@ impl Workspace {
         }
         Ok(true)
     }
+}
+
+fn forbidden(name: &DocumentName) -> Failure {
+    let message = format!("this user has no write access to \"{name}\"");
+    Failure::new("FORBIDDEN", message)
 }
 
 /// Returns whether there was anything to do. `copy` is the state to recover from.
