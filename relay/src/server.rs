@@ -309,6 +309,11 @@ impl Server {
     /// # Errors
     /// If the store fails. Only durable changes have been acknowledged.
     pub async fn serve(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
+        // The future has over 16 KB, which would otherwise be part of each caller's.
+        Box::pin(self.serve_until(shutdown)).await
+    }
+
+    async fn serve_until(self, shutdown: impl Future<Output = ()>) -> Result<(), ServeError> {
         let (stop_dialling, stopped) = signal::channel(None);
         let (http, end) = (self.http, self.end);
         let metrics = Arc::clone(&http.metrics);

@@ -84,8 +84,14 @@ impl Knowledge {
             | (Self::Deleted { is_stored: false }, Open)
             | (Self::Discarded { is_stored: false }, _) => Need::Sync,
             (Self::Unknown | Self::Listed | Self::Revoked, Open | Read)
-            | (Self::Deleted { is_stored: true } | Self::Discarded { is_stored: true }, _)
-            | (Self::Absent | Self::Present | Self::Purged, _) => Need::Nothing,
+            | (
+                Self::Absent
+                | Self::Present
+                | Self::Purged
+                | Self::Deleted { is_stored: true }
+                | Self::Discarded { is_stored: true },
+                _,
+            ) => Need::Nothing,
         }
     }
 

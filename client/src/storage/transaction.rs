@@ -316,7 +316,8 @@ impl Transaction {
                 .is_ok_and(|it| deletion::is_discarded(&it))
         });
         let due = self.store.due();
-        self.rewrite_journals(&Vec::from_iter(due.iter().chain(&discarded).cloned()));
+        let merged: Vec<_> = due.iter().chain(&discarded).cloned().collect();
+        self.rewrite_journals(&merged);
         for document in due {
             let _ = self.store.checkpoint(&document);
         }

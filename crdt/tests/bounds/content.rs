@@ -151,7 +151,7 @@ pub(crate) const WORKLOADS: &[(&str, Round)] = &[
     }),
     ("list of integers", |edit, round| {
         for item in items(round, 20_000) {
-            edit.list("l").push(item as i64).unwrap();
+            edit.list("l").push(i64::try_from(item).unwrap()).unwrap();
         }
     }),
     ("list of floats", |edit, round| {

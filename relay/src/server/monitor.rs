@@ -96,7 +96,7 @@ impl Monitor {
         let before = std::mem::replace(&mut self.metrics.health.readings().disk, disk);
         match [before, disk].map(|it| it.is_some_and(|it| it.is_full)) {
             [false, true] => {
-                tracing::error!(folder = %folder.display(), "the disk is full; writes are refused until you add space, or discard or purge documents")
+                tracing::error!(folder = %folder.display(), "the disk is full; writes are refused until you add space, or discard or purge documents");
             }
             [true, false] => tracing::info!("the disk has space again"),
             _ => {}

@@ -266,8 +266,8 @@ mod tests {
 
     #[test]
     fn entries_are_split_into_batches_and_a_truncated_batch_is_refused() {
-        let entries = Vec::from_iter((0..5).map(|it| (head_key(it), vec![1; BATCH_BYTES / 2])));
-        let (batches, mut read) = (Vec::from_iter(pack(&entries)), Entries::new());
+        let entries = [0, 1, 2, 3, 4].map(|it| (head_key(it), vec![1; BATCH_BYTES / 2]));
+        let (batches, mut read) = (pack(&entries).collect::<Vec<_>>(), Entries::new());
         assert_eq!(batches.len(), 3);
         for batch in &batches {
             assert_eq!(unpack(&batch[..batch.len() / 2], &mut read), None);

@@ -130,7 +130,7 @@ fn on_notice(client: &Client, notice: Notice) {
             }
         }
         Notice::Journal(change) => {
-            let name = DocumentName::new(&*change.document).ok();
+            let name = DocumentName::new(&change.document).ok();
             if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
                 document.repeat_journal_change(&change);
             }
