@@ -130,6 +130,8 @@ impl TimelineVersion {
                 Err(MergeError::MissingAnchors { anchors: more })
                     if more.iter().any(|it| anchors.binary_search(it).is_err()) =>
                 {
+                    // A delta repeats only tombstones that precede it, and these may be those of any replica.
+                    delta.from.clone_from(&before);
                     anchors.extend(more);
                     anchors.sort_unstable();
                     anchors.dedup();

@@ -287,3 +287,19 @@ fn an_erasure_reaches_text_whose_tombstones_the_document_has_lost() {
     let old = keeper.timeline.at(1).unwrap();
     assert_eq!(old.text("old").to_string(), "acdb");
 }
+
+#[test]
+fn another_replica_s_concurrent_insertion_into_an_erased_text_is_recorded() {
+    let (mut keeper, [mut ann, mut ben]) = (Keeper::new(), [1, 2].map(device));
+    keeper.edit(&mut ann, |it| it.text("t").insert(0, MARKER).unwrap());
+    keeper.record(true);
+    ben.merge(&keeper.doc.whole()).unwrap();
+    let path = driftwood_crdt::Path::root("t", driftwood_crdt::Kind::Text);
+    keeper.edit(&mut ann, |it| assert!(it.erase(&path).unwrap()));
+    keeper.record(true);
+    ben.edit(0).text("t").insert(2, "late").unwrap();
+    keeper.receive(&ben.edit(0).commit_encoded());
+    keeper.record(true);
+    assert_eq!(keeper.timeline.at(2).unwrap().text("t").to_string(), "late");
+    assert!(!keeper.holds(MARKER));
+}
