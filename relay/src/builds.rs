@@ -188,17 +188,20 @@ impl Builds {
         before_decoding: &mut dyn FnMut(u64) -> Result<(), BuildError>,
     ) -> Result<Build, BuildError> {
         let stored = store.document(name)?.map_or(0, |it| it.bytes);
-        let need = |size: u64| (needs.memory)(size).max(size * BUILD_FACTOR + stored);
-        let (mut wanted, small_max) = (need(stored), self.lanes.small_max());
-        if wanted > self.budget {
+        if stored * BUILD_FACTOR > self.budget {
             return Err(BuildError::TooLarge(self.budget));
         }
+        let need_beside = |size: u64, log: u64| (needs.memory)(size).max(size * BUILD_FACTOR + log);
+        let mut wanted = need_beside(stored, stored).min(self.budget);
+        let small_max = self.lanes.small_max();
         // Measuring takes memory too. Try it in the lane for small builds first, where no large build is waited for.
         let mut is_small = wanted <= small_max;
         loop {
             let mut reservation = self.reserve(wanted);
             let log = store.load(name)?;
             let uncompressed = uncompressed_bytes(log.iter().map(|it| &**it).chain(needs.delta));
+            let held = held_bytes(&log, needs.delta).min(stored);
+            let need = |size| need_beside(size, held);
             let bound = upper_bound(uncompressed);
             let room = if is_small { small_max } else { self.budget };
             wanted = wanted.max(need(bound).min(room));
@@ -212,7 +215,7 @@ impl Builds {
             }
             before_decoding(uncompressed)?;
             let size = if needs.exact || need(bound) > UNMEASURED_BYTES_MAX.min(small_max / 2) {
-                let max = (room - stored) / BUILD_FACTOR;
+                let max = room.saturating_sub(held) / BUILD_FACTOR;
                 measure(&log, needs.delta, max, !is_small)
             } else {
                 let (log, merged) = (bound, bound);
@@ -318,6 +321,17 @@ impl Builds {
             tracing::warn!(%error, "store maintenance failed");
         }
     }
+}
+
+/// The stored bytes that count towards a build. The largest delta does not count, whether it is arriving or already in the log.
+/// Otherwise a whole state could pass the check of its size, and then make the log too large for the checkpoint that merges it.
+fn held_bytes(log: &[Arc<[u8]>], delta: Option<&[u8]>) -> u64 {
+    let lengths = log
+        .iter()
+        .map(|it| &**it)
+        .chain(delta)
+        .map(|it| it.len() as u64);
+    lengths.clone().sum::<u64>() - lengths.skip(1).max().unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -242,3 +242,24 @@ fn file_is_uploaded_again_when_its_reference_arrives_after_the_period() {
         ));
     }
 }
+
+/// A device whose disk has failed uploads its whole state. The relay must be able to merge every log that it has accepted.
+#[test]
+fn an_erasure_in_a_whole_state_reaches_a_document_near_its_limit() {
+    check(
+        "seed 224: a shared workspace, tokens for 3600 s, history, little memory
+        device 0: Browser, ann, relay 0, journal, narrow window
+        device 1: Native, bob, relay 0, narrow window
+        0. device 0 has a failing disk for 60000 ms; wait 89 ms
+        1. device 0 writes in note 0; wait 0 ms
+        52. device 0 writes secret 0 with 60000 bytes in note 0; wait 0 ms
+        53. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        55. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        57. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        58. device 0 names the present of note 0; wait 0 ms
+        59. device 0 writes secret 2 with 60000 bytes in note 0; wait 600 ms
+        61. device 0 writes secret 1 with 60000 bytes in note 0; wait 60 ms
+        5. device 0 has a failing disk for 60000 ms; wait 189 ms
+        48. device 0 erases secret 0 in note 0; wait 600 ms",
+    );
+}
