@@ -71,7 +71,10 @@ impl Ledger {
             .clone()
             .filter(|it| is_deletion(it))
             .any(|deletion| {
-                let mut edits = changes.clone().filter(|change| !is_deletion(change));
+                // The digest in a marker covers the entry of counted deletions, so one that it has not seen cancels it.
+                let is_edit =
+                    |it: &&Change| !is_deletion(it) || is_counted(it) && !is_counted(deletion);
+                let mut edits = changes.clone().filter(is_edit);
                 edits.all(|edit| deletion.base.contains(edit.last))
             })
     }
@@ -127,6 +130,10 @@ impl Ledger {
         let mut entries = self.0.get(name).into_iter().flatten();
         entries.any(|entry| entry.change.last == last && entry.user == Some(user))
     }
+}
+
+fn is_counted(change: &Change) -> bool {
+    change.last.replica.get() == 0xde1e_7f00_0000_0001
 }
 
 fn is_deletion(change: &Change) -> bool {

@@ -144,15 +144,14 @@ impl World {
             .filter(|it| !then.version().contains(it.last))
             .collect();
         let versions = timeline.versions();
+        let discards = ledger.discards(name, held);
+        let is_discarded = discards.iter().any(|&it| !then.version().contains(it));
         let Some(index) = versions.iter().position(|it| it.id == named.id) else {
-            let is_discarded = ledger
-                .discards(name, held)
-                .iter()
-                .any(|&it| !then.version().contains(it));
             return (!is_discarded).then(|| "it is gone".into());
         };
         if versions[index].label.as_ref() != Some(&named.label) {
-            return Some(format!("its name is {:?}", versions[index].label));
+            // A restored relay can record the same state again after a discard has dropped its name.
+            return (!is_discarded).then(|| format!("its name is {:?}", versions[index].label));
         }
         let now = timeline.at(index).expect("the history is intact");
         let (was, is) = (public_content(then), public_content(&now));

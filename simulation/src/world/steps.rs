@@ -189,7 +189,10 @@ impl World {
 
     fn sleep(&mut self, index: usize, ms: u64) {
         let link = self.devices[index].link();
-        let link = link.filter(|&link| self.network.is_open(link));
+        // A connection that is still in its handshake has confirmed nothing that could become stale.
+        let node = self.devices[index].shell().map(|it| it.core().node());
+        let is_ready = node.is_some_and(|node| node.links().any(|it| it.node.is_some()));
+        let link = link.filter(|&link| is_ready && self.network.is_open(link));
         self.cut_links(End::Device(index), true);
         self.devices[index].is_asleep = true;
         self.wait(ms);
