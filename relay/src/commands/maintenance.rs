@@ -60,10 +60,8 @@ pub(super) fn backup(
     let mut partial = file.as_os_str().to_owned();
     partial.push(".partial");
     let partial = Path::new(&partial);
-    // Remove the leftover of an interrupted backup, whose permissions may be too open.
-    let _ = fs::remove_file(partial);
-    let made = create_private(partial);
-    let made = made.with_context(|| format!("cannot create {}", partial.display()))?;
+    let made =
+        create_partial(partial).with_context(|| format!("cannot create {}", partial.display()))?;
     let started_s = driftwood_net::clock::system().as_millis() / 1_000;
     let written = write_backup(config, options, &made, partial).and_then(|summary| {
         fs::rename(partial, file)?;
@@ -87,6 +85,38 @@ pub(super) fn backup(
         print_line(out, &text)?;
     }
     Ok(summary.is_complete())
+}
+
+/// Creates a backup's temporary file. It replaces the leftover of an interrupted backup, whose permissions may be too open.
+fn create_partial(path: &Path) -> anyhow::Result<File> {
+    if let Ok(leftover) = File::open(path) {
+        claim(&leftover, path)?;
+        fs::remove_file(path)?;
+    }
+    let made = create_private(path)?;
+    claim(&made, path)?;
+    Ok(made)
+}
+
+/// Locks the file at `path` until it is closed. Otherwise one backup could give its final name to another's unfinished file.
+#[cfg(unix)]
+fn claim(file: &File, path: &Path) -> anyhow::Result<()> {
+    use std::os::unix::fs::MetadataExt as _;
+
+    // A file system without locks must still get its backup.
+    let is_free = fs4::fs_std::FileExt::try_lock_exclusive(file).unwrap_or(true);
+    let inode = file.metadata()?.ino();
+    ensure!(
+        is_free && fs::metadata(path).is_ok_and(|it| it.ino() == inode),
+        "another backup is writing it; wait for that one, or choose another name"
+    );
+    Ok(())
+}
+
+/// A lock would keep the backup from reading its own file back.
+#[cfg(not(unix))]
+fn claim(_: &File, _: &Path) -> anyhow::Result<()> {
+    Ok(())
 }
 
 /// Writes a backup, then reads it back to check that it is complete.

@@ -226,6 +226,22 @@ fn a_backup_is_readable_only_by_its_owner() {
     assert_eq!(mode & 0o777, 0o600);
 }
 
+#[cfg(unix)]
+#[test]
+fn a_backup_leaves_the_unfinished_file_of_a_running_one_alone() {
+    let folder = TempDir::new().expect("temporary folder");
+    let (data, file) = (folder.path().join("data"), folder.path().join("backup"));
+    drop(LogStore::open(&data).expect("a store"));
+    let partial = folder.path().join("backup.partial");
+    std::fs::write(&partial, "half").expect("written");
+    let running = std::fs::File::open(&partial).expect("opened");
+    fs4::fs_std::FileExt::lock_exclusive(&running).expect("locked");
+    let error = command(&data, &["backup", file.to_str().expect("utf-8")]).expect_err("refused");
+    assert!(error.contains("another backup is writing it"), "{error}");
+    assert_eq!(std::fs::read(&partial).expect("still there"), b"half");
+    assert!(!file.exists());
+}
+
 #[test]
 fn a_backup_that_fails_leaves_no_file() {
     let folder = TempDir::new().expect("temporary folder");
