@@ -5,6 +5,7 @@ import { existsSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
 import { device } from "./expiry.mjs";
+import { HISTORY, NAME, routes } from "./history.mjs";
 import { MIB, needsSmallDisk, relayOnSmallDisk } from "./small-disk.mjs";
 import { run, signingKey, until } from "./support.mjs";
 
@@ -68,6 +69,18 @@ await describe("a full disk", { skip: needsSmallDisk, concurrency: 2 }, () => {
       await keepsTheOtherNote();
     });
   }
+
+  void it("serves a history's stored versions, and records the later edit once there is space", async (t) => {
+    const { relay, leave, clear } = await relayOnSmallDisk(t, HISTORY);
+    await relay.write(NAME, 1);
+    await routes(relay).name("First");
+    await relay.write(NAME, 2);
+    leave(0);
+    const { status, versions, stopped } = await routes(relay).call("GET", "");
+    assert.deepEqual([status, versions.map(({ label }) => label), typeof stopped], [200, ["First"], "string"]);
+    clear();
+    assert.equal((await routes(relay).list()).length, 2);
+  });
 
   void it("without a byte or a ballast refuses a purge, and keeps the relay running", async (t) => {
     const { relay, data, leave, isReady } = await populated(t);

@@ -299,6 +299,11 @@ impl History {
     /// Returns `false` if the cut has failed, and should be repeated after a pause.
     pub(crate) fn cut_or_warn(&self, name: &DocumentName, cut: Cut) -> bool {
         let result = self.read(name, cut);
+        // A cut that the store has refused is due again.
+        if result.as_ref().is_ok_and(|it| it.stopped.is_some()) && self.edits.period(name).is_some()
+        {
+            return false;
+        }
         // A lasting failure is logged once, when the history stops.
         let error = result.err().filter(|it| !it.is_lasting());
         if let Some(error) = &error {
@@ -332,6 +337,7 @@ impl History {
         };
         let stopped = &self.builds.stopped_histories;
         let time_ms = period.map_or_else(now_ms, |it| it.last_ms);
+        let mut has_store_failed = false;
         let result = match attempts(Some(self.calendar.stamp_ms(time_ms))) {
             Err(error) if error.is_lasting() => {
                 let cause = error.to_string();
@@ -346,8 +352,18 @@ impl History {
                 })
             }
             Err(HistoryError::Store(error)) if cut != Cut::IfErased => {
-                stopped.stop(name, &error.to_string());
-                Err(error.into())
+                let cause = error.to_string();
+                stopped.stop(name, &cause);
+                has_store_failed = true;
+                // On a full disk, the stored versions can still be read, unless an erasure has not reached them.
+                let is_readable = cut == Cut::IfPossible && self.erase(name).is_ok();
+                let stored = is_readable.then(|| attempts(None).ok()).flatten();
+                stored
+                    .ok_or_else(|| error.into())
+                    .map(|(mut loaded, result)| {
+                        loaded.stopped = Some(cause);
+                        (loaded, result)
+                    })
             }
             Ok(done) if cut != Cut::IfErased => {
                 stopped.resume(name);
@@ -356,7 +372,7 @@ impl History {
             result => result,
         };
         let is_transient = result.as_ref().is_err_and(|it| !it.is_lasting());
-        if let Some(period) = period.filter(|_| is_transient) {
+        if let Some(period) = period.filter(|_| is_transient || has_store_failed) {
             self.edits.put_back(name, period);
         }
         result
