@@ -5,6 +5,7 @@ mod listeners;
 mod monitor;
 mod peers;
 pub(crate) mod setup;
+mod size_review;
 mod storage;
 mod tcp;
 
@@ -339,6 +340,11 @@ impl Server {
         let (mut events, mut done) = (self.events, self.done);
 
         let store = http.api.store();
+        tasks.spawn(size_review::run(
+            http.handle.clone(),
+            Arc::clone(&store),
+            http.api.builds(),
+        ));
         let goodbyes = self.listeners.quic.clone();
         if let Some(endpoint) = self.listeners.quic {
             let ending = http.ending.clone();

@@ -27,6 +27,9 @@ use crate::util::http_client::Outbound;
 /// `doctor` reports low disk space if fewer bytes than this are free.
 const FREE_BYTES_MIN: u64 = 1 << 30;
 
+/// Below this free space, the relay refuses attachments.
+const REFUSING_BYTES: u64 = 128 << 20;
+
 const DAY_SECONDS: i64 = 24 * 60 * 60;
 
 /// A certificate that expires within this many seconds was probably not renewed on schedule. Certificates typically last
@@ -134,10 +137,17 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
         Err(error) => findings.wrong(&format!("{path}: {error:#}"))?,
     }
     match fs4::available_space(&config.data) {
-        Ok(free) if free < FREE_BYTES_MIN => findings.wrong(&format!(
-            "the disk of {path} has {} MiB left; writes are refused below 64 MiB",
-            free >> 20
-        )),
+        Ok(free) if free < FREE_BYTES_MIN => {
+            let text = format!(
+                "the disk of {path} has {} MiB left; uploads of files are refused below 128 MiB, and all writes below 64 MiB",
+                free >> 20
+            );
+            if free < REFUSING_BYTES {
+                findings.wrong(&text)
+            } else {
+                findings.warn(&text)
+            }
+        }
         Ok(free) => findings.good(&format!("the disk has {} MiB left", free >> 20)),
         Err(error) => findings.wrong(&format!("{path}: {error}")),
     }

@@ -487,6 +487,10 @@ impl Api {
         }
     }
 
+    pub(crate) fn builds(&self) -> Arc<Builds> {
+        Arc::clone(&self.builds)
+    }
+
     pub(crate) fn store(&self) -> Arc<dyn Store> {
         Arc::clone(&self.store)
     }

@@ -20,7 +20,7 @@ pub(crate) struct Disk {
 #[derive(Debug, Default, Clone, Copy)]
 pub(crate) struct Readings {
     pub(crate) disk: Option<Disk>,
-    /// The Unix time at which the last complete backup began.
+    /// The Unix time at which the last complete backup began. One in the future counts as old, so that it cannot silence an alert.
     pub(crate) last_backup_s: Option<u64>,
     pub(crate) history_bytes: Option<u64>,
     pub(crate) is_expiry_paused: bool,
@@ -46,7 +46,7 @@ impl Health {
             ("disk_free_bytes", "Free space on the disk of the data folder", disk.map(|it| it.free_bytes)),
             ("disk_size_bytes", "Size of the disk of the data folder", disk.map(|it| it.size_bytes)),
             ("disk_full", "Whether writes are refused for lack of disk space", disk.map(|it| it.is_full.into())),
-            ("backup_age_seconds", "Time since the last complete backup began", readings.last_backup_s.map(|it| now_s.saturating_sub(it))),
+            ("backup_age_seconds", "Time since the last complete backup began", readings.last_backup_s.map(|it| now_s.abs_diff(it))),
             ("history_stored_bytes", "Size of stored histories", readings.history_bytes),
             ("expiry_paused", "Whether an operator has paused expiry", Some(readings.is_expiry_paused.into())),
             ("expiry_unheard_peers", "Peers that expiry waits for", Some(readings.unheard_peers as u64)),

@@ -1,11 +1,14 @@
 //! Applies a relay's [`MemoryLimits`] to its clients.
 
+use std::collections::BTreeMap;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::{Delta, VersionVector};
 
 use crate::algo::reassembly::TransferId;
+use crate::base::capacity::is_near_limit;
 use crate::base::config::RELAY;
 use crate::base::error::{ErrorCode, ProtocolError, Reporter};
 use crate::base::ids::{Channel, DocumentKey, DocumentName, LinkId};
@@ -62,6 +65,18 @@ impl Node {
     pub fn decoded_counter(&self, document: &DocumentName) -> u64 {
         let document = self.cx.documents.by_name(document);
         document.map_or(0, |it| it.size.decoded.counter)
+    }
+
+    /// The documents that may be near the limit on the decoded size, each with its [`Node::decoded_counter`]. A document with changes
+    /// that are not durable yet is left out, because a measurement might miss them. O(documents).
+    pub fn documents_to_measure(&self) -> BTreeMap<DocumentName, u64> {
+        let max = self.cx.memory().map_or(u64::MAX, |it| it.decoded_bytes);
+        let all = self.cx.documents.all();
+        all.filter(|it| {
+            is_near_limit(it.size.decoded_bytes(), max) && it.durable.includes(&it.version)
+        })
+        .map(|it| (it.name.clone(), it.size.decoded.counter))
+        .collect()
     }
 
     /// Reports the measured decoded size of a document's log. `counter` is the value of [`Node::decoded_counter`]

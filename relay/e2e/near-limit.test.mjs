@@ -1,0 +1,17 @@
+// The metric of documents near their limit follows restarts and deletions.
+import { test } from "node:test";
+import { connect, noise, reports } from "./history-limits.mjs";
+import { scratch, startRelay } from "./support.mjs";
+
+await test("a document near its decoded limit counts after a restart, and no longer once its content is deleted", async (t) => {
+  const flags = ["--memory", "64MiB", "--data", scratch()];
+  const first = await startRelay(t, flags);
+  const doc = await connect(t, first);
+  for (let part = 0; part < 10; part++) await doc.text("body").insert(0, noise(1_000).repeat(500)).saved("relay");
+  await first.stop();
+  const second = await startRelay(t, [...flags, "--listen", first.host]);
+  const counts = (count) => reports(second, 'documents_near_limit{kind="size"}', count);
+  await counts(1);
+  await doc.text("body").delete(10, doc.text("body").length - 10).saved("relay");
+  await counts(0);
+});
