@@ -7,6 +7,10 @@ use driftwood_sync::MemoryLimits;
 const FALLBACK_BYTES: u64 = 4 << 30;
 
 pub(crate) const TOTAL_BYTES_MIN: u64 = 64 << 20;
+
+/// The memory that a resource limit counts although an idle relay does not use it, rounded up.
+const RESERVED_BYTES: u64 = 63 << 20;
+
 pub(crate) const USER_BYTES_MIN: u64 = 4 << 20;
 
 /// On a large machine, a document's decoded size is limited to the greater of this and
@@ -36,7 +40,7 @@ impl Memory {
     /// `total` defaults to the memory that the process can get.
     pub(crate) fn new(total: Option<u64>, user: Option<u64>, document_bytes: u64) -> Self {
         let total = total.or_else(available).unwrap_or(FALLBACK_BYTES);
-        let total = total.max(TOTAL_BYTES_MIN);
+        let total = usable(total, resource_limit()).max(TOTAL_BYTES_MIN);
         let mut limits = MemoryLimits::for_total(total);
         let decoded_max = DECODED_BYTES.max(document_bytes * DECODED_PER_STORED_BYTE);
         limits.decoded_bytes = limits.decoded_bytes.min(decoded_max);
@@ -73,10 +77,30 @@ impl Memory {
 /// The least of the machine's memory, the limits of the process's control groups, and its resource limits.
 #[cfg(target_os = "linux")]
 pub(crate) fn available() -> Option<u64> {
-    use rustix::process::{getrlimit, Resource};
     let files = limit_in_files(|path| std::fs::read_to_string(path).ok());
+    resource_limit().into_iter().chain(files).min()
+}
+
+/// The lower of `ulimit -d` and `ulimit -v`.
+#[cfg(target_os = "linux")]
+fn resource_limit() -> Option<u64> {
+    use rustix::process::{getrlimit, Resource};
     let limits = [Resource::Data, Resource::As].map(|it| getrlimit(it).current);
-    limits.into_iter().chain([files]).flatten().min()
+    limits.into_iter().flatten().min()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn resource_limit() -> Option<u64> {
+    None
+}
+
+/// Lowers `total` under a small resource limit, which also counts thread stacks. A total above that limit is the operator's choice.
+fn usable(total: u64, resource_limit: Option<u64>) -> u64 {
+    let limit = resource_limit.filter(|&it| total <= it);
+    // The largest build and its overhead take three quarters of the total.
+    limit.map_or(total, |it| {
+        total.min((it.saturating_sub(RESERVED_BYTES) / 3).saturating_mul(4))
+    })
 }
 
 #[cfg(not(target_os = "linux"))]
@@ -120,6 +144,14 @@ mod tests {
             let found = machine.iter().chain(files).find(|(it, _)| *it == path);
             found.map(|(_, text)| (*text).to_owned())
         })
+    }
+
+    #[test]
+    fn only_a_small_resource_limit_lowers_the_total() {
+        let usable_mib = |total: u64, limit: u64| usable(total << 20, Some(limit << 20)) >> 20;
+        let totals = [(160, 160), (256, 256), (128, 512), (1024, 192)];
+        let totals = totals.map(|(total, limit)| usable_mib(total, limit));
+        assert_eq!(totals, [129, 256, 128, 1024]);
     }
 
     #[test]

@@ -109,7 +109,7 @@ async fn an_oversized_document_is_served_but_not_merged_in_memory() -> anyhow::R
     let stored = store_oversized(data.path())?;
     let relay = start_capped(data.path(), &[]);
     documents_set_aside(&relay, 1.0).await;
-    assert!(doctor_finding(data.path()).contains("needs more than the 108 MiB for builds"));
+    assert!(doctor_finding(data.path()).contains("needs more than the 96 MiB for builds"));
     assert_other_documents_work(&relay, 2).await;
 
     let request =
