@@ -82,6 +82,22 @@ await describe("a full disk", { skip: needsSmallDisk, concurrency: 2 }, () => {
     assert.equal((await routes(relay).list()).length, 2);
   });
 
+  void it("lets an upload finish although the parts of others have filled the disk", async (t) => {
+    const { relay, leave } = await relayOnSmallDisk(t, []);
+    const { part_bytes: partBytes } = JSON.parse((await relay.request("/api/attachments")).text);
+    const files = Array.from({ length: 5 }, () => randomBytes(2 * partBytes));
+    const put = async (file, part) => {
+      const url = `http://${relay.host}/api/attachments/${createHash("sha256").update(file).digest("hex")}?document=notes/a&size=${file.length}`;
+      const [first, end] = [part * partBytes, (part + 1) * partBytes];
+      return (await fetch(url, { method: "PUT", body: file.subarray(first, end), headers: { connection: "close", "upload-offset": String(first) } })).ok;
+    };
+    for (const file of files) assert.ok(await put(file, 0));
+    leave(128 * MIB);
+    const finished = [];
+    for (const file of files) finished.push(await put(file, 1));
+    assert.deepEqual([finished[0], finished.includes(true)], [false, true]);
+  });
+
   void it("without a byte or a ballast refuses a purge, and keeps the relay running", async (t) => {
     const { relay, data, leave, isReady } = await populated(t);
     leave(100 * MIB);

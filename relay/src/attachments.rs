@@ -206,7 +206,8 @@ impl Attachments {
             let offset = this.store.staged_bytes(&upload).await?;
             // The uploaded parts and the assembled file briefly exist together, so the disk needs room for both.
             let size = upload.file.size;
-            this.store.check_space(size.saturating_add(size - offset))?;
+            this.check_space(&upload, size.saturating_add(size - offset))
+                .await?;
             Ok(Status {
                 offset,
                 ..Status::default()
@@ -358,7 +359,7 @@ impl Attachments {
         if upload.is_from_peer() && self.is_freed(&upload.file.document, upload.file.sha256) {
             return Err(AttachmentError::Freed);
         }
-        self.store.check_space(upload.file.size)?;
+        self.check_space(upload, upload.file.size).await?;
         let (this, upload) = (Arc::clone(self), upload.clone());
         let name = upload.file.document.clone();
         let admitted = self.handle.with_document(name, move |node| {
@@ -377,6 +378,18 @@ impl Attachments {
             Ok(())
         });
         admitted.await.ok_or(AttachmentError::Unavailable)?
+    }
+
+    /// Checks the disk for an upload. One that is refused gives up its parts while others are unfinished, or the parts of all would keep
+    /// each from finishing. The caller holds the document's lock.
+    async fn check_space(self: &Arc<Self>, upload: &Upload, bytes: u64) -> Result<()> {
+        let checked = self.store.check_space(bytes);
+        let is_full = matches!(checked, Err(AttachmentError::Full));
+        let has_rivals = self.metrics.attachments.uploads.get() > 1;
+        if is_full && has_rivals && self.catalog().last_write(upload).is_some() {
+            self.discard(upload).await?;
+        }
+        checked
     }
 
     /// Deletes an upload's parts and releases its reservation. The caller holds the document's lock.
