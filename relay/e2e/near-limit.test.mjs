@@ -1,7 +1,8 @@
-// The metric of documents near their limit follows restarts and deletions.
+// The relay reviews large documents in the background, so that its metric and their logs follow restarts and deletions.
+import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, noise, reports } from "./history-limits.mjs";
-import { scratch, startRelay } from "./support.mjs";
+import { scratch, startRelay, until } from "./support.mjs";
 
 await test("a document near its decoded limit counts after a restart, and no longer once its content is deleted", async (t) => {
   const flags = ["--memory", "64MiB", "--data", scratch()];
@@ -14,4 +15,14 @@ await test("a document near its decoded limit counts after a restart, and no lon
   await counts(1);
   await doc.text("body").delete(10, doc.text("body").length - 10).saved("relay");
   await counts(0);
+});
+
+await test("a large document that is far from its limit is merged once most of it is deleted", async (t) => {
+  const relay = await startRelay(t, ["--memory", "256MiB"]);
+  const doc = await connect(t, relay);
+  const stored = async () => JSON.parse((await relay.request("/api/documents?prefix=notes/")).text).documents[0].bytes;
+  await doc.text("body").insert(0, noise(1_000).repeat(5_000)).saved("relay");
+  assert.ok((await stored()) > 500_000);
+  await doc.text("body").delete(10, doc.text("body").length - 10).saved("relay");
+  await until("the checkpoint", async () => (await stored()) < 50_000);
 });

@@ -20,27 +20,28 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// A document that keeps changing rests for this multiple of the time that its review took.
 const REST_FACTOR: u32 = 200;
 
-/// Whether a document is near the limit only because of content that a checkpoint would drop. Blocks.
-fn would_shrink(
-    store: &dyn Store,
-    builds: &Builds,
-    name: &DocumentName,
-) -> Result<bool, BuildError> {
+/// A document of this decoded size would be near its limit with the least `--memory`. It is merged once half of it is deleted, so that
+/// a relay with less memory can still build it.
+const LARGE_BYTES: u64 = 9 << 20;
+
+/// Returns the decoded size that a checkpoint would leave. Blocks.
+fn merged_size(store: &dyn Store, builds: &Builds, name: &DocumentName) -> Result<u64, BuildError> {
     let build = builds.load(store, name, Needs::default())?;
     let state = merge(name, &build.log)?.encode_whole();
     let decoded = Delta::decode_within(&state, usize::MAX).ok().flatten();
-    Ok(decoded.is_some_and(|(_, size)| !is_near_limit(size as u64, builds.decoded_max())))
+    Ok(decoded.map_or(u64::MAX, |(_, size)| size as u64))
 }
 
-/// Returns a document's decoded size, after a checkpoint if that ends its warning. Blocks.
+/// Returns a document's decoded size, after a checkpoint if that ends its warning or halves it. Blocks.
 fn review(store: &dyn Store, builds: &Builds, name: &DocumentName) -> Result<u64, BuildError> {
     let size = builds.decoded_size(store, name)?;
-    let is_mergeable =
-        size <= builds.merged_max() && !builds.set_aside.contains(name, builds.budget());
-    if !is_near_limit(size, builds.decoded_max())
-        || !is_mergeable
-        || !would_shrink(store, builds, name)?
-    {
+    let is_set_aside = builds.set_aside.contains(name, builds.budget());
+    if is_set_aside || !(LARGE_BYTES..=builds.merged_max()).contains(&size) {
+        return Ok(size);
+    }
+    let merged = merged_size(store, builds, name)?;
+    let is_near = |bytes| is_near_limit(bytes, builds.decoded_max());
+    if merged > size / 2 && (is_near(merged) || !is_near(size)) {
         return Ok(size);
     }
     builds.checkpoint(store, name, || store.compact(name))?;
@@ -53,7 +54,10 @@ pub(super) async fn run(handle: Handle, store: Arc<dyn Store>, builds: Arc<Build
     let mut reviewed: BTreeMap<DocumentName, (u64, Instant)> = BTreeMap::new();
     loop {
         sleep(INTERVAL).await;
-        let Some(due) = handle.with_node(|node| node.documents_to_measure()).await else {
+        let Some(due) = handle
+            .with_node(|node| node.documents_to_measure(LARGE_BYTES))
+            .await
+        else {
             return;
         };
         reviewed.retain(|name, _| due.contains_key(name));
@@ -74,7 +78,7 @@ pub(super) async fn run(handle: Handle, store: Arc<dyn Store>, builds: Arc<Build
             if let Ok(Ok(size)) = size {
                 handle.resized(name.clone()).await;
                 let report = move |node: &mut driftwood_sync::Node| {
-                    node.set_decoded_size(&name, size, counter)
+                    node.set_decoded_size(&name, size, counter);
                 };
                 handle.with_node(report).await;
             }

@@ -67,16 +67,20 @@ impl Node {
         document.map_or(0, |it| it.size.decoded.counter)
     }
 
-    /// The documents that may be near the limit on the decoded size, each with its [`Node::decoded_counter`]. A document with changes
-    /// that are not durable yet is left out, because a measurement might miss them. O(documents).
-    pub fn documents_to_measure(&self) -> BTreeMap<DocumentName, u64> {
+    /// The documents whose decoded size may be near its limit, or which have changed and may have at least `large_bytes`. Each comes
+    /// with its [`Node::decoded_counter`]. A measurement might miss changes that are not durable yet, so those documents are left out.
+    /// O(documents).
+    pub fn documents_to_measure(&self, large_bytes: u64) -> BTreeMap<DocumentName, u64> {
         let max = self.cx.memory().map_or(u64::MAX, |it| it.decoded_bytes);
-        let all = self.cx.documents.all();
-        all.filter(|it| {
-            is_near_limit(it.size.decoded_bytes(), max) && it.durable.includes(&it.version)
-        })
-        .map(|it| (it.name.clone(), it.size.decoded.counter))
-        .collect()
+        let mut due = BTreeMap::new();
+        for document in self.cx.documents.all() {
+            let (bytes, counter) = (document.size.decoded_bytes(), document.size.decoded.counter);
+            let is_large = is_near_limit(bytes, max) || counter > 0 && bytes >= large_bytes;
+            if is_large && document.durable.includes(&document.version) {
+                due.insert(document.name.clone(), counter);
+            }
+        }
+        due
     }
 
     /// Reports the measured decoded size of a document's log. `counter` is the value of [`Node::decoded_counter`]

@@ -246,7 +246,7 @@ impl Admission {
         if size.bytes > 0
             && !revives
             && overdraft <= OVERDRAFT_BYTES_MIN.max(size.bytes / 8)
-            && decoded_overdraft <= decoded_max / 8
+            && decoded_overdraft <= decoded_max.max(size.known_decoded_bytes().unwrap_or(0)) / 8
             && !delta.adds_content()
         {
             (size.overdraft, size.decoded.overdraft) = (overdraft, decoded_overdraft);
