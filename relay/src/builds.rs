@@ -84,7 +84,7 @@ pub(crate) fn merge(name: &DocumentName, log: &[Arc<[u8]>]) -> Result<Doc, Store
     Ok(doc)
 }
 
-/// What a build needs besides a merge of the stored document.
+/// The requirements of a build beyond merging the stored document.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs<'a> {
     /// An additional delta that will be merged after the stored ones.

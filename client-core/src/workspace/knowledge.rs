@@ -1,11 +1,11 @@
-//! What a device knows about a document of a workspace, and what it must do before the app may use its copy.
+//! Decides whether a workspace must download a document before the app opens, reads or edits it.
 
 use driftwood_sync::{DocumentName, DocumentState, ErrorCode, ProtocolError, Reporter};
 
 use super::Deletion;
 use crate::session::Session;
 
-/// What a device knows about a document of a workspace.
+/// The state of a workspace's document, as far as this device can tell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Knowledge {
     /// The device has no copy, and its listing is not current. The document may exist.
@@ -43,7 +43,7 @@ pub enum Purpose {
     Edit,
 }
 
-/// What must happen before a use.
+/// The step that precedes a use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
     Nothing,

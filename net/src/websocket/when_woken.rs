@@ -1,4 +1,4 @@
-//! Spares a future the polls that were meant for another future of the same task.
+//! Polls a future only after its own waker has fired, and not each time another future wakes the same task.
 
 use std::future::{poll_fn, Future};
 use std::pin::Pin;

@@ -1,6 +1,6 @@
 //! The queues in which builds wait for memory.
 //!
-//! Small builds share a sixteenth of `--memory`, so they never wait for a large one. The others share a quarter, and one that needs
+//! Small builds share a sixteenth of `--memory`, so they never wait for a large one. Large builds share a quarter, and one that needs
 //! more has that lane to itself. Each lane admits builds in order of arrival, so none starves.
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -27,7 +27,7 @@ use crate::util::duration;
 /// The most documents that a warning names.
 const NAMES_MAX: usize = 10;
 
-/// What a restore cannot find out.
+/// The warning about later events that a restore cannot detect.
 const UNKNOWN: &str = "\
   - Revoked users can log in again. Copy revocations.json from the old data folder before the relay starts, or revoke them again.
   - Purged documents are back, and clients can upload them again. Purge them again.

@@ -1,4 +1,4 @@
-//! Keeps the metric `documents_near_limit` true for documents that nobody writes to.
+//! Measures large documents in the background for the metric `documents_near_limit`, and merges those that have shrunk.
 //!
 //! The node learns a decoded size only when a write needs it, and that size includes deleted content until the next checkpoint.
 
@@ -74,7 +74,9 @@ pub(super) async fn run(handle: Handle, store: Arc<dyn Store>, builds: Arc<Build
             let took = begun.elapsed();
             let rest = took * REST_FACTOR * u32::from(reviewed.contains_key(&name));
             reviewed.insert(name.clone(), (counter, begun + rest));
-            // The document's next read or write reports a failure.
+            if let Ok(Err(error)) = &size {
+                tracing::warn!(document = name.as_str(), %error, "cannot review a document's size");
+            }
             if let Ok(Ok(size)) = size {
                 handle.resized(name.clone()).await;
                 let report = move |node: &mut driftwood_sync::Node| {
