@@ -1,18 +1,20 @@
-//! The Rust client as a device of the randomised test in `relay/e2e/stories`.
+//! The Rust client as a device of the random stories and the contract suite in `relay/e2e`.
 //!
-//! It reads one JSON command per line and runs the commands concurrently. `app.mjs` in that folder has the same
+//! It reads one JSON command per line and runs the commands concurrently. `stories/app.mjs` there has the same
 //! commands for the npm package, and describes them.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use driftwood_client::crdt::Doc;
 use driftwood_client::{
-    AttachmentRef, Document, DocumentName, Error, Event, Level, Options, Repo, Workspace,
+    AttachmentRef, ChangeKind, Connection, Document, DocumentName, Error, Event, Level, Options,
+    Repo, Subscription, Workspace, WorkspaceChange,
 };
 use serde::Deserialize;
 use serde_json::{json, Value};
@@ -34,11 +36,14 @@ enum Command {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 struct Login {
     folder: PathBuf,
     user: String,
     relay: String,
     token: String,
+    #[serde(default)]
+    keep_attachments: bool,
 }
 
 #[derive(Deserialize)]
@@ -46,6 +51,9 @@ struct Login {
 enum Action {
     Stop,
     Token {
+        token: String,
+    },
+    OfferToken {
         token: String,
     },
     Open {
@@ -58,6 +66,14 @@ enum Action {
         name: String,
         text: String,
         file: Option<String>,
+    },
+    WriteNames {
+        names: Vec<String>,
+    },
+    Refer {
+        name: String,
+        key: String,
+        reference: Option<AttachmentRef>,
     },
     Delete {
         name: String,
@@ -72,10 +88,15 @@ enum Action {
         name: String,
         reference: AttachmentRef,
     },
+    Evict {
+        name: String,
+    },
     Saved {
         name: String,
     },
     Synced,
+    Unsent,
+    Status,
     Report {
         names: Vec<String>,
     },
@@ -87,6 +108,26 @@ struct Session {
     notes: Workspace,
     token: watch::Sender<String>,
     open: Mutex<BTreeMap<String, Document>>,
+    announced: Mutex<Announced>,
+    has_storage_failed: Arc<AtomicBool>,
+}
+
+/// The changes that the workspace has announced.
+struct Announced {
+    subscription: Subscription<WorkspaceChange>,
+    changes: Vec<WorkspaceChange>,
+}
+
+impl Announced {
+    /// Returns the sorted names of the changes of one kind.
+    fn names(&mut self, kind: ChangeKind) -> Vec<String> {
+        self.changes
+            .extend(std::iter::from_fn(|| self.subscription.try_next()));
+        let matching = self.changes.iter().filter(|it| it.kind == kind);
+        let mut names = Vec::from_iter(matching.map(|it| it.document.to_string()));
+        names.sort();
+        names
+    }
 }
 
 /// The main thread blocks on standard input, so the commands run on a worker thread.
@@ -123,6 +164,7 @@ fn describe(error: &anyhow::Error) -> Value {
         Some(Error::Attachment(error)) => error.code(),
         Some(Error::Io { .. } | Error::Store { .. }) => "STORAGE_FAILED",
         Some(Error::NotFound(_)) => "OFFLINE",
+        Some(Error::OutsideWorkspace { .. }) => "INVALID_ARGUMENT",
         Some(Error::Closed) => "CLOSED",
         other => other
             .and_then(Error::code)
@@ -143,6 +185,8 @@ impl Session {
         });
         let repo = Repo::open_with(login.folder.join(login.user), options)?;
         let mut events = repo.events();
+        let has_storage_failed = Arc::new(AtomicBool::new(false));
+        let has_failed = Arc::clone(&has_storage_failed);
         tokio::spawn(async move {
             while let Some(event) = events.next().await {
                 let error = match event {
@@ -152,16 +196,26 @@ impl Session {
                     } => json!({ "code": "DOT_CONFLICT", "message": format!("{name} has forked") }),
                     _ => continue,
                 };
+                has_failed.fetch_or(error["code"] == "STORAGE_FAILED", Ordering::Relaxed);
                 println!("{}", json!({ "error": error }));
             }
         });
         let notes = repo.workspace("notes/").await?;
+        if login.keep_attachments {
+            notes.keep_attachments();
+        }
+        let announced = Mutex::new(Announced {
+            subscription: notes.changes(),
+            changes: Vec::new(),
+        });
         repo.connect(&login.relay).await?;
         Ok(Self {
             repo,
             notes,
             token,
             open: Mutex::default(),
+            announced,
+            has_storage_failed,
         })
     }
 
@@ -172,6 +226,7 @@ impl Session {
                 self.token.send_replace(token.clone());
                 self.repo.set_token(token);
             }
+            Action::OfferToken { token } => drop(self.token.send_replace(token)),
             Action::Open { name } => {
                 let document = self.notes.open(&name).await?;
                 self.open.lock().await.insert(name, document);
@@ -186,6 +241,31 @@ impl Session {
                 document.edit(|edit| edit.text("body").insert(0, &text))?;
                 document.saved(Level::Local).await?;
             }
+            Action::WriteNames { names } => {
+                let report = self
+                    .notes
+                    .update(names, |edit, name| {
+                        edit.text("body").insert(0, name.as_str())
+                    })
+                    .await;
+                if let Some((_, error)) = report.failed.into_iter().next() {
+                    return Err(error.into());
+                }
+            }
+            Action::Refer {
+                name,
+                key,
+                reference,
+            } => {
+                let document = self.notes.open(name).await?;
+                match reference {
+                    Some(reference) => {
+                        document.edit(|edit| edit.map("files").set(&key, reference))?
+                    }
+                    None => document.edit(|edit| edit.map("files").delete(&key).map(drop))?,
+                }
+                document.saved(Level::Local).await?;
+            }
             Action::Delete { name } => self.notes.delete(name).await?,
             Action::Discard { name } => self.notes.discard(name).await?,
             Action::Restore { name } => self.notes.restore(name).await?,
@@ -193,6 +273,7 @@ impl Session {
                 let file = self.notes.open(name).await?.attachment(&reference).await?;
                 return Ok(io::read_to_string(file)?.into());
             }
+            Action::Evict { name } => self.notes.open(name).await?.evict_attachments().await?,
             Action::Saved { name } => {
                 let document = self.notes.open(name).await?;
                 let text = document.read(body);
@@ -200,9 +281,42 @@ impl Session {
                 return Ok(text.into());
             }
             Action::Synced => self.notes.synced().await?,
+            Action::Unsent => {
+                let files = self.repo.storage().unsent_attachments()?;
+                return Ok(files.keys().map(DocumentName::as_str).collect());
+            }
+            Action::Status => return self.status().await,
             Action::Report { names } => return self.report(names).await,
         }
         Ok(Value::Null)
+    }
+
+    async fn status(&self) -> Result<Value> {
+        // The workspace's status comes first, so that the other fields are at least as recent as `isSynced`.
+        let (workspace, status) = (self.notes.status().await?, self.repo.status().await?);
+        let listed = self.notes.names().await?;
+        let mut announced = self.announced.lock().await;
+        let state = match status.connection {
+            Connection::Connecting => "connecting",
+            Connection::Online(_) => "online",
+            Connection::Refused(_) => "refused",
+            _ => "offline",
+        };
+        let refused = status.documents.iter().filter_map(|(name, document)| {
+            Some((name.as_str(), document.error.as_ref()?.code()?.as_str()))
+        });
+        Ok(json!({
+            "state": state,
+            "isSynced": workspace.synced,
+            "listed": listed.iter().map(DocumentName::as_str).collect::<Vec<_>>(),
+            "documentCount": workspace.documents,
+            "storedCount": workspace.stored,
+            "unsentCount": workspace.unsent,
+            "refused": refused.collect::<BTreeMap<_, _>>(),
+            "deleted": announced.names(ChangeKind::Deleted),
+            "restored": announced.names(ChangeKind::Restored),
+            "hasStorageFailed": self.has_storage_failed.load(Ordering::Relaxed),
+        }))
     }
 
     async fn report(&self, names: Vec<String>) -> Result<Value> {

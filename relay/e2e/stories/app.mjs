@@ -11,9 +11,23 @@
  * @property {boolean} isSynced The workspace's status.
  * @property {string} detail The whole status, for failure messages.
  */
+/**
+ * @typedef {object} Status The workspace as an app shows it. Making it reads no document.
+ * @property {string} state `connecting`, `online`, `offline` or `refused`.
+ * @property {boolean} isSynced
+ * @property {string[]} listed
+ * @property {number} documentCount
+ * @property {number} storedCount
+ * @property {number} unsentCount
+ * @property {Record<string, string>} refused The error code of each refused note.
+ * @property {Record<string, string>} [summaries] The text of each summary. Only the npm package has summaries.
+ * @property {string[]} deleted The sorted names that the workspace has announced as deleted since `start`.
+ * @property {string[]} restored The same for restored names.
+ * @property {boolean} hasStorageFailed Whether an event has reported a failed write since `start`.
+ */
 /** @typedef {{ code: string, message: string }} Failure */
 /** @typedef {{ id?: number, value?: unknown, error?: Failure }} Reply Without `id`, it reports an error event. */
-/** @typedef {typeof import("../../../wasm/dist/index.js")} Package */
+/** @typedef {typeof import("../../../wasm/dist/index.js") & typeof import("../../../wasm/dist/attachments.js")} Package */
 
 /**
  * Returns a function that runs one request and replies to it.
@@ -28,6 +42,9 @@ export function createApp(driftwood, storageIn, send) {
   /** The latest token of each user. A client can outlive its user's sign-out, while a call still holds a note. */
   const tokens = new Map();
   let account = {};
+  /** @type {import("../../../wasm/dist/index.js").WorkspaceChange[]} */
+  let changes = [];
+  let hasStorageFailed = false;
 
   const describe = (/** @type {Failure} */ { code, message }) => ({ code: String(code), message });
   const reportError = (/** @type {Failure} */ error) => send({ error: describe(error) });
@@ -36,6 +53,7 @@ export function createApp(driftwood, storageIn, send) {
   async function openNote(name) {
     const doc = await notes.open(name);
     doc.on("error", reportError);
+    doc.on("storage", ({ code }) => (hasStorageFailed ||= code === "STORAGE_FAILED" || code === "STORAGE_FULL"));
     return doc;
   }
 
@@ -51,12 +69,15 @@ export function createApp(driftwood, storageIn, send) {
   }
 
   const commands = {
-    /** Signs a user in. */
-    async start({ folder, user, relay, token }) {
+    /** Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their texts as summaries. */
+    async start({ folder, user, relay, token, keepAttachments, summaries }) {
       account = { namespace: user, storage: storageIn(folder) };
       tokens.set(user, token);
-      notes = await driftwood.workspace("notes/", { ...account, relay, token: () => tokens.get(user) });
+      const summarize = summaries ? ({ body = "" }) => body : undefined;
+      notes = await driftwood.workspace("notes/", { ...account, relay, keepAttachments, summarize, token: () => tokens.get(user) });
       notes.on("error", reportError);
+      [changes, hasStorageFailed] = [[], false];
+      notes.on("change", (change) => changes.push(change));
     },
     /** Signs the user out, and keeps the stored notes. */
     async stop() {
@@ -66,6 +87,10 @@ export function createApp(driftwood, storageIn, send) {
     token({ token }) {
       tokens.set(account.namespace, token);
       notes.setToken(token);
+    },
+    /** Changes the result of the token callback, without telling the client. */
+    offerToken({ token }) {
+      tokens.set(account.namespace, token);
     },
     async open({ name }) {
       if (!open.has(name)) open.set(name, await openNote(name));
@@ -80,11 +105,23 @@ export function createApp(driftwood, storageIn, send) {
       if (file) doc.map("files").set(text, await doc.attach(new Blob([file])));
       await doc.text("body").insert(0, text).saved("local");
     }),
+    /** Inserts each note's name into its text, in one bulk edit. */
+    async writeNames({ names }) {
+      const { failed } = await notes.update(names, (doc, name) => doc.text("body").insert(0, name));
+      if (failed.length > 0) throw failed[0].error;
+    },
+    /** Sets the reference under a key, or removes it if `reference` is missing. Waits until that is saved locally. */
+    refer: ({ name, key, reference }) => withNote(name, async (doc) => {
+      const files = doc.map("files");
+      await (reference ? files.set(key, reference) : files.delete(key)).saved("local");
+    }),
     delete: ({ name }) => notes.delete(name),
     discard: ({ name }) => notes.delete(name, { discard: true }),
     restore: ({ name }) => notes.restore(name),
     /** Returns a file's content. */
     fetch: ({ name, reference }) => withNote(name, async (doc) => (await doc.attachment(reference)).text()),
+    /** Deletes the local copies of a note's files that the relay has. */
+    evict: ({ name }) => withNote(name, driftwood.evictAttachments),
     /** Waits until the relay has a note, and returns the text that the wait covers. */
     saved: ({ name }) => withNote(name, async (doc) => {
       const text = doc.text("body").toString();
@@ -92,6 +129,25 @@ export function createApp(driftwood, storageIn, send) {
       return text;
     }),
     synced: () => notes.synced(),
+    /** Returns the names of the notes whose files await uploading. The npm package also names those with unsent edits. */
+    unsent: () => driftwood.unsent(account),
+    /** @returns {Status} */
+    status() {
+      const { state, synced, documents, stored, unsent, refused } = notes.status;
+      return {
+        state,
+        isSynced: synced,
+        listed: notes.names(),
+        documentCount: documents,
+        storedCount: stored,
+        unsentCount: unsent,
+        refused: Object.fromEntries(refused.map(({ name, code }) => [name, code])),
+        summaries: Object.fromEntries(notes.summaries()),
+        deleted: changes.flatMap((change) => change.deleted).toSorted(),
+        restored: changes.flatMap((change) => change.restored).toSorted(),
+        hasStorageFailed,
+      };
+    },
     /** @returns {Promise<Report>} */
     async report({ names }) {
       const { status } = notes;

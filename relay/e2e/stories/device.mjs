@@ -10,10 +10,10 @@ import { PROGRAMS } from "./programs.mjs";
 /**
  * @param {import("../support.mjs").Test} t
  * @param {{ index: number, profile: import("./story.mjs").Profile, user: string, relay: number }} setup
- * @param {{ origin: string, port: number, onError: (error: import("./app.mjs").Failure, device: Device) => void }} surroundings
+ * @param {{ origin: string, port: number, onError: (error: import("./app.mjs").Failure, device: Device) => void, onDownload?: (bytes: Buffer) => void }} surroundings
  */
-export async function createDevice(t, { index, profile, user, relay }, { origin, port, onError }) {
-  const [folder, link] = [scratch(), await startBalancer(t, [{ port }])];
+export async function createDevice(t, { index, profile, user, relay }, { origin, port, onError, onDownload }) {
+  const [folder, link] = [scratch(), await startBalancer(t, [{ port }], onDownload)];
   /** @type {import("./programs.mjs").Program | undefined} */
   let program;
   /** @type {Map<number, (reply: Reply) => void>} */
@@ -38,6 +38,7 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
   }
 
   const device = {
+    folder,
     link,
     account: accountOf(user),
     /** The accounts that have signed in here, by user. @type {Map<string, import("./ledger.mjs").Account>} */
@@ -55,12 +56,12 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
       running.add(nextId);
       program.send({ id: nextId++, op, ...options });
     }),
-    /** Launches the program if necessary, and signs a user in. @param {string} user @param {string} token */
-    async start(user, token) {
+    /** Launches the program if necessary, and signs a user in. @param {string} user @param {string} token @param {object} [options] Further options of `start`. */
+    async start(user, token, options) {
       abandonRequests();
       device.accounts.set(user, (device.account = accountOf(user)));
       program ??= await PROGRAMS[profile]({ folder, origin, onReply });
-      return device.request("start", { folder, user, token, relay: link.url });
+      return device.request("start", { folder, user, token, relay: link.url, ...options });
     },
     async kill() {
       await program?.kill();

@@ -1,12 +1,13 @@
 // Runs the app in Node, with one JSON request per line of standard input.
 import { createInterface } from "node:readline";
 import { WebSocket } from "ws";
+import * as attachments from "../../../wasm/dist/attachments.js";
 import { fileStorage } from "../../../wasm/dist/file-storage.js";
 import * as driftwood from "../../../wasm/dist/index.node.js";
 import { createApp } from "./app.mjs";
 
 globalThis.WebSocket ??= WebSocket;
 let storage;
-const run = createApp(driftwood, (folder) => (storage ??= fileStorage(folder)), (reply) => console.log(JSON.stringify(reply)));
+const run = createApp({ ...driftwood, ...attachments }, (folder) => (storage ??= fileStorage(folder)), (reply) => console.log(JSON.stringify(reply)));
 for await (const line of createInterface(process.stdin)) run(JSON.parse(line));
 process.exit();

@@ -71,8 +71,8 @@ async function inChromium({ folder, origin, onReply }) {
   await page.exposeFunction("reply", onReply);
   await page.goto(`${origin}/settings`, { timeout: 120_000 });
   await page.evaluate(async () => {
-    const [driftwood, { createApp }] = await Promise.all(["/dist/index.js", "/app.mjs", "/dist/attachments.js"].map((path) => import(path)));
-    globalThis.run = createApp(driftwood, () => undefined, globalThis.reply);
+    const [driftwood, { createApp }, attachments] = await Promise.all(["/dist/index.js", "/app.mjs", "/dist/attachments.js"].map((path) => import(path)));
+    globalThis.run = createApp({ ...driftwood, ...attachments }, () => undefined, globalThis.reply);
   });
   const devtools = await context.newCDPSession(page);
   return {

@@ -327,6 +327,10 @@ pub(super) fn stories(workspace: &Workspace) -> Result<()> {
     let mut build = workspace.cargo("build", &native::CRATES);
     process::run(build.args(["--profile", "test", "--example", "story-device"]))?;
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
+    // The contract suite uses the same devices. The replay of a story leaves it out.
+    if std::env::var_os("DRIFTWOOD_SEED").is_none() {
+        test.arg(workspace.path("relay/e2e/contract/contract.test.mjs"));
+    }
     let shard = Shard::current()?;
     if system::is_full_scale() && shard != Shard::WHOLE {
         let seeds = shard.range(STORIES_AT_FULL_SCALE);

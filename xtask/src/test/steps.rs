@@ -375,7 +375,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "stories",
-        about: "random edits and faults on the npm package, the Rust client and relays",
+        about: "the contract suite, and random edits and faults, on both clients and real relays",
         needs: &["browser", "binaries", "package"],
         run: runners::stories,
         suites: Some(tally::node),
