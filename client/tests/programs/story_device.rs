@@ -44,6 +44,8 @@ struct Login {
     token: String,
     #[serde(default)]
     keep_attachments: bool,
+    #[serde(default)]
+    without_workspace: bool,
 }
 
 #[derive(Deserialize)]
@@ -88,6 +90,9 @@ enum Action {
         name: String,
         reference: AttachmentRef,
     },
+    Download {
+        name: String,
+    },
     Evict {
         name: String,
     },
@@ -105,7 +110,7 @@ enum Action {
 /// The state of the app while one user is signed in.
 struct Session {
     repo: Repo,
-    notes: Workspace,
+    notes: Option<Workspace>,
     token: watch::Sender<String>,
     open: Mutex<BTreeMap<String, Document>>,
     announced: Mutex<Announced>,
@@ -114,15 +119,16 @@ struct Session {
 
 /// The changes that the workspace has announced.
 struct Announced {
-    subscription: Subscription<WorkspaceChange>,
+    subscription: Option<Subscription<WorkspaceChange>>,
     changes: Vec<WorkspaceChange>,
 }
 
 impl Announced {
     /// Returns the sorted names of the changes of one kind.
     fn names(&mut self, kind: ChangeKind) -> Vec<String> {
-        self.changes
-            .extend(std::iter::from_fn(|| self.subscription.try_next()));
+        self.changes.extend(std::iter::from_fn(|| {
+            self.subscription.as_mut()?.try_next()
+        }));
         let matching = self.changes.iter().filter(|it| it.kind == kind);
         let mut names = Vec::from_iter(matching.map(|it| it.document.to_string()));
         names.sort();
@@ -200,12 +206,16 @@ impl Session {
                 println!("{}", json!({ "error": error }));
             }
         });
-        let notes = repo.workspace("notes/").await?;
-        if login.keep_attachments {
+        let notes = if login.without_workspace {
+            None
+        } else {
+            Some(repo.workspace("notes/").await?)
+        };
+        if let (Some(notes), true) = (&notes, login.keep_attachments) {
             notes.keep_attachments();
         }
         let announced = Mutex::new(Announced {
-            subscription: notes.changes(),
+            subscription: notes.as_ref().map(Workspace::changes),
             changes: Vec::new(),
         });
         repo.connect(&login.relay).await?;
@@ -219,6 +229,17 @@ impl Session {
         })
     }
 
+    fn notes(&self) -> Result<&Workspace> {
+        self.notes.as_ref().context("the command needs a workspace")
+    }
+
+    async fn open_note(&self, name: impl AsRef<str>) -> Result<Document> {
+        Ok(match &self.notes {
+            Some(notes) => notes.open(name).await?,
+            None => self.repo.doc(name).await?,
+        })
+    }
+
     async fn run(&self, action: Action) -> Result<Value> {
         match action {
             Action::Stop => self.repo.close().await?,
@@ -228,12 +249,12 @@ impl Session {
             }
             Action::OfferToken { token } => drop(self.token.send_replace(token)),
             Action::Open { name } => {
-                let document = self.notes.open(&name).await?;
+                let document = self.open_note(&name).await?;
                 self.open.lock().await.insert(name, document);
             }
             Action::Close { name } => drop(self.open.lock().await.remove(&name)),
             Action::Write { name, text, file } => {
-                let document = self.notes.open(name).await?;
+                let document = self.open_note(name).await?;
                 if let Some(file) = file {
                     let reference = document.attach(file).await?;
                     document.edit(|edit| edit.map("files").set(&text, reference))?;
@@ -243,7 +264,7 @@ impl Session {
             }
             Action::WriteNames { names } => {
                 let report = self
-                    .notes
+                    .notes()?
                     .update(names, |edit, name| {
                         edit.text("body").insert(0, name.as_str())
                     })
@@ -257,7 +278,7 @@ impl Session {
                 key,
                 reference,
             } => {
-                let document = self.notes.open(name).await?;
+                let document = self.open_note(name).await?;
                 match reference {
                     Some(reference) => {
                         document.edit(|edit| edit.map("files").set(&key, reference))?
@@ -266,21 +287,25 @@ impl Session {
                 }
                 document.saved(Level::Local).await?;
             }
-            Action::Delete { name } => self.notes.delete(name).await?,
-            Action::Discard { name } => self.notes.discard(name).await?,
-            Action::Restore { name } => self.notes.restore(name).await?,
+            Action::Delete { name } => self.notes()?.delete(name).await?,
+            Action::Discard { name } => self.notes()?.discard(name).await?,
+            Action::Restore { name } => self.notes()?.restore(name).await?,
             Action::Fetch { name, reference } => {
-                let file = self.notes.open(name).await?.attachment(&reference).await?;
+                let file = self.open_note(name).await?.attachment(&reference).await?;
                 return Ok(io::read_to_string(file)?.into());
             }
-            Action::Evict { name } => self.notes.open(name).await?.evict_attachments().await?,
+            Action::Download { name } => self.open_note(name).await?.synced().await?,
+            Action::Evict { name } => self.open_note(name).await?.evict_attachments().await?,
             Action::Saved { name } => {
-                let document = self.notes.open(name).await?;
+                let document = self.open_note(name).await?;
                 let text = document.read(body);
                 document.saved(Level::Relay).await?;
                 return Ok(text.into());
             }
-            Action::Synced => self.notes.synced().await?,
+            Action::Synced => match &self.notes {
+                Some(notes) => notes.synced().await?,
+                None => self.repo.synced().await?,
+            },
             Action::Unsent => {
                 let files = self.repo.storage().unsent_attachments()?;
                 return Ok(files.keys().map(DocumentName::as_str).collect());
@@ -293,8 +318,8 @@ impl Session {
 
     async fn status(&self) -> Result<Value> {
         // The workspace's status comes first, so that the other fields are at least as recent as `isSynced`.
-        let (workspace, status) = (self.notes.status().await?, self.repo.status().await?);
-        let listed = self.notes.names().await?;
+        let (workspace, status) = (self.notes()?.status().await?, self.repo.status().await?);
+        let listed = self.notes()?.names().await?;
         let mut announced = self.announced.lock().await;
         let state = match status.connection {
             Connection::Connecting => "connecting",
@@ -320,8 +345,8 @@ impl Session {
     }
 
     async fn report(&self, names: Vec<String>) -> Result<Value> {
-        let (status, workspace) = (self.repo.status().await?, self.notes.status().await?);
-        let listed = self.notes.names().await?;
+        let (status, workspace) = (self.repo.status().await?, self.notes()?.status().await?);
+        let listed = self.notes()?.names().await?;
         let mut open = BTreeMap::new();
         for (name, document) in self.open.lock().await.iter() {
             open.insert(name.clone(), document.read(body));

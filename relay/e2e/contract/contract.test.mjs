@@ -16,8 +16,10 @@ const CLIENTS = {
     withholdsUnstored: false,
     /** Whether a workspace can keep a summary of each note. */
     hasSummaries: true,
+    /** Whether a call waits for the upload of closed notes if no workspace is open. An app of the package polls `unsent()`. */
+    syncsWithoutWorkspace: false,
   },
-  rust: { uploadError: (/** @type {string} */ cause) => cause, savedRejects: true, withholdsUnstored: true, hasSummaries: false },
+  rust: { uploadError: (/** @type {string} */ cause) => cause, savedRejects: true, withholdsUnstored: true, hasSummaries: false, syncsWithoutWorkspace: true },
 };
 
 const MANY = FULL_SCALE ? 10_000 : 300;
@@ -188,6 +190,7 @@ for (const [who, isSameDevice] of [["the device", true], ["another device", fals
     await other.call("discard", { name: A });
     await app.reaches(SYNCED);
     assert.ok((await site.texts(B))[0] === text);
+    await until("the note arrives", async () => (await other.texts(B))[0] === text);
     assert.deepEqual(app.errors(), [client.uploadError("QUOTA_BYTES")]);
   }, { quota: "bytes=100kB" });
 }
@@ -426,20 +429,6 @@ contract("revocation: a note leaves the listing with the right to it, and return
 
 // A relay that has lost data.
 
-contract("refill: synced() waits until an emptied relay has every closed note", async (site) => {
-  const names = namesOf(MANY);
-  const app = await authorOf(site, names);
-  await app.call("stop");
-  await site.empty();
-  await app.restart();
-  await app.synced();
-  await app.kill();
-  const reader = await site.device();
-  await reader.synced();
-  await reader.shows({ storedCount: MANY });
-  assert.deepEqual(await reader.texts(...names), names);
-});
-
 for (const [source, method] of [["a backup", "backup"], ["a copy of its folder", "copyFolder"]]) {
   contract(`refill: a relay that is restored from ${source} gets back later edits, notes, deletions and files`, async (site) => {
     const [app, file] = [await authorOf(site, [A, B]), noise(100)];
@@ -473,39 +462,79 @@ contract("refill: a note that was discarded after its refusal does not count as 
   assert.deepEqual([await site.texts(A), app.errors()], [[A], []]);
 }, { quota: "documents=1" });
 
-contract("refill: a device uploads a file that it has only downloaded", async (site) => {
-  const [author, holder, file] = [await site.device(), await site.device(), noise(100)];
-  await author.write(A, "photo", file);
-  await author.synced();
-  await author.kill();
-  await holder.reaches({ ...SYNCED, storedCount: 1 });
-  await holder.fetches(A, file);
-  await holder.call("stop");
+contract("refill: a purged note and its file stay out", async (site) => {
+  const [app, kept] = [await site.device(), noise(100)];
+  await app.write(A, "secret", noise(100));
+  await app.write(B, "kept", kept);
+  await app.synced();
+  await site.purge(A);
+  await app.reaches({ listed: [B] });
   await site.empty();
-  await holder.restart();
-  await holder.synced();
-  assert.deepEqual(await site.files(A), [referenceTo(file).sha256]);
-  await (await site.device()).fetches(A, file);
+  await becomes(() => site.files(B), [referenceTo(kept).sha256]);
+  await app.synced();
+  assert.deepEqual([await site.texts(A, B), await site.files(A)], [[undefined, "kept"], []]);
 });
 
-contract("refill: a device asks again for a copy of a file that the relay had made", async (site) => {
-  const [author, copier, file] = [await site.device(), await site.device(), noise(100)];
-  await author.write(A, "photo", file);
-  await author.synced();
-  await copier.call("refer", { name: B, key: "photo", reference: referenceTo(file) });
-  await copier.synced();
-  assert.deepEqual(await site.files(B), [referenceTo(file).sha256]);
-  await copier.call("evict", { name: B });
-  await copier.synced();
-  for (const app of [author, copier]) await app.call("stop");
-  await site.empty();
-  for (const app of [author, copier]) {
-    await app.restart();
+for (const withoutWorkspace of [false, true]) {
+  const [options, mode] = [{ withoutWorkspace }, withoutWorkspace ? "without a workspace" : "with a workspace"];
+
+  /** Waits for a device's uploads, after which `read` must return `expected`. @param {App} app @param {Client} client @param {() => Promise<unknown>} read @param {unknown} expected */
+  const uploads = async (app, client, read, expected) => {
     await app.synced();
-  }
-  assert.deepEqual(await site.files(B), [referenceTo(file).sha256]);
-  await (await site.device()).fetches(B, file);
-});
+    if (withoutWorkspace && !client.syncsWithoutWorkspace) {
+      await becomes(read, expected);
+      await becomes(() => app.call("unsent"), []);
+    }
+    assert.deepEqual(await read(), expected);
+  };
+
+  contract(`refill: an emptied relay gets every closed note, ${mode}`, async (site, client) => {
+    const [app, names] = [await site.device(options), namesOf(300)];
+    for (let start = 0; start < names.length; start += 50) await Promise.all(names.slice(start, start + 50).map((name) => app.write(name, name)));
+    await uploads(app, client, () => site.texts(names.at(-1)), [names.at(-1)]);
+    await app.call("stop");
+    await site.empty();
+    await app.restart(options);
+    await uploads(app, client, () => site.texts(names.at(-1)), [names.at(-1)]);
+    await app.kill();
+    const reader = await site.device();
+    await reader.synced();
+    await reader.shows({ storedCount: names.length });
+    assert.deepEqual(await reader.texts(...names), names);
+  });
+
+  contract(`refill: a device uploads a file that it has only downloaded, ${mode}`, async (site, client) => {
+    const [author, holder, file] = [await site.device(), await site.device(options), noise(100)];
+    await author.write(A, "photo", file);
+    await author.synced();
+    await author.kill();
+    await holder.call("download", { name: A });
+    await holder.fetches(A, file);
+    await holder.call("stop");
+    await site.empty();
+    await holder.restart(options);
+    await uploads(holder, client, () => site.files(A), [referenceTo(file).sha256]);
+    await (await site.device(options)).fetches(A, file);
+  });
+
+  contract(`refill: a device asks again for a copy of a file that the relay had made, ${mode}`, async (site, client) => {
+    const [author, copier, file] = [await site.device(options), await site.device(options), noise(100)];
+    const reference = referenceTo(file);
+    await author.write(A, "photo", file);
+    await uploads(author, client, () => site.files(A), [reference.sha256]);
+    await copier.call("refer", { name: B, key: "photo", reference });
+    await uploads(copier, client, () => site.files(B), [reference.sha256]);
+    await copier.call("evict", { name: B });
+    await copier.synced();
+    for (const app of [author, copier]) await app.call("stop");
+    await site.empty();
+    for (const [app, name] of [[author, A], [copier, B]]) {
+      await app.restart(options);
+      await uploads(app, client, () => site.files(name), [reference.sha256]);
+    }
+    await (await site.device(options)).fetches(B, file);
+  });
+}
 
 // Attachments.
 

@@ -11,7 +11,7 @@ import { run, scratch, signingKey, startRelay, until } from "../support.mjs";
 /** @typedef {import("../stories/app.mjs").Failure} Failure */
 /** @typedef {import("../stories/app.mjs").Status} Status */
 /** @typedef {"node" | "rust"} Profile */
-/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean }} StartOptions */
+/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean }} StartOptions */
 /** @typedef {Awaited<ReturnType<typeof startSite>>} Site */
 /** @typedef {Awaited<ReturnType<typeof createApp>>} App */
 

@@ -68,13 +68,23 @@ export function createApp(driftwood, storageIn, send) {
     }
   }
 
+  /** Stands in for the workspace. One open document keeps the client connected. @param {object} options */
+  async function singleDocuments(options) {
+    const home = await driftwood.open("notes/home", options);
+    return { open: (name) => driftwood.open(name, options), on() {}, synced: () => home.synced(), close: () => home.close() };
+  }
+
   const commands = {
-    /** Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their texts as summaries. */
-    async start({ folder, user, relay, token, keepAttachments, summaries }) {
+    /**
+     * Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their
+     * texts as summaries. With `withoutWorkspace`, only `stop`, `synced`, `unsent` and the commands that open one note work.
+     */
+    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace }) {
       account = { namespace: user, storage: storageIn(folder) };
       tokens.set(user, token);
       const summarize = summaries ? ({ body = "" }) => body : undefined;
-      notes = await driftwood.workspace("notes/", { ...account, relay, keepAttachments, summarize, token: () => tokens.get(user) });
+      const options = { ...account, relay, token: () => tokens.get(user) };
+      notes = await (withoutWorkspace ? singleDocuments(options) : driftwood.workspace("notes/", { ...options, keepAttachments, summarize }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
       notes.on("change", (change) => changes.push(change));
@@ -120,6 +130,8 @@ export function createApp(driftwood, storageIn, send) {
     restore: ({ name }) => notes.restore(name),
     /** Returns a file's content. */
     fetch: ({ name, reference }) => withNote(name, async (doc) => (await doc.attachment(reference)).text()),
+    /** Waits until a note has the relay's changes. */
+    download: ({ name }) => withNote(name, (doc) => doc.synced()),
     /** Deletes the local copies of a note's files that the relay has. */
     evict: ({ name }) => withNote(name, driftwood.evictAttachments),
     /** Waits until the relay has a note, and returns the text that the wait covers. */
