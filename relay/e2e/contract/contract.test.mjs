@@ -22,7 +22,7 @@ const CLIENTS = {
   rust: { uploadError: (/** @type {string} */ cause) => cause, savedRejects: true, withholdsUnstored: true, hasSummaries: false, syncsWithoutWorkspace: true },
 };
 
-const MANY = FULL_SCALE ? 10_000 : 300;
+const MANY = 300;
 const SYNCED = { state: "online", isSynced: true, unsentCount: 0, refused: {} };
 const [A, B, C] = ["notes/a", "notes/b", "notes/c"];
 const READ_ONLY = { "notes/": "read" };
@@ -289,13 +289,13 @@ contract("fork: a folder that is restored from a backup edits offline, and gets 
 // Closed documents.
 
 contract("downloads: a bulk download survives a kill, works offline, and catches up", async (site) => {
-  const names = namesOf(MANY);
+  const names = namesOf(FULL_SCALE ? 10_000 : MANY);
   await site.create("outside");
   const [author, app] = [await authorOf(site, names), await site.device({ token: tokenFor({ "": "write" }) })];
   await app.synced();
   app.goOffline();
   await app.restart();
-  await app.shows({ listed: names, documentCount: MANY, storedCount: MANY, unsentCount: 0, isSynced: false });
+  await app.shows({ listed: names, documentCount: names.length, storedCount: names.length, unsentCount: 0, isSynced: false });
   assert.deepEqual(await app.texts(...names), names);
   await app.call("open", { name: names.at(-1) });
   assert.deepEqual((await app.call("report", { names: [] })).open, { [names.at(-1)]: names.at(-1) });
@@ -489,7 +489,7 @@ for (const withoutWorkspace of [false, true]) {
   };
 
   contract(`refill: an emptied relay gets every closed note, ${mode}`, async (site, client) => {
-    const [app, names] = [await site.device(options), namesOf(300)];
+    const [app, names] = [await site.device(options), namesOf(MANY)];
     for (let start = 0; start < names.length; start += 50) await Promise.all(names.slice(start, start + 50).map((name) => app.write(name, name)));
     await uploads(app, client, () => site.texts(names.at(-1)), [names.at(-1)]);
     await app.call("stop");
