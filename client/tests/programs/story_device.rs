@@ -130,7 +130,9 @@ impl Announced {
             self.subscription.as_mut()?.try_next()
         }));
         let matching = self.changes.iter().filter(|it| it.kind == kind);
-        let mut names = Vec::from_iter(matching.map(|it| it.document.to_string()));
+        let mut names = matching
+            .map(|it| it.document.to_string())
+            .collect::<Vec<_>>();
         names.sort();
         names
     }
@@ -281,7 +283,7 @@ impl Session {
                 let document = self.open_note(name).await?;
                 match reference {
                     Some(reference) => {
-                        document.edit(|edit| edit.map("files").set(&key, reference))?
+                        document.edit(|edit| edit.map("files").set(&key, reference))?;
                     }
                     None => document.edit(|edit| edit.map("files").delete(&key).map(drop))?,
                 }
