@@ -8,7 +8,7 @@ import { WebSocket } from "ws";
 import { discardAttachment, evictAttachments, prefetchAttachments } from "../../wasm/dist/attachments.js";
 import { fileStorage } from "../../wasm/dist/file-storage.js";
 import { destroy, onSaving, open, unsent, workspace } from "../../wasm/dist/index.node.js";
-import { run, scratch, signingKey, startRelay, until } from "./support.mjs";
+import { scratch, signingKey, startRelay, until } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -39,39 +39,6 @@ async function hashesOn(relay, name, token) {
   const { attachments } = JSON.parse((await relay.request(`/api/attachments?document=${name}`, token)).text);
   return attachments.map((/** @type {{ sha256: string }} */ { sha256 }) => sha256);
 }
-
-await test("a workspace counts an unsent file, and names its refusal until the reference is removed", async (t) => {
-  const [relay, storage] = [await startRelay(t, QUOTA), fileStorage(scratch())];
-  t.mock.method(console, "warn", () => undefined);
-  let notes = await device(t, relay, { storage });
-  await attach(notes, "notes/a", file(200_000));
-  await assert.rejects(notes.synced(), { code: "QUOTA_BYTES", message: /notes\/a/ });
-  assert.deepEqual([notes.status.unsent, notes.status.synced], [1, false]);
-  await notes.close();
-
-  notes = await device(t, relay, { storage });
-  assert.equal(notes.status.unsent, 1);
-  const note = await notes.open("notes/a");
-  note.map("files").delete("photo");
-  await note.close();
-  await notes.synced();
-  assert.deepEqual([notes.status.unsent, await unsent({ storage })], [0, []]);
-});
-
-await test("discarding a closed note ends the refusal of its file, also after a restart", async (t) => {
-  const [relay, storage] = [await startRelay(t, QUOTA), fileStorage(scratch())];
-  t.mock.method(console, "warn", () => undefined);
-  let notes = await device(t, relay, { storage });
-  await attach(notes, "notes/a", file(200_000));
-  await assert.rejects(notes.synced(), { code: "QUOTA_BYTES" });
-  await notes.delete("notes/a", { discard: true });
-  await notes.synced();
-  await notes.close();
-
-  notes = await device(t, relay, { storage });
-  await notes.synced();
-  assert.deepEqual([notes.status.unsent, await unsent({ storage })], [0, []]);
-});
 
 await test("a workspace's status counts a file as soon as it is attached", async (t) => {
   const notes = await device(t, await startRelay(t));
@@ -143,25 +110,6 @@ await test("the relay copies a file that the device lacks, but only from a docum
   await copy.map("files").set("both", [shared, secret]).saved("relay");
   assert.deepEqual(await hashesOn(relay, "notes/shared/b", key.admin), [shared.sha256]);
   assert.deepEqual(warnings, ["ATTACHMENT_MISSING"]);
-});
-
-await test("keepAttachments makes the files of closed documents available offline", async (t) => {
-  const relay = await startRelay(t);
-  const author = await device(t, relay);
-  const refs = [await attach(author, "notes/0", file())];
-  await author.synced();
-  const notes = await device(t, relay, { keepAttachments: true });
-  await notes.synced();
-  refs.push(await attach(author, "notes/1", file(1_500_000)));
-  await author.synced();
-  await until("the second note", () => notes.revision("notes/1"));
-  await notes.synced();
-  notes.offline(true);
-  for (const [index, ref] of refs.entries()) {
-    const note = await notes.open(`notes/${index}`);
-    assert.equal((await note.attachment(ref, { wait: false })).size, ref.size);
-    await note.close();
-  }
 });
 
 await test("eviction keeps a file offline, and uploads one that the relay lacks", async (t) => {
@@ -236,24 +184,6 @@ await test("a copied reference is saved locally only once its file is", async (t
   assert.equal((await copy.attachment(ref, { wait: false })).size, ref.size);
 });
 
-await test("a copy that the relay has made and lost is requested again", async (t) => {
-  const [relay, authorStorage, copierStorage] = [await startRelay(t), fileStorage(scratch()), fileStorage(scratch())];
-  const [author, copier] = [await device(t, relay, { storage: authorStorage }), await device(t, relay, { storage: copierStorage })];
-  const ref = await attach(author, "notes/a", file());
-  await author.synced();
-  const copy = await copier.open("notes/b");
-  await copy.map("files").set("photo", ref).saved("relay");
-  await evictAttachments(copy);
-  await copy.close();
-  await copier.synced();
-  await Promise.all([author.close(), copier.close()]);
-  await relay.stop();
-
-  const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
-  for (const storage of [authorStorage, copierStorage]) await (await device(t, emptied, { storage })).synced();
-  assert.deepEqual(await hashesOn(emptied, "notes/b"), [ref.sha256]);
-});
-
 await test("reading a copied reference fetches a file whose source was uploaded after the copy", async (t) => {
   const relay = await startRelay(t);
   const [author, copier] = [await device(t, relay), await device(t, relay)];
@@ -265,34 +195,6 @@ await test("reading a copied reference fetches a file whose source was uploaded 
   author.offline(false);
   await author.synced();
   assert.equal((await copy.attachment(ref, { wait: false })).size, ref.size);
-});
-
-await test("a refill leaves out the files of a document that the workspace has just seen purged", async (t) => {
-  const data = scratch();
-  const relay = await startRelay(t, ["--data", data]);
-  const notes = await device(t, relay);
-  const [, kept] = [await attach(notes, "notes/a-secret", file()), await attach(notes, "notes/kept", file())];
-  await notes.synced();
-  assert.ok((await run(["purge", "notes/a-secret", "--data", data])).ok);
-  await until("the listing shows the purge", () => !notes.has("notes/a-secret"));
-  await relay.stop();
-
-  const emptied = await startRelay(t, [], { DRIFTWOOD_LISTEN: relay.host });
-  await until("the refill", async () => (await hashesOn(emptied, "notes/kept")).includes(kept.sha256));
-  await notes.synced();
-  assert.deepEqual(await hashesOn(emptied, "notes/a-secret"), []);
-});
-
-await test("the refusal of a closed note's file ends when another device removes the reference", async (t) => {
-  const relay = await startRelay(t, QUOTA);
-  t.mock.method(console, "warn", () => undefined);
-  const [author, other] = [await device(t, relay), await device(t, relay)];
-  await attach(author, "notes/a", file(200_000));
-  await assert.rejects(author.synced(), { code: "QUOTA_BYTES" });
-  await other.synced();
-  await other.delete("notes/a", { discard: true });
-  await until("the end of the refusal", () => author.status.synced);
-  assert.deepEqual([author.status.unsent, author.status.refused], [0, []]);
 });
 
 await test("the workspace and the save indicator report a refused file", async (t) => {

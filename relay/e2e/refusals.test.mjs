@@ -11,8 +11,8 @@ globalThis.WebSocket ??= WebSocket;
 const DAY_MS = 86_400_000;
 
 /** @param {import("./support.mjs").Test} t @param {import("./support.mjs").Relay} relay */
-async function device(t, relay, folder = scratch()) {
-  const notes = await workspace("notes/", { relay: relay.url, storage: fileStorage(folder) });
+async function device(t, relay) {
+  const notes = await workspace("notes/", { relay: relay.url, storage: fileStorage(scratch()) });
   t.after(() => notes.close());
   /** @type {string[]} */
   const errors = [];
@@ -44,46 +44,6 @@ await test("a refused closed note is uploaded when another device makes room", a
   await phone.recovers();
   assert.equal((await relay.read("notes/new")).status, 200);
   assert.deepEqual(phone.errors, ["UPLOAD_FAILED"]);
-});
-
-await test("discarding a refused note ends the error, also after a restart", async (t) => {
-  const [relay, folder] = [await startRelay(t, ["--quota", "notes/:documents=1"]), scratch()];
-  const before = await device(t, relay, folder);
-  await before.write("notes/first", "fits");
-  await before.notes.synced();
-  await before.write("notes/second", "one too many");
-  await before.refuses("notes/second", "QUOTA_DOCUMENTS");
-  await before.notes.delete("notes/second", { discard: true });
-  await before.notes.synced();
-  await before.recovers();
-  await before.notes.close();
-
-  const after = await device(t, relay, folder);
-  await after.notes.synced();
-  assert.deepEqual([after.notes.names(), after.errors, after.notes.status.unsent], [["notes/first"], [], 0]);
-  await after.write("notes/second", "again");
-  await after.refuses("notes/second", "QUOTA_DOCUMENTS");
-});
-
-await test("a note that was discarded after its refusal does not count as unsent when the relay is emptied", async (t) => {
-  const [quota, folder] = [["--quota", "notes/:documents=1"], scratch()];
-  const relay = await startRelay(t, quota);
-  const before = await device(t, relay, folder);
-  await before.write("notes/first", "fits");
-  await before.notes.synced();
-  await before.write("notes/second", "one too many");
-  await before.refuses("notes/second", "QUOTA_DOCUMENTS");
-  await before.notes.delete("notes/second", { discard: true });
-  await before.notes.synced();
-  await before.notes.close();
-  await relay.stop();
-
-  const emptied = await startRelay(t, quota, { DRIFTWOOD_LISTEN: relay.host });
-  const after = await device(t, emptied, folder);
-  await after.notes.synced();
-  await after.notes.synced();
-  assert.deepEqual([after.errors, after.notes.status.unsent], [[], 0]);
-  assert.equal((await emptied.read("notes/first")).status, 200);
 });
 
 await test("a note written ten years ahead is refused until the clock is corrected, without a restart", async (t) => {

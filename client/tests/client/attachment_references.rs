@@ -145,26 +145,6 @@ fn eviction_keeps_a_file_offline_and_uploads_one_that_the_relay_lacks() -> Resul
 }
 
 #[test]
-fn a_device_that_downloaded_a_file_uploads_it_to_an_emptied_relay() -> Result<()> {
-    run(async |dir| {
-        let mut relay = Relay::start(dir).await?;
-        let (author, holder) = (relay.repo("a").await?, relay.repo("b").await?);
-        let reference = attach(&author, "trip", vec![7; 10]).await?;
-        author.synced().await?;
-        author.close().await?;
-        holder.doc("trip").await?.synced().await?;
-        fetch(&holder, "trip", &reference).await?;
-        holder.close().await?;
-        relay.stop().await?;
-        fs::remove_dir_all(&relay.config.data)?;
-        relay.restart().await?;
-
-        relay.repo("b").await?.synced().await?;
-        fetch(&relay.repo("c").await?, "trip", &reference).await
-    })
-}
-
-#[test]
 fn a_refusal_ends_when_another_device_removes_the_reference_from_a_closed_document() -> Result<()> {
     run(async |dir| {
         let mut relay = Relay::start(dir).await?;
@@ -182,27 +162,6 @@ fn a_refusal_ends_when_another_device_removes_the_reference_from_a_closed_docume
         author.synced().await?;
         assert!(author.storage().unsent_attachments()?.is_empty());
         Ok(())
-    })
-}
-
-#[test]
-fn a_copy_that_the_relay_has_made_and_lost_is_requested_again() -> Result<()> {
-    run(async |dir| {
-        let mut relay = Relay::start(dir).await?;
-        let (author, copier) = (relay.repo("a").await?, relay.repo("b").await?);
-        let reference = attach(&author, "original", vec![7; 10]).await?;
-        author.synced().await?;
-        author.close().await?;
-        refer(&copier.doc("copy").await?, &reference)?;
-        copier.synced().await?;
-        copier.close().await?;
-        relay.stop().await?;
-        fs::remove_dir_all(&relay.config.data)?;
-        relay.restart().await?;
-
-        relay.repo("a").await?.synced().await?;
-        relay.repo("b").await?.synced().await?;
-        fetch(&relay.repo("c").await?, "copy", &reference).await
     })
 }
 

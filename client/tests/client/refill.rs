@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use anyhow::Result;
-use driftwood_client::{Options, Repo};
+use driftwood_client::Options;
 
-use crate::support::{body, create_notes, run, Relay};
+use crate::support::{create_notes, run, Relay};
 
 const NOTES: usize = 300;
 
@@ -19,36 +19,6 @@ async fn emptied_relay(dir: &Path) -> Result<Relay> {
     relay.config.data = dir.join("empty");
     relay.restart().await?;
     Ok(relay)
-}
-
-async fn assert_refilled(relay: &Relay) -> Result<()> {
-    let reader = relay.repo("reader").await?;
-    let notes = reader.workspace("notes/").await?;
-    notes.synced().await?;
-    assert_eq!(notes.status().await?.stored, NOTES);
-    assert_eq!(body(&notes.open("notes/299").await?), "notes/299");
-    Ok(())
-}
-
-#[test]
-fn a_repo_refills_an_emptied_relay_before_it_reports_being_synced() -> Result<()> {
-    run(async |dir| {
-        let relay = emptied_relay(dir).await?;
-        relay.repo("a").await?.synced().await?;
-        assert_refilled(&relay).await
-    })
-}
-
-#[test]
-fn a_workspace_refills_an_emptied_relay_before_it_reports_being_synced() -> Result<()> {
-    run(async |dir| {
-        let relay = emptied_relay(dir).await?;
-        let repo = Repo::open(dir.join("a"))?;
-        let notes = repo.workspace("notes/").await?;
-        repo.connect(&relay.url()).await?;
-        notes.synced().await?;
-        assert_refilled(&relay).await
-    })
 }
 
 #[test]

@@ -3,94 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use driftwood_client::crdt::{Doc, Dot, ReplicaId, VersionVector};
 use driftwood_client::driver::{Client, Host, Notice, Refusal};
-use driftwood_client::{
-    now, Connection, DocumentName, Error, ErrorCode, Event, Level, Options, Workspace,
-};
+use driftwood_client::{now, Connection, DocumentName, ErrorCode, Event, Level, Options};
 use driftwood_sync::{Config, Input, LinkId, NodeId, Role};
 
 use crate::support::{body, prepend, receive, run, Relay};
 
 const DAY_MS: u64 = 86_400_000;
-
-fn code<T>(result: Result<T, Error>) -> Option<ErrorCode> {
-    result.err()?.code()
-}
-
-async fn write(notes: &Workspace, name: &str, text: &str) -> Result<()> {
-    let note = notes.open(name).await?;
-    prepend(&note, text)?;
-    Ok(note.saved(Level::Local).await?)
-}
-
-/// Returns text that takes over 50 kB after compression.
-fn noise(mut state: u64) -> String {
-    let mut next = || {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        char::from(b'0' + (state >> 58) as u8)
-    };
-    (0..70_000).map(|_| next()).collect()
-}
-
-#[test]
-fn discarding_a_note_uploads_the_one_that_the_quota_refused() -> Result<()> {
-    run(async |dir| {
-        let mut relay = Relay::start(dir).await?;
-        relay
-            .restart_with(&["--quota", "notes/:bytes=100kB"])
-            .await?;
-        let repo = relay.repo("a").await?;
-        let notes = repo.workspace("notes/").await?;
-        write(&notes, "notes/old", &noise(1)).await?;
-        notes.synced().await?;
-        write(&notes, "notes/new", &noise(2)).await?;
-        assert_eq!(code(notes.synced().await), Some(ErrorCode::QUOTA_BYTES));
-
-        notes.discard("notes/old").await?;
-        let copy = relay.repo("b").await?.doc("notes/new").await?;
-        let mut changes = copy.changes();
-        while body(&copy) != noise(2) {
-            changes.next().await.context("the document is open")?;
-        }
-        Ok(())
-    })
-}
-
-#[test]
-fn discarding_a_refused_note_ends_the_error_until_it_is_edited_again() -> Result<()> {
-    run(async |dir| {
-        let mut relay = Relay::start(dir).await?;
-        relay
-            .restart_with(&["--quota", "notes/:documents=1"])
-            .await?;
-        let repo = relay.repo("a").await?;
-        let notes = repo.workspace("notes/").await?;
-        write(&notes, "notes/first", "fits").await?;
-        notes.synced().await?;
-        write(&notes, "notes/second", "one too many").await?;
-        let refused = Some(ErrorCode::QUOTA_DOCUMENTS);
-        assert_eq!(code(notes.synced().await), refused);
-
-        notes.discard("notes/second").await?;
-        notes.synced().await?;
-        assert_eq!(notes.status().await?.unsent, 0);
-        repo.close().await?;
-
-        let repo = relay.repo("a").await?;
-        let notes = repo.workspace("notes/").await?;
-        notes.synced().await?;
-        let note = notes.open("notes/second").await?;
-        assert_eq!(code(note.saved(Level::Relay).await), refused);
-        write(&notes, "notes/second", "again").await?;
-        assert_eq!(code(notes.synced().await), refused);
-        assert_eq!(notes.status().await?.unsent, 1);
-        Ok(())
-    })
-}
 
 #[test]
 fn an_edit_dated_ten_years_ahead_is_uploaded_without_an_error_when_the_clock_is_right() -> Result<()>

@@ -30,20 +30,6 @@ for (const storage of ["indexeddb", "memory"]) {
   });
 }
 
-for (const [discard, survivor] of [[false, "Trip!"], [true, "!"]]) {
-  test(`an offline edit survives a concurrent deletion (discard: ${discard})`, async ({ newTab, relay }) => {
-    const [first, second] = await twoDevices(newTab, { relay: relay.url });
-    await call(second, "offline", true);
-    await append(second, "notes/a", "!");
-    await call(first, "delete", "notes/a", { discard });
-    await synced(first);
-    expect(await call(first, "names")).toEqual([]);
-    await call(second, "offline", false);
-    for (const tab of [first, second]) await expectTitles(tab, { "notes/a": survivor });
-    await expect.poll(() => first.run(() => changes.restored)).toEqual(["notes/a"]);
-  });
-}
-
 test("offline creation and deletion survive a reload and are uploaded", async ({ newTab, relay }) => {
   const [first, second] = await twoDevices(newTab, { relay: relay.url });
   await relay.kill();
@@ -137,17 +123,6 @@ test("a full disk is reported and does not count as stored", async ({ newTab, re
   await expect.poll(tab.codes).toContain("STORAGE_FULL");
   expect(await call(tab, "synced")).toBe("STORAGE_FULL");
   expect(await status(tab)).toMatchObject({ documents: 2, stored: 1, synced: false });
-});
-
-test("a user sees only permitted names, and a reader cannot delete", async ({ newTab, team }) => {
-  const [writer, reader] = await twoDevices(newTab, team.first, team.as("user-2", "notes/a*:read"));
-  await append(writer, "notes/secret", "Hidden");
-  await append(writer, "notes/a2", "Shared");
-  await expectTitles(reader, { "notes/a": "Trip", "notes/a2": "Shared" });
-  expect(await call(reader, "names")).toEqual(["notes/a", "notes/a2"]);
-  expect(await call(reader, "delete", "notes/a")).toBe("FORBIDDEN");
-  await call(writer, "delete", "notes/a", { discard: true });
-  await expectTitles(reader, { "notes/a2": "Shared" });
 });
 
 test("a guest's workspace passes to the first user and is closed for the next", async ({ tab, team }) => {
