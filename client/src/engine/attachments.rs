@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
     Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
-    References, RemoteState, StoredFile, Verdict, Written,
+    References, RemoteState, Retry, StoredFile, Verdict, Written,
 };
 use driftwood_client_core::Core;
 use driftwood_crdt::VersionVector;
@@ -456,6 +456,13 @@ impl Attachments {
                         Attempt::Done
                     }
                     Err(error) if error.has_attachment_code("OFFLINE") => Attempt::Interrupted,
+                    // This thread records removals, so none can come between the check and the refusal.
+                    Err(error)
+                        if error.retry() == Retry::Never
+                            && self.store.abandon_if_removed(&file).unwrap_or(false) =>
+                    {
+                        Attempt::Done
+                    }
                     Err(error) => Attempt::Failed(failure(&file, "remains unsent", error)),
                 };
                 self.queue.attempted(now(), &file, attempt);

@@ -52,22 +52,10 @@ impl Transfers {
     /// Uploads a file if it is still unsent, and stores its new state. Returns `false` if a copied reference has no file.
     pub(crate) async fn upload(&self, file: &FileId, progressed: impl Fn(u64)) -> Result<bool> {
         let id = file.clone();
-        let result = match self.with_store(move |store| store.wanted(&id)).await? {
+        match self.with_store(move |store| store.wanted(&id)).await? {
             Some(size) => self.copy_on_relay(file, size).await,
             None => self.send_content(file, progressed).await.map(|()| true),
-        };
-        let (id, is_refused) = (
-            file.clone(),
-            result.as_ref().is_err_and(|it| it.retry() == Retry::Never),
-        );
-        if is_refused
-            && self
-                .with_store(move |store| store.abandon_if_removed(&id))
-                .await?
-        {
-            return Ok(true);
         }
-        result
     }
 
     async fn copy_on_relay(&self, file: &FileId, size: u64) -> Result<bool> {
