@@ -35,6 +35,8 @@ mod clock;
 mod command;
 mod comparison;
 mod comparison_state;
+#[doc(hidden)]
+pub mod driver;
 pub mod gc;
 pub mod identity;
 pub mod journal;

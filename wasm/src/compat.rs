@@ -1,5 +1,6 @@
 //! Rust functions of earlier releases that the TypeScript side does not call. They are not exported to JavaScript.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::Doc;
 use driftwood_sync::Keep;
 use js_sys::{Array, Object, Promise};
@@ -10,10 +11,9 @@ use crate::bindings::document::{document_name, open, RawDocument};
 use crate::bindings::workspace::RawWorkspace;
 use crate::platform::error::Failure;
 use crate::platform::{host, memory};
-use crate::runtime::client::{account, background};
-use crate::runtime::document::events::Sink;
 use crate::runtime::document::handles::Handle;
-use crate::setup::{Login, Setup};
+use crate::runtime::document::sink::Sink;
+use crate::setup::{Login, Setup, DATABASE};
 
 pub use crate::platform::shared_buffer::{
     shared_buffer_address as hatch, take_overflow as take_long,
@@ -27,14 +27,15 @@ pub fn open_document(
     memory: bool,
     sink: Sink,
 ) -> Promise {
-    let login = token.map(opaque_login);
+    let login = token.map(Login::opaque);
     let setup = Setup {
+        database: DATABASE.to_owned(),
         relays,
         login,
         memory,
         ..Setup::default()
     };
-    host::promise(async move { open(&name, setup, sink).await })
+    host::promise(async move { open(&name, setup.into(), sink).await })
 }
 
 /// As [`list_stored`], for the default namespace.
@@ -88,7 +89,7 @@ impl RawDocument {
 
     /// As [`Self::set_login`], without reading the token's claims.
     pub fn set_token(&self, token: String) {
-        account::set_login(&self.0.client, opaque_login(token));
+        self.0.client.set_login(Login::opaque(token));
     }
 
     /// Returns the status as an array: `[state, peers, local, relay, replicated, unsaved, persistent]`.
@@ -97,10 +98,10 @@ impl RawDocument {
         let fields: [JsValue; 7] = [
             (status.state as u8).into(),
             status.peers.into(),
-            status.saved.local.into(),
-            status.saved.relay.into(),
-            status.saved.replicated.into(),
-            status.unsaved.into(),
+            status.saved[0].into(),
+            status.saved[1].into(),
+            status.saved[2].into(),
+            (status.unsaved as f64).into(),
             status.persistent.into(),
         ];
         fields.into_iter().collect()
@@ -142,6 +143,28 @@ impl RawDocument {
 
 #[doc(hidden)]
 impl RawWorkspace {
+    /// Reports whether a document from [`Self::take_fetched`] was stored, after [`Self::set_stored`].
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`.
+    pub fn fetch_done(&self, name: &str, is_stored: bool) -> Result<(), Failure> {
+        let name = document_name(name)?;
+        self.0
+            .client
+            .update(|core| core.fetch_done(&name, is_stored));
+        Ok(())
+    }
+
+    /// Downloads a document from [`Self::take_fetched`] again, by opening it.
+    ///
+    /// # Errors
+    /// `LIMIT_NAME`.
+    pub fn refresh(&self, name: &str) -> Result<(), Failure> {
+        let name = document_name(name)?;
+        self.0.client.update(|core| core.refresh(name));
+        Ok(())
+    }
+
     /// The former name of [`Self::fetch_done`].
     ///
     /// # Errors
@@ -152,7 +175,7 @@ impl RawWorkspace {
 
     /// Whether the local copy is missing or differs from the relay's.
     pub fn is_stale(&self, name: &str) -> bool {
-        let node = self.0.client.driver.node();
+        let node = self.0.client.node();
         let entry = document_name(name)
             .ok()
             .and_then(|name| node.workspace_entry(&self.0.prefix, &name));
@@ -163,9 +186,8 @@ impl RawWorkspace {
     pub fn unsent(&self) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {
-            let entries = background::outbox_entries(&workspace.client).await;
-            let mut core = workspace.client.driver.core_mut();
-            core.outbox_observed(entries);
+            workspace.client.observe_outbox().await;
+            let core = workspace.client.core();
             let unsent = core.unsent(&workspace.prefix);
             let pairs = unsent
                 .iter()
@@ -180,13 +202,4 @@ fn flatten(objects: &Array) -> Array {
         .iter()
         .flat_map(|it| Object::values(it.unchecked_ref::<Object>()))
         .collect()
-}
-
-fn opaque_login(token: String) -> Login {
-    Login {
-        identity: token.clone(),
-        token,
-        user: None,
-        expires_ms: None,
-    }
 }

@@ -1,8 +1,8 @@
-//! Open documents, and the client that connects them to storage and the network.
+//! The browser's shell around the [driver](driftwood_client_core::driver): open documents, sockets, sibling tabs and the page's
+//! lifecycle.
 
 pub(crate) mod client;
 pub(crate) mod document;
-pub(crate) mod identity;
-pub(crate) mod retained;
+pub(crate) mod shell;
 pub(crate) mod status;
 pub(crate) mod workspace;

@@ -17,6 +17,7 @@ mod tabs;
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::{Content as _, Host as _};
 use driftwood_crdt::{Kind, Path};
 use driftwood_sync::{DocumentName, Level};
 use js_sys::{Function, Object, Promise, Reflect};
@@ -25,10 +26,9 @@ use wasm_bindgen_futures::JsFuture;
 
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::{lifetime, opening, page_lifecycle};
-use crate::runtime::document::events::Sink;
+use crate::runtime::client::{page_lifecycle, registry};
+use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
-use crate::runtime::status;
 use crate::setup::{Setup, DATABASE};
 use crate::storage::database::Database;
 
@@ -80,16 +80,17 @@ struct Heard(Rc<RefCell<Vec<(String, String)>>>);
 impl Heard {
     fn sink(&self) -> Sink {
         let heard = self.0.clone();
-        let sink =
-            Closure::<dyn FnMut(f64, JsValue, JsValue)>::new(move |event: f64, a: JsValue, _| {
+        let sink = Closure::<dyn FnMut(String, JsValue, JsValue)>::new(
+            move |event: String, a: JsValue, _| {
                 heard
                     .borrow_mut()
-                    .push((event.to_string(), a.as_string().unwrap_or_default()));
-            });
+                    .push((event, a.as_string().unwrap_or_default()));
+            },
+        );
         sink_of(&sink.into_js_value())
     }
 
-    fn has(&self, event: u8, code: &str) -> bool {
+    fn has(&self, event: &str, code: &str) -> bool {
         self.0
             .borrow()
             .contains(&(event.to_string(), code.to_owned()))
@@ -116,6 +117,7 @@ fn in_memory(relays: &[&str]) -> Setup {
 
 fn setup(relays: &[&str]) -> Setup {
     Setup {
+        database: DATABASE.to_owned(),
         relays: relays.iter().map(ToString::to_string).collect(),
         ..Setup::default()
     }
@@ -125,11 +127,11 @@ fn setup(relays: &[&str]) -> Setup {
 const NOWHERE: &str = "ws://127.0.0.1:9/sync";
 
 async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, Failure> {
-    let client = lifetime::find_or_start(setup).await?;
+    let client = registry::find_or_start(setup.into()).await?;
     let name = DocumentName::new(name).expect("the name is valid");
-    let opened = opening::open(&client, name, heard.sink()).await;
+    let opened = client.open(name, Some(heard.sink())).await;
     if opened.is_err() {
-        client.lifetime.release();
+        client.release();
     }
     opened
 }
@@ -141,9 +143,7 @@ async fn open_plain(name: &str) -> Rc<Document> {
 }
 
 async fn close(document: &Rc<Document>) {
-    opening::close(document)
-        .await
-        .expect("closing stores all changes");
+    document.close().await.expect("closing stores all changes");
 }
 
 /// Inserts at the start of the text `body`.

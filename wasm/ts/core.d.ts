@@ -18,19 +18,19 @@ export function onPanic(report: (message: string) => void): void;
 /**
  * What a document tells its face. It is called from inside the module: it may call `describe` and `elementIndex`, and nothing
  * else. It does not throw. `tell`:
- * - 0: changes from elsewhere, as {@link Changes}
- * - 1: the status, or how far changes are saved
- * - 2: presence: peer, bytes or `undefined`
- * - 3: storage: code, message
- * - 4: error: code, message
- * - 5: a delta of what was written here, where `tellDeltas` asked for them
- * - 6: warning: code, message
- * - 7: the module has closed the document: code, message
- * - 8: the document is about to be emptied; it may be read during this call
- * - 9: the connection's token has a new identity: the identity
+ * - `changes`: changes from elsewhere, as {@link Changes}
+ * - `status`: the status, or how far changes are saved
+ * - `presence`: peer, bytes or `undefined`
+ * - `storage`: code, message
+ * - `error`: code, message
+ * - `delta`: a delta of what was written here, where `tellDeltas` asked for them
+ * - `warning`: code, message
+ * - `evicted`: the module has closed the document: code, message
+ * - `resetting`: the document is about to be emptied; it may be read during this call
+ * - `identity`: the connection's token has a new identity: the identity
  */
 export interface Sink {
-  tell(event: 0 | 1 | 2 | 3 | 4 | 5 | 6 | 7 | 8 | 9, a: unknown, b: unknown): void;
+  tell(event: "changes" | "status" | "presence" | "storage" | "error" | "delta" | "warning" | "evicted" | "resetting" | "identity", a: unknown, b: unknown): void;
   /**
    * One change from elsewhere, of a container that was described. What it did is in the hatch: of a text where, how much is
    * deleted, and what is inserted; of a list the same in elements; of a map the key.
@@ -211,14 +211,16 @@ export interface RawWorkspaceStatus extends Pick<Status, "state" | "refusal" | "
 export interface RawOutcome {
   /** The documents with changes that no relay has acknowledged. */
   readonly unsent: readonly string[];
-  /** Whether the listing is current, and every upload and download has ended. */
-  readonly settled: boolean;
-  /** If they have ended: a document whose upload failed, or else the number of failed downloads. */
-  readonly refused: string | undefined;
-  readonly failed: number;
   /** The documents whose changes a relay refuses, each with the reason. */
   readonly refusals: readonly (readonly [name: string, reason: NonNullable<Status["refusal"]>])[];
 }
+
+/** See `SyncState` in the driver. */
+export type SyncState =
+  | [state: "pending" | "synced" | "unconfirmed" | "unreadable"]
+  | [state: "refused", reason: NonNullable<Status["refusal"]>]
+  | [state: "uploadFailed", document: string]
+  | [state: "downloadsFailed", count: number];
 
 export function openWorkspace(prefix: string, setup: Setup, sink: WorkspaceSink): Promise<RawWorkspace>;
 
@@ -240,8 +242,7 @@ export class RawWorkspace {
   fence(): unknown;
   write(writes: StorageWrite[], fence: unknown): Promise<void>;
   setStored(name: string, version: Uint8Array, isNew: boolean): void;
-  fetchDone(name: string, isStored: boolean): void;
-  refresh(name: string): void;
+  downloadEnded(name: string, version: Uint8Array, failure: string | undefined): void;
   run(name: string, action: WorkspaceAction): Promise<boolean>;
   expiredNames(): Promise<string[]>;
   start(): void;
@@ -250,6 +251,7 @@ export class RawWorkspace {
   status(): RawWorkspaceStatus;
   observeOutbox(): Promise<void>;
   outcome(): RawOutcome;
+  syncState(isIndexing: boolean, hasTransfers: boolean): SyncState;
   unsentCount(): number;
   upload(): void;
   token(): string | undefined;

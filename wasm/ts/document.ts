@@ -104,14 +104,14 @@ export class DocumentFace implements Doc {
 
   /** Takes what the module says. It is called from inside the module: what is told is told later. */
   hear(...[event, a, b]: News): void {
-    if (event === 0) this.#session.receive(a as Changes, b === true ? "local" : "remote");
-    else if (event === 1) this.#statusMoved();
-    else if (event === 2) this.#presenceMoved(a as string, b as Uint8Array | undefined);
-    else if (event === 5) this.#deltaNews(a as Uint8Array);
-    else if (event === 3) this.#storageNews(a as StorageReport["code"], b as string);
-    else if (event === 6) queueMicrotask(() => this.#events.warning.call(new DriftwoodError(a as string, b as string)));
-    else if (event === 7) this.#evicted(new DriftwoodError(a as string, b as string));
-    else if (event === 8) this.#resetting();
+    if (event === "changes") this.#session.receive(a as Changes, b === true ? "local" : "remote");
+    else if (event === "status") this.#statusMoved();
+    else if (event === "presence") this.#presenceMoved(a as string, b as Uint8Array | undefined);
+    else if (event === "delta") this.#deltaNews(a as Uint8Array);
+    else if (event === "storage") this.#storageNews(a as StorageReport["code"], b as string);
+    else if (event === "warning") queueMicrotask(() => this.#events.warning.call(new DriftwoodError(a as string, b as string)));
+    else if (event === "evicted") this.#evicted(new DriftwoodError(a as string, b as string));
+    else if (event === "resetting") this.#resetting();
     else this.report(linkError(a as string, b as string));
   }
 
@@ -290,7 +290,7 @@ export class DocumentFace implements Doc {
   attachments(): DocumentAttachments {
     const [{ forDocument }, session] = [attachmentHooks, this.#session];
     if (forDocument === undefined) throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use attachments, add: import "driftwood-sync/attachments"');
-    return (session.attachments ??= forDocument({ name: this.name, session, report: (error) => this.report(error), warn: ({ code, message }) => this.hear(6, code, message), statusChanged: () => this.#statusMoved() }));
+    return (session.attachments ??= forDocument({ name: this.name, session, report: (error) => this.report(error), warn: ({ code, message }) => this.hear("warning", code, message), statusChanged: () => this.#statusMoved() }));
   }
 
   async loadAttachments(): Promise<void> {

@@ -136,15 +136,15 @@ async function begin(holding: Holding, setup: Setup): Promise<DocumentFace> {
   const early: Parameters<Sink["tell"]>[] = [];
   // It would be offline for ever, and nobody knew why.
   if (setup.relays?.length && typeof WebSocket === "undefined") {
-    early.push([4, "NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"]);
+    early.push(["error", "NO_WEBSOCKET", "globalThis.WebSocket is missing; use Node 22 or later, or assign the WebSocket of the ws package"]);
   }
   if (holding.identity !== undefined) holding.identity = setup.login?.identity ?? "";
   let document: DocumentFace | undefined;
   let open: Holding | undefined = holding;
   const sink: Sink = {
     tell(...news) {
-      if (news[0] === 9) return rename(open, news[1] as string);
-      if (news[0] === 7) void closeForAll(open).catch(() => undefined);
+      if (news[0] === "identity") return rename(open, news[1] as string);
+      if (news[0] === "evicted") void closeForAll(open).catch(() => undefined);
       if (document === undefined) early.push(news);
       else document.hear(...news);
     },

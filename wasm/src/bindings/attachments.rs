@@ -11,6 +11,7 @@ use driftwood_client_core::attachments::{
     references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
     References, RemoteState, Retry, StoredFile, Verdict, Written, POLL_PAUSE,
 };
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_sync::{DocumentName, Level, Time};
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;

@@ -3,6 +3,7 @@
 
 use std::rc::{Rc, Weak};
 
+use driftwood_client_core::driver::State;
 use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
@@ -13,8 +14,10 @@ use crate::net::socket;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{background, lifetime, Client};
-use crate::runtime::status::{self, State};
+use crate::runtime::client::{registry, Client};
+use crate::runtime::shell::host::UPLOAD_LISTENER;
+use crate::runtime::status;
+use crate::setup::has_adapter;
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::comparison;
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
@@ -35,14 +38,14 @@ pub fn set_shared_socket_opener(open: Function) {
 /// Checks all relay connections, because the page may have slept.
 #[wasm_bindgen(js_name = checkLinks)]
 pub fn check_links() {
-    lifetime::check_links();
+    registry::check_links();
 }
 
 /// Calls `listener` with a [`RawClient`] whenever that client starts to upload its outbox. The second argument is whether the
 /// relay has lost data. If it may have freed some files, the third is their document and their concatenated hashes.
 #[wasm_bindgen(js_name = onUpload)]
 pub fn on_upload(listener: Function) {
-    background::LISTENER.set(Some(Box::new(move |client, has_lost_data, files| {
+    UPLOAD_LISTENER.set(Some(Box::new(move |client, has_lost_data, files| {
         let files = files.map_or(JsValue::UNDEFINED, |(name, hashes)| {
             Array::of2(&name.into(), &hashes.into()).into()
         });
@@ -62,7 +65,7 @@ struct ClientInfo<'a> {
     relays: &'a [String],
     token: Option<&'a str>,
     user: Option<&'a str>,
-    state: State,
+    state: &'static str,
     stored: bool,
     adapter: bool,
 }
@@ -73,18 +76,16 @@ pub struct RawClient(Weak<Client>);
 
 impl RawClient {
     fn of(client: &Client) -> JsValue {
-        let create = || Self(client.lifetime.weak()).into();
-        client.lifetime.js_handle().get_or_init(create).clone()
+        let create = || Self(client.weak()).into();
+        client.js_handle.get_or_init(create).clone()
     }
 
     fn running(&self) -> Option<Rc<Client>> {
-        self.0
-            .upgrade()
-            .filter(|client| !client.lifetime.has_ended())
+        self.0.upgrade().filter(|client| !client.has_ended())
     }
 
     fn store(&self) -> Result<Rc<Store>, Failure> {
-        let store = self.running().and_then(|client| client.storage.store());
+        let store = self.running().and_then(|client| client.store());
         store.ok_or_else(|| Failure::new("STORAGE_UNAVAILABLE", "storage is not connected"))
     }
 }
@@ -103,18 +104,18 @@ impl RawClient {
             token: setup.login.as_ref().map(|login| &*login.token),
             user: setup.user(),
             // An HTTP request would be refused without the token.
-            state: match status::connectivity(&client.driver, &client.links).0 {
-                State::Connecting if setup.awaits_login() => State::Offline,
+            state: status::name_of(match client.connectivity().0 {
+                State::Connecting if setup.awaits_login => State::Offline,
                 state => state,
-            },
+            }),
             stored: !setup.memory && has_backend(&setup),
-            adapter: setup.adapter.is_some(),
+            adapter: has_adapter(&setup),
         })
     }
 
     /// The [`Liveness`](driftwood_sync::Liveness) of the relay connections, as a number.
     pub fn liveness(&self) -> u8 {
-        self.running().map_or(0, |it| it.driver.liveness() as u8)
+        self.running().map_or(0, |it| it.liveness() as u8)
     }
 
     /// Resolves to the names of the stored documents that were synced with this client's relays, without the purged ones.
@@ -133,7 +134,7 @@ impl RawClient {
                 for name in
                     comparison::copies(&database, owner.as_deref(), &connection, false).await?
                 {
-                    if !client.driver.core().is_listed_as_purged(&name) {
+                    if !client.core().is_listed_as_purged(&name) {
                         names.push(&name.as_str().into());
                     }
                 }
@@ -145,14 +146,14 @@ impl RawClient {
     /// Keeps the client running without open documents, until [`Self::release`].
     pub fn retain(&self) {
         if let Some(client) = self.running() {
-            client.lifetime.retain();
+            client.retain();
         }
     }
 
     /// Undoes one [`Self::retain`].
     pub fn release(&self) {
         if let Some(client) = self.running() {
-            client.lifetime.release();
+            client.release();
         }
     }
 

@@ -8,18 +8,18 @@ use crate::bindings::document::document_name;
 use crate::platform::convert::serialize;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::{documents, eviction, lifetime};
-use crate::runtime::retained;
-use crate::setup::{Owner, Setup};
+use crate::runtime::client::registry;
+use crate::runtime::client::removal::announce;
+use crate::setup::{Owner, Selection, Setup};
 use crate::storage::database::{has_backend, Database};
 use crate::storage::removal::Removal;
 use crate::storage::{comparison, first_release, layout, stash};
 
 /// Opens the database that `setup` selects. Also returns the token's user or, without a token, the user who signed in last.
 async fn connect(setup: &Setup) -> Result<(Database, Owner), Failure> {
-    let database = Database::open(&setup.database()).await?;
+    let database = Database::open(&setup.database).await?;
     // After a failure, the changes stay in the stash.
-    let _ = stash::replay(&database, &setup.database()).await;
+    let _ = stash::replay(&database, &setup.database).await;
     let user = match setup.owner() {
         None => layout::last_user(&database.read(&[layout::users_range()?]).await?, &[]),
         user => user,
@@ -33,7 +33,7 @@ pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Fa
     removal
         .execute(&database, Some((name, user.as_deref())))
         .await?;
-    eviction::announce(&setup.database(), &removal);
+    announce(&setup.database, &removal);
     Ok(())
 }
 
@@ -41,7 +41,7 @@ pub(crate) async fn destroy(name: &DocumentName, setup: &Setup) -> Result<(), Fa
 #[wasm_bindgen(js_name = listStored)]
 pub fn list_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let (database, user) = connect(&Setup::read(&setup)?).await?;
+        let (database, user) = connect(&Selection::read(&setup)?.setup).await?;
         Ok(serialize(&layout::list(&database, user.as_deref()).await?))
     })
 }
@@ -50,11 +50,11 @@ pub fn list_stored(setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = destroyStored)]
 pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
     host::promise(async move {
-        let (name, setup) = (document_name(&name)?, Setup::read(&setup)?);
+        let (name, setup) = (document_name(&name)?, Selection::read(&setup)?.setup);
         // Copies outside the database are dropped first, so that this works even if IndexedDB is unavailable.
         let in_memory = Removal::of(&name, setup.owner().as_deref(), false);
-        retained::remove(&setup.database(), &in_memory);
-        stash::remove(&setup.database(), &in_memory);
+        registry::process().remove(&setup.database, &in_memory);
+        stash::remove(&setup.database, &in_memory);
         destroy(&name, &setup).await?;
         Ok(JsValue::UNDEFINED)
     })
@@ -64,14 +64,14 @@ pub fn destroy_stored(name: String, setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = wipeStored)]
 pub fn wipe_stored(setup: JsValue) -> Promise {
     host::promise(async move {
-        let setup = Setup::read(&setup)?;
-        let name = setup.database();
+        let setup = Selection::read(&setup)?.setup;
+        let name = setup.database.clone();
         let removal = Removal::everything();
         stash::remove(&name, &removal);
         if has_backend(&setup) {
             removal.execute(&Database::open(&name).await?, None).await?;
         }
-        eviction::announce(&name, &removal);
+        announce(&name, &removal);
         Ok(JsValue::UNDEFINED)
     })
 }
@@ -80,11 +80,11 @@ pub fn wipe_stored(setup: JsValue) -> Promise {
 #[wasm_bindgen(js_name = listUnsent)]
 pub fn list_unsent(setup: JsValue) -> Promise {
     host::promise(async move {
-        let setup = Setup::read(&setup)?;
-        let clients = || lifetime::clients_of(&setup.database());
+        let setup = Selection::read(&setup)?.setup;
+        let clients = || registry::clients_of(&setup.database);
         for client in clients() {
-            documents::put_acks(&client.documents, &client.storage);
-            if let Some(store) = client.storage.store() {
+            client.store_acks();
+            if let Some(store) = client.store() {
                 store.commit_now();
             }
         }
@@ -100,13 +100,13 @@ pub fn list_unsent(setup: JsValue) -> Promise {
         }
         let is_visible =
             |owner: Option<&str>| owner.zip(user.as_deref()).is_none_or(|(a, b)| a == b);
-        entries.extend(retained::unsent_in(&setup.database(), &is_visible));
-        for changes in stash::documents(&setup.database()) {
+        entries.extend(registry::process().unsent_in(&setup.database, &is_visible));
+        for changes in stash::documents(&setup.database) {
             if !changes.outbox.is_empty() && is_visible(changes.owner.as_deref()) {
                 unsent.push(changes.name.as_str().to_owned());
             }
         }
-        let mut open: Vec<_> = clients().iter().flat_map(|it| it.documents.all()).collect();
+        let mut open: Vec<_> = clients().iter().flat_map(|it| it.documents()).collect();
         open.retain(|it| it.has_unsent() && is_visible(it.owner.borrow().as_deref()));
         let names = entries
             .iter()
@@ -127,12 +127,12 @@ async fn unconfirmed(
     let old = first_release::unsent(database, user).await?;
     names.extend(old.into_iter().map(|copy| copy.name));
     // While storage fails, only the running clients know what a relay has lost.
-    for client in lifetime::clients_of(&setup.database()) {
-        let store = client.storage.store();
+    for client in registry::clients_of(&setup.database) {
+        let store = client.store();
         if store.is_some_and(|it| it.failure().is_some())
             && client.setup.borrow().owner().as_deref() == user
         {
-            names.extend(client.driver.core().doubted().cloned());
+            names.extend(client.core().doubted().cloned());
         }
     }
     Ok(names)

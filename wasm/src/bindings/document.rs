@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{
     Doc, Dot, Item, Kind, LoadError, NodeEdit, NodeRef, PathSegment, VersionVector,
 };
@@ -12,11 +13,12 @@ use wasm_bindgen::prelude::*;
 
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host, memory, shared_buffer};
-use crate::runtime::client::{account, eviction, lifetime, links, opening};
-use crate::runtime::document::events::{KeystrokeChange, Sink};
+use crate::runtime::client::{registry, removal, tokens};
+use crate::runtime::document::events::KeystrokeChange;
 use crate::runtime::document::handles::{kind, number, Handle};
+use crate::runtime::document::sink::Sink;
 use crate::runtime::document::Document;
-use crate::setup::Setup;
+use crate::setup::Selection;
 
 thread_local! {
     static PANIC: Cell<Option<Function>> = const { Cell::new(None) };
@@ -37,15 +39,15 @@ pub fn on_panic(report: Function) {
 /// Opens a document; see `ts/core.d.ts`. The promise rejects with `FORMAT_TOO_NEW`, `LIMIT_NAME` or `ACCOUNT_CHANGED`.
 #[wasm_bindgen(js_name = openWith)]
 pub fn open_with(name: String, setup: JsValue, sink: Sink) -> Promise {
-    host::promise(async move { open(&name, Setup::read(&setup)?, sink).await })
+    host::promise(async move { open(&name, Selection::read(&setup)?, sink).await })
 }
 
-pub(crate) async fn open(name: &str, setup: Setup, sink: Sink) -> Result<JsValue, Failure> {
+pub(crate) async fn open(name: &str, selection: Selection, sink: Sink) -> Result<JsValue, Failure> {
     let name = document_name(name)?;
-    let client = lifetime::find_or_start(setup).await?;
-    let opened = opening::open(&client, name, sink).await;
+    let client = registry::find_or_start(selection).await?;
+    let opened = client.open(name, Some(sink)).await;
     if opened.is_err() {
-        client.lifetime.release();
+        client.release();
     }
     opened.map(|document| RawDocument(document).into())
 }
@@ -217,7 +219,9 @@ impl RawDocument {
 
     /// The replica ID of the next edit, as 16 hexadecimal digits.
     pub fn replica(&self) -> String {
-        self.0.pin_id();
+        if !self.0.seeding.get() {
+            self.0.pin_id();
+        }
         self.0.replica().to_string()
     }
 
@@ -347,7 +351,7 @@ impl RawDocument {
     /// `NOT_REPLICATED`.
     #[wasm_bindgen(js_name = checkReplication)]
     pub fn check_replication(&self) -> Result<(), Failure> {
-        let error = self.0.client.driver.node().replication_error(&self.0.name);
+        let error = self.0.client.node().replication_error(&self.0.name);
         error.map_or(Ok(()), |error| Err(error.into()))
     }
 
@@ -360,7 +364,7 @@ impl RawDocument {
     /// Disconnects from the relays or reconnects, for all documents of this client.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        links::set_offline(&self.0.client, off);
+        self.0.client.set_offline(off);
     }
 
     /// Replaces the token for all documents of this client. With `if_newer`, a token that expires no later than the
@@ -372,9 +376,9 @@ impl RawDocument {
     pub fn set_login(&self, login: JsValue, if_newer: bool) -> Result<(), Failure> {
         let login = fields::argument(login, "the login")?;
         if if_newer {
-            account::offer_login(&self.0.client, login);
+            self.0.client.offer_login(login);
         } else {
-            account::set_login(&self.0.client, login);
+            self.0.client.set_login(login);
         }
         Ok(())
     }
@@ -382,7 +386,7 @@ impl RawDocument {
     /// Sets the function that supplies a token before each later connection attempt, and before the current token expires.
     #[wasm_bindgen(js_name = setTokenProvider)]
     pub fn set_token_provider(&self, provider: Function) {
-        account::set_token_provider(&self.0.client, provider);
+        tokens::set_source(&self.0.client, provider);
     }
 
     /// Replaces the document with the relay's state. The promise rejects with `NO_RELAY`, `OFFLINE`, the relay's
@@ -391,7 +395,7 @@ impl RawDocument {
     pub fn discard_unsent(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
-            eviction::discard_unsent(&document).await?;
+            removal::discard_unsent(&document).await?;
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -400,7 +404,7 @@ impl RawDocument {
     pub fn close(&self) -> Promise {
         let document = self.0.clone();
         host::promise(async move {
-            opening::close(&document).await?;
+            document.close().await?;
             Ok(JsValue::UNDEFINED)
         })
     }

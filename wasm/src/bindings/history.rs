@@ -1,5 +1,6 @@
 //! The methods that `driftwood-sync/history` needs.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Delta, Doc, Kind};
 use js_sys::Array;

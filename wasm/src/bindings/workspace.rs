@@ -1,8 +1,7 @@
 //! The primitives on which `ts/workspace/` builds. `ts/core.d.ts` has their exact types.
 
-use std::rc::Rc;
-
-use driftwood_client_core::{Action, Core, Outcome, Purpose};
+use driftwood_client_core::driver::{self, Backlog, DownloadResult, State, SyncState, Task};
+use driftwood_client_core::{Action, Core, Purpose};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion::Content;
 use driftwood_sync::{DocumentName, Keep};
@@ -12,15 +11,15 @@ use wasm_bindgen::prelude::*;
 use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{account, background, lifetime, links, recovery};
-use crate::runtime::status::{self, State};
-use crate::runtime::workspace::actions::Task;
-use crate::runtime::workspace::{self, Workspace, WorkspaceSink};
-use crate::setup::Setup;
+use crate::runtime::client::{registry, tokens};
+use crate::runtime::status;
+use crate::runtime::workspace::{Workspace, WorkspaceSink};
+use crate::setup::Selection;
+use crate::storage::database::FENCED;
 
 #[derive(serde::Serialize)]
 struct Status {
-    state: State,
+    state: &'static str,
     refusal: Option<Failure>,
     listed: bool,
     pending: u32,
@@ -28,40 +27,32 @@ struct Status {
     unreadable: bool,
 }
 
-/// The result of a workspace's uploads and downloads, for JavaScript; see `RawOutcome` in `ts/core.d.ts`.
-#[derive(Default, serde::Serialize)]
+/// The documents that a workspace still has to upload, for JavaScript; see `RawOutcome` in `ts/core.d.ts`.
+#[derive(serde::Serialize)]
 struct RawOutcome<'a> {
     unsent: Vec<&'a str>,
-    settled: bool,
-    refused: Option<&'a str>,
     refusals: Vec<(&'a str, Failure)>,
-    failed: u32,
 }
 
 /// Creates a [`RawWorkspace`]. The promise rejects with `FORMAT_TOO_NEW`.
 #[wasm_bindgen(js_name = openWorkspace)]
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
-        let client = lifetime::find_or_start(Setup::read(&setup)?).await?;
-        Ok(RawWorkspace(Workspace::new(client, prefix, sink)).into())
+        let client = registry::find_or_start(Selection::read(&setup)?).await?;
+        Ok(RawWorkspace(Workspace(driver::Workspace::new(client, prefix, sink))).into())
     })
 }
 
 /// A workspace, as the TypeScript wrapper sees it.
 #[wasm_bindgen]
-pub struct RawWorkspace(pub(crate) Rc<Workspace>);
+pub struct RawWorkspace(pub(crate) Workspace);
 
 #[wasm_bindgen]
 impl RawWorkspace {
     /// Connects to storage, and resolves to whether a stored listing was loaded. A failure is retried in the background.
     pub fn attach(&self) -> Promise {
         let workspace = self.0.clone();
-        host::promise(async move {
-            let client = &workspace.client;
-            let retry =
-                |_: &Failure| recovery::schedule(&client.setup, &client.lifetime, &client.storage);
-            Ok(workspace.attach().await.inspect_err(retry)?.into())
-        })
+        host::promise(async move { Ok(workspace.attach().await?.into()) })
     }
 
     /// Resolves to the names of all local copies.
@@ -89,19 +80,19 @@ impl RawWorkspace {
     /// Whether a document is open. If so, its state in memory is newer than its stored entry in the workspace index.
     #[wasm_bindgen(js_name = isOpen)]
     pub fn is_open(&self, name: &str) -> bool {
-        document_name(name).is_ok_and(|name| self.0.client.documents.get(&name).is_some())
+        document_name(name).is_ok_and(|name| self.0.client.document(&name).is_some())
     }
 
     /// Whether an edit is on its way to storage. O(open documents).
     #[wasm_bindgen(js_name = isStoring)]
     pub fn is_storing(&self) -> bool {
-        self.0.is_storing()
+        self.0.client.is_storing(&self.0.prefix)
     }
 
     /// See [`Core::is_read_only`].
     #[wasm_bindgen(js_name = isReadOnly)]
     pub fn is_read_only(&self, name: &str) -> bool {
-        let core = self.0.client.driver.core();
+        let core = self.0.client.core();
         document_name(name).is_ok_and(|name| core.is_read_only(&self.0.prefix, &name))
     }
 
@@ -161,36 +152,29 @@ impl RawWorkspace {
         let name = document_name(name)?;
         self.0.set_stored(&name, &VersionVector::decode(version)?);
         if is_new {
-            workspace::note_written(
-                &self.0.client.workspaces,
-                &self.0.client.siblings,
-                &self.0.client.storage,
-                &name,
-            );
+            self.0.client.note_written(&name);
         }
         Ok(())
     }
 
-    /// Reports whether a document from [`Self::take_fetched`] was stored. If not, it is downloaded again later.
+    /// Reports the result of writing a document from [`Self::take_fetched`]: its encoded version, or the code of the failure.
     ///
     /// # Errors
-    /// `LIMIT_NAME`.
-    #[wasm_bindgen(js_name = fetchDone)]
-    pub fn fetch_done(&self, name: &str, is_stored: bool) -> Result<(), Failure> {
-        let name = document_name(name)?;
-        self.0
-            .client
-            .update(|core| core.fetch_done(&name, is_stored));
-        Ok(())
-    }
-
-    /// Downloads a document from [`Self::take_fetched`] again, by opening it.
-    ///
-    /// # Errors
-    /// `LIMIT_NAME`.
-    pub fn refresh(&self, name: &str) -> Result<(), Failure> {
-        let name = document_name(name)?;
-        self.0.client.update(|core| core.refresh(name));
+    /// `LIMIT_NAME`, `BAD_BYTES`.
+    #[wasm_bindgen(js_name = downloadEnded)]
+    pub fn download_ended(
+        &self,
+        name: &str,
+        version: &[u8],
+        failure: Option<String>,
+    ) -> Result<(), Failure> {
+        let version = VersionVector::decode(version)?;
+        let result = match failure {
+            None => DownloadResult::Stored(&version),
+            Some(code) if code == FENCED => DownloadResult::Superseded,
+            Some(_) => DownloadResult::Failed,
+        };
+        self.0.download_ended(&document_name(name)?, result);
         Ok(())
     }
 
@@ -242,17 +226,16 @@ impl RawWorkspace {
     pub fn status(&self) -> JsValue {
         let client = &self.0.client;
         let listing = client
-            .driver
             .node()
             .workspace_status(&self.0.prefix)
             .unwrap_or_default();
-        let (state, _) = status::connectivity(&client.driver, &client.links);
-        let refusal = match state {
-            State::Refused => client.links.refusal(),
-            _ => listing.error.map(Failure::from),
-        };
+        let refusal = client.workspace_refusal(&self.0.prefix);
         convert::serialize(&Status {
-            state: refusal.as_ref().map_or(state, |_| State::Refused),
+            state: status::name_of(if refusal.is_some() {
+                State::Refused
+            } else {
+                client.connectivity().0
+            }),
             refusal,
             listed: listing.listed,
             pending: listing.pending as u32,
@@ -266,43 +249,49 @@ impl RawWorkspace {
     pub fn observe_outbox(&self) -> Promise {
         let client = self.0.client.clone();
         host::promise(async move {
-            let entries = background::outbox_entries(&client).await;
-            client.driver.core_mut().outbox_observed(entries);
+            client.observe_outbox().await;
             Ok(JsValue::UNDEFINED)
         })
     }
 
-    /// Whether the workspace's uploads and downloads have finished, and whether any of them failed.
+    /// The documents with unsent changes, and the refusals among them.
     pub fn outcome(&self) -> JsValue {
-        let core = self.0.client.driver.core();
-        let (outcome, unsent) = (core.outcome(&self.0.prefix), self.0.unsent());
-        let refusals = core.refusals(&self.0.prefix);
-        let mut raw = RawOutcome {
-            refusals: refusals
-                .iter()
-                .map(|(name, error)| (name.as_str(), Failure::from(*error)))
-                .collect(),
+        let (client, prefix) = (&self.0.client, &self.0.prefix);
+        let (unsent, refusals) = (client.unsent(prefix), client.core().refusals(prefix));
+        let refusals = refusals
+            .iter()
+            .map(|(name, error)| (name.as_str(), Failure::from(*error)));
+        convert::serialize(&RawOutcome {
             unsent: unsent.iter().map(DocumentName::as_str).collect(),
-            ..RawOutcome::default()
+            refusals: refusals.collect(),
+        })
+    }
+
+    /// Whether the workspace is synced, given the wrapper's own work; see `SyncState` in `ts/core.d.ts`.
+    #[wasm_bindgen(js_name = syncState)]
+    pub fn sync_state(&self, is_indexing: bool, has_transfers: bool) -> Array {
+        let backlog = Backlog {
+            is_indexing,
+            has_transfers,
+            is_unreadable: self.0.is_unreadable(),
         };
-        match &outcome {
-            Outcome::Failed(name) => raw.refused = Some(name.as_str()),
-            Outcome::DownloadsFailed(count) => raw.failed = *count as u32,
-            _ => {}
-        }
-        raw.settled = match outcome {
-            Outcome::Pending | Outcome::Refused(_) => false,
-            Outcome::Failed(_) => true,
-            // The core's outcome does not cover the edits of the current task.
-            Outcome::Synced | Outcome::DownloadsFailed(_) => unsent.is_empty(),
+        let none = JsValue::UNDEFINED;
+        let (state, detail) = match self.0.client.sync_state(&self.0.prefix, &[], backlog) {
+            SyncState::Pending => ("pending", none),
+            SyncState::Synced => ("synced", none),
+            SyncState::Unconfirmed => ("unconfirmed", none),
+            SyncState::Refused(failure) => ("refused", failure.into()),
+            SyncState::Unreadable => ("unreadable", none),
+            SyncState::Failed(name) => ("uploadFailed", name.as_str().into()),
+            SyncState::DownloadsFailed(count) => ("downloadsFailed", count.into()),
         };
-        convert::serialize(&raw)
+        Array::of2(&state.into(), &detail)
     }
 
     /// The number of documents with unsent changes. It is cheaper than [`Self::outcome`].
     #[wasm_bindgen(js_name = unsentCount)]
     pub fn unsent_count(&self) -> usize {
-        self.0.unsent().len()
+        self.0.client.unsent(&self.0.prefix).len()
     }
 
     /// Starts uploading the stored documents that have unsent changes, if a relay is reachable.
@@ -321,20 +310,22 @@ impl RawWorkspace {
     /// `INVALID_ARGUMENT`.
     #[wasm_bindgen(js_name = setLogin)]
     pub fn set_login(&self, login: JsValue) -> Result<(), Failure> {
-        account::set_login(&self.0.client, fields::argument(login, "the login")?);
+        self.0
+            .client
+            .set_login(fields::argument(login, "the login")?);
         Ok(())
     }
 
     /// Sets the function that renews the client's token.
     #[wasm_bindgen(js_name = setTokenProvider)]
     pub fn set_token_provider(&self, provider: Function) {
-        account::set_token_provider(&self.0.client, provider);
+        tokens::set_source(&self.0.client, provider);
     }
 
     /// Disconnects the client from its relays, or reconnects it.
     #[wasm_bindgen(js_name = setOffline)]
     pub fn set_offline(&self, off: bool) {
-        links::set_offline(&self.0.client, off);
+        self.0.client.set_offline(off);
     }
 
     /// Unsubscribes and releases the client. Call it once.

@@ -54,10 +54,10 @@ pub(crate) enum Event {
     Closed,
     /// A connection attempt failed. The socket retries automatically.
     Failed,
-    /// The browser blocks the address, or the relay refuses this origin.
-    Refused(Failure),
+    /// Why the last attempt failed, if the browser blocks the address or the relay refuses this origin.
+    Explained(Option<Failure>),
     /// A connection attempt is due. The socket's owner calls [`Socket::connect`] once it has a token for that attempt.
-    Dialling(Rc<Socket>),
+    Dialling,
 }
 
 struct Connection {
@@ -82,8 +82,6 @@ pub(crate) struct Socket {
     wanted: Cell<bool>,
     /// Whether a connection attempt has failed, or a connection was lost, since the socket was started.
     failed: Cell<bool>,
-    /// Why the last attempt was refused, if it was.
-    pub(crate) refusal: RefCell<Option<Failure>>,
     is_probing: Cell<bool>,
     /// The earliest time for the next connection attempt, as the relay has requested. It uses the clock of
     /// [`host::monotonic_ms`].
@@ -111,7 +109,7 @@ impl Socket {
                 retried: Cell::new(false),
                 wanted: Cell::new(false),
                 failed: Cell::new(false),
-                refusal: RefCell::default(),
+
                 is_probing: Cell::new(false),
                 not_before_ms: Cell::new(0.0),
                 dial: Timer::new(move || {
@@ -153,7 +151,7 @@ impl Socket {
     /// Disconnects without reconnecting.
     pub(crate) fn stop(&self) {
         self.wanted.set(false);
-        self.refusal.take();
+
         self.dial.cancel();
         self.close_connection(None);
     }
@@ -169,7 +167,6 @@ impl Socket {
     /// Skips the backoff delay for a new token, but only once. Otherwise repeatedly refused tokens would cause a
     /// reconnect storm.
     pub(crate) fn retry(self: &Rc<Self>) {
-        self.refusal.take();
         if self.connection.borrow().is_none() && !self.retried.replace(true) {
             self.reconnect_now();
         }
@@ -253,7 +250,7 @@ impl Socket {
         if wait_ms > 0.0 {
             self.dial.set(wait_ms);
         } else {
-            (self.emit)(Event::Dialling(self.clone()));
+            (self.emit)(Event::Dialling);
         }
     }
 
@@ -317,7 +314,7 @@ impl Socket {
     fn constructor_threw(&self, error: &JsValue) {
         self.close_connection(None);
         self.dial_later();
-        self.attempt_failed(blocked(&self.url, error));
+        (self.emit)(Event::Explained(blocked(&self.url, error)));
     }
 
     /// Handles a `close` event. For a connection shared between tabs, the event has extra properties that describe the failure.
@@ -371,15 +368,9 @@ impl Socket {
                 let refusal = probe_refusal(&socket.url).await;
                 socket.is_probing.set(false);
                 if socket.wanted.get() && !socket.is_open() {
-                    socket.attempt_failed(refusal);
+                    (socket.emit)(Event::Explained(refusal));
                 }
             });
-        }
-    }
-
-    fn attempt_failed(&self, refusal: Option<Failure>) {
-        if self.refusal.replace(refusal.clone()) != refusal {
-            (self.emit)(refusal.map_or(Event::Failed, Event::Refused));
         }
     }
 

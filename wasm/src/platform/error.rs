@@ -1,6 +1,6 @@
 //! The crate's error type. JavaScript receives it as a `DriftwoodError` with a stable `code`.
 
-use driftwood_client_core::MergeRefusal;
+use driftwood_client_core::{driver, MergeRefusal};
 use driftwood_crdt::{
     limits::Limit, DecodeError, DeltaError, EditError, ImportError, MergeError, SeedError,
 };
@@ -163,5 +163,44 @@ impl From<DecodeError> for Failure {
 impl From<ProtocolError> for Failure {
     fn from(error: ProtocolError) -> Self {
         Self::new(error.code.as_str(), error.explanation())
+    }
+}
+
+impl From<driver::Error<Self>> for Failure {
+    fn from(error: driver::Error<Self>) -> Self {
+        use driver::Error as E;
+        let not_uploaded = |what: &str, cause: Self| {
+            Self::new(
+                "UPLOAD_FAILED",
+                format!("{what}: {} ({})", cause.message, cause.code),
+            )
+        };
+        let (code, message) = match error {
+            E::AlreadyOpen => ("INVALID_ARGUMENT", "the document is already open"),
+            E::AccountChanged => ("ACCOUNT_CHANGED", "the document was closed because this copy belongs to another user; open it again to get the current user's copy"),
+            E::OtherUsersToken => ("TOKEN_FAILED", "the token function returned another user's token; open the documents in that user's namespace"),
+            E::Destroyed => ("DESTROYED", "the document was closed because destroy() or wipe() deleted it from this device"),
+            E::Wiped => ("DESTROYED", "the workspace was closed because wipe() deleted it from this device"),
+            E::WorkspaceClosed => ("CLOSED", "the workspace was closed"),
+            E::NotDownloaded(name) => {
+                let message = format!("\"{name}\" must be downloaded first, and no relay is connected");
+                return Self::new("OFFLINE", message);
+            }
+            E::Forbidden(name) => {
+                let message = format!("this user has no write access to \"{name}\"");
+                return Self::new("FORBIDDEN", message);
+            }
+            E::Unreadable(cause) => return Self::new("STORAGE_UNAVAILABLE", cause.message),
+            E::OutboxUnreadable(cause) => return not_uploaded("the outbox could not be read", cause),
+            E::UploadFailed(name, cause) => {
+                let what = format!("changes to the closed document \"{name}\" remain unsent");
+                return not_uploaded(&what, cause);
+            }
+            E::DownloadFailed(name, cause) => {
+                let message = format!("\"{name}\" could not be synced: {}", cause.message);
+                return Self::new(cause.code, message);
+            }
+        };
+        Self::new(code, message)
     }
 }

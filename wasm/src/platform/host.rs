@@ -1,9 +1,10 @@
 //! Clocks, timers, randomness, tasks and event listeners, for pages, workers and Node.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::future::Future;
 use std::pin::Pin;
 
+pub(crate) use driftwood_client_core::driver::fingerprint;
 use js_sys::{Function, Promise, Reflect, Uint8Array};
 use wasm_bindgen::prelude::*;
 use web_sys::EventTarget;
@@ -48,6 +49,22 @@ pub(crate) fn now_ms() -> u64 {
     js_sys::Date::now() as u64
 }
 
+/// A clock that never runs backwards. It holds the last time that it returned, and the host's monotonic time at that moment.
+#[derive(Default)]
+pub(crate) struct Clock(Cell<(f64, f64)>);
+
+impl Clock {
+    /// Returns Unix milliseconds. After the system clock is set back, this clock runs an eighth slower until the two agree.
+    #[allow(clippy::cast_sign_loss, reason = "the time is never negative")]
+    pub(crate) fn now_ms(&self) -> u64 {
+        let (last, before) = self.0.get();
+        let moment = monotonic_ms();
+        let now = (now_ms() as f64).max(last + (moment - before) * 0.875);
+        self.0.set((now, moment));
+        now as u64
+    }
+}
+
 /// 64 bits from the host's cryptographic source.
 pub(crate) fn random_u64() -> u64 {
     let array = Uint8Array::new_with_length(8);
@@ -55,16 +72,6 @@ pub(crate) fn random_u64() -> u64 {
     let mut bytes = [0; 8];
     array.copy_to(&mut bytes);
     u64::from_le_bytes(bytes)
-}
-
-/// The 64-bit FNV-1a hash of some strings. It is stored, so it must not change.
-pub(crate) fn fingerprint(parts: &[&str]) -> String {
-    // 0xff separates the strings, because it does not occur in UTF-8.
-    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
-    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
-        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    hash.to_string()
 }
 
 /// A callback that JavaScript may call once. Closures and futures are boxed here, because each instantiation would add

@@ -1,112 +1,110 @@
-//! The client: the core, store, replica ID lease and links that documents with the same [`Setup`] share.
+//! The client: the driver, with the browser's storage, sockets and sibling tabs. Documents with the same [`Setup`] share one.
 //!
-//! Each part of [`Client`] keeps its state private. Work that involves several parts is a plain function, whose parameters show
-//! what it touches. A function that takes the whole client, or a document, may also run the core's commands or start a task.
+//! [`crate::runtime::shell`] connects it to the driver, and [`registry`] creates it.
+//!
+//! [`Setup`]: crate::setup::Setup
 
-pub(crate) mod account;
-pub(crate) mod activity;
-pub(crate) mod background;
-pub(crate) mod commands;
-pub(crate) mod comparison;
-pub(crate) mod documents;
-pub(crate) mod driver;
-pub(crate) mod durability;
+pub(crate) mod connections;
 pub(crate) mod early_changes;
-mod erasures;
-pub(crate) mod eviction;
+mod guards;
 pub(crate) mod inbox;
-pub(crate) mod lifetime;
 pub(crate) mod links;
-pub(crate) mod opening;
 pub(crate) mod page_lifecycle;
-pub(crate) mod recovery;
+pub(crate) mod registry;
+pub(crate) mod removal;
 pub(crate) mod siblings;
 pub(crate) mod stashing;
-pub(crate) mod storage;
+pub(crate) mod tokens;
 
-use std::cell::RefCell;
-use std::rc::{Rc, Weak};
+use std::cell::{OnceCell, RefCell};
+use std::ops::Deref;
+use std::rc::Rc;
 
-use driftwood_client_core::Core;
-use driftwood_sync::{DocumentName, Input};
+use driftwood_client_core::driver::Driver;
+use driftwood_crdt::ordered::BTreeSet;
+use driftwood_crdt::ReplicaId;
+use driftwood_sync::DocumentName;
+use js_sys::{Function, Promise, WeakSet};
+use wasm_bindgen::JsValue;
 
-use crate::platform::host::Timer;
-use crate::runtime::client::account::TokenProvider;
-use crate::runtime::client::activity::Activity;
-use crate::runtime::client::documents::Documents;
-use crate::runtime::client::driver::Driver;
-use crate::runtime::client::inbox::Inbox;
-use crate::runtime::client::lifetime::Lifetime;
-use crate::runtime::client::links::Links;
-use crate::runtime::client::recovery::Recovery;
-use crate::runtime::client::siblings::Siblings;
-use crate::runtime::client::stashing::Stashed;
-use crate::runtime::client::storage::Storage;
-use crate::runtime::workspace::{self, Workspaces};
-use crate::setup::Setup;
+use self::guards::Guards;
+use self::inbox::Inbox;
+use self::links::Links;
+use crate::net::tabs::Tabs;
+use crate::platform::host::{Clock, Listener, Timer};
+use crate::storage::layout::StoredCopy;
+use crate::storage::stash::Changes;
+use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 
-/// The sync state, storage and connections that all documents opened with the same options share.
+/// Copies of closed documents that are not stored.
+type MemoryCopies = RefCell<SortedMap<DocumentName, Box<StoredCopy>>>;
+
+/// The client's stash entry while its page is hidden.
+#[derive(Default)]
+struct StashEntry {
+    key: String,
+    documents: Vec<Changes>,
+    replicas: Vec<ReplicaId>,
+}
+
+/// A driver and its environment.
 pub(crate) struct Client {
-    pub(crate) setup: RefCell<Setup>,
-    pub(crate) driver: Driver,
-    pub(crate) documents: Documents,
-    pub(crate) workspaces: Workspaces,
-    pub(crate) storage: Storage,
+    pub(crate) driver: Driver<Self>,
+    pub(super) clock: Clock,
+    pub(super) timer: Timer,
+    /// `None` if storage is disabled or not available yet.
+    pub(super) store: RefCell<Option<Rc<Store>>>,
+    stashed: RefCell<StashEntry>,
+    /// The content of closed documents, for workspaces that have no persistent storage.
+    pub(super) memory_copies: MemoryCopies,
+    /// The snapshots of expired documents that are not stored, each as the only record of a copy.
+    pub(super) expired: MemoryCopies,
     pub(crate) links: Links,
-    pub(crate) siblings: Siblings,
-    stashed: Stashed,
     inbox: Inbox,
-    token_provider: TokenProvider,
-    pub(crate) activity: Activity,
-    pub(crate) lifetime: Lifetime,
-    /// The documents that were closed without being stored. Their replica IDs go back to the relay when the client ends.
-    pub(crate) closed_in_memory: RefCell<SortedMap<DocumentName, ()>>,
+    /// The channel between the tabs, while this client has joined it.
+    tabs: RefCell<Option<Rc<Tabs>>>,
+    pub(super) guards: Guards,
+    /// The stored documents that the other tabs have yet to hear of, and the timer that tells them.
+    written: (RefCell<BTreeSet<DocumentName>>, Timer),
+    /// The function that supplies a new token. It returns a promise of a `Login`.
+    pub(super) token_source: RefCell<Option<Function>>,
+    /// Each token function that has selected this client.
+    known_providers: WeakSet,
+    /// Settles when the client has started.
+    ready: RefCell<Option<Promise>>,
+    /// The listeners for page lifecycle and network events.
+    listeners: RefCell<Vec<Listener>>,
+    /// The JavaScript object through which attachments are stored and uploaded.
+    pub(crate) js_handle: OnceCell<JsValue>,
+}
+
+impl Deref for Client {
+    type Target = Driver<Self>;
+
+    fn deref(&self) -> &Driver<Self> {
+        &self.driver
+    }
 }
 
 impl Client {
-    /// Creates a client that is not started yet; see [`lifetime::find_or_start`].
-    fn new(setup: Setup) -> Rc<Self> {
-        Rc::new_cyclic(|me: &Weak<Self>| {
-            let timer = |run: fn(&Self)| {
-                let me = me.clone();
-                Timer::new(move || {
-                    if let Some(client) = me.upgrade() {
-                        run(&client);
-                    }
-                })
-            };
-            Self {
-                driver: Driver::new(&setup, timer(driver::on_timer)),
-                documents: Documents::new(timer(|client| {
-                    documents::put_acks(&client.documents, &client.storage);
-                })),
-                workspaces: Workspaces::new(timer(|client| {
-                    workspace::announce_written(&client.workspaces, &client.siblings);
-                })),
-                storage: Storage::new(Recovery::new(timer(recovery::recover))),
-                links: Links::new(&setup, me),
-                siblings: Siblings::default(),
-                stashed: Stashed::default(),
-                inbox: Inbox::new(timer(inbox::turn)),
-                token_provider: TokenProvider::default(),
-                activity: Activity::default(),
-                lifetime: Lifetime::new(me.clone()),
-                closed_in_memory: RefCell::default(),
-                setup: RefCell::new(setup),
-            }
-        })
+    pub(crate) fn store(&self) -> Option<Rc<Store>> {
+        self.store.borrow().clone()
     }
 
-    /// Calls a method of the core, and executes all commands that follow.
-    pub(crate) fn update<R>(&self, method: impl FnOnce(&mut Core) -> R) -> R {
-        let result = method(&mut self.driver.core_mut());
-        driver::pump(self);
-        result
+    /// The name of the database.
+    pub(crate) fn database(&self) -> String {
+        self.setup.borrow().database.clone()
     }
 
-    /// Passes an input to the protocol.
-    pub(crate) fn input(&self, input: Input) {
-        self.update(|core| core.handle(input));
+    pub(crate) fn tabs(&self) -> Option<Rc<Tabs>> {
+        self.tabs.borrow().clone()
+    }
+
+    /// Drops the unstored copies that `is_removed` selects.
+    pub(super) fn forget_copies(&self, is_removed: &dyn Fn(&DocumentName, Option<&str>) -> bool) {
+        for copies in [&self.memory_copies, &self.expired] {
+            (copies.borrow_mut()).retain(|name, copy| !is_removed(name, copy.owner.as_deref()));
+        }
     }
 }

@@ -1,44 +1,44 @@
 //! An open document: the CRDT in memory, with its storage, sync and event state.
 
+pub(crate) mod collector;
 pub(crate) mod compaction;
 pub(crate) mod events;
+mod expired;
 pub(crate) mod gc;
 pub(crate) mod handles;
 pub(crate) mod journal;
 pub(crate) mod merging;
-pub(crate) mod outbox;
 mod restore;
+pub(crate) mod sink;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
 mod view;
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, RefCell};
+use std::ops::Deref;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
-use driftwood_client_core::account::Destination;
 use driftwood_client_core::attachments::Written;
-use driftwood_client_core::identity::Identity;
+use driftwood_client_core::driver;
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::restore::Restore;
 use driftwood_client_core::undo::UndoManagers;
-use driftwood_client_core::{LocalCopy, Progress};
-use driftwood_crdt::{
-    Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId, VersionVector,
-};
-use driftwood_sync::{DocumentName, Level};
+use driftwood_crdt::{Delta, Doc, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId};
+use driftwood_sync::Level;
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
+use crate::net::tabs;
 use crate::platform::error::Failure;
 use crate::platform::host::{self, Timer};
 use crate::platform::memory;
-use crate::runtime::client::{driver, Client};
-use crate::runtime::document::events::{Event, Sink};
-use crate::runtime::document::gc::Collector;
+use crate::runtime::client::{early_changes, Client};
+use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
-use crate::runtime::status::Status;
-use crate::setup::Owner;
-use crate::storage::loading::{Backups, Loaded};
+use crate::runtime::document::sink::{Event, Sink};
+use crate::storage::loading::{self, Loaded};
+use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 
 /// Each edit returns a *receipt*, a number with which JavaScript can ask whether the edit is saved. It holds the sequence number
@@ -74,10 +74,6 @@ pub(crate) struct Stored {
     pub(crate) damaged: Vec<Rc<str>>,
     /// Whether the document has fully synced with a relay since the damaged records were found.
     pub(crate) repaired: bool,
-    /// Whether the document's metadata record is stored, which makes it appear in the list of stored documents.
-    pub(crate) listed: bool,
-    /// The origin that this tab last read or wrote.
-    pub(crate) origin: Option<Destination>,
     /// Whether the stored records may still contain content that was erased.
     pub(crate) has_erased: bool,
     /// The store's count of queued records after the last snapshot that does not build on stored records.
@@ -86,29 +82,34 @@ pub(crate) struct Stored {
     pub(crate) refused_at: usize,
 }
 
+/// The content of a stored copy, before it is decoded.
+#[derive(Default)]
+pub(crate) struct Records {
+    pub(crate) records: loading::Records,
+    /// See [`Stored::revision`].
+    pub(crate) revision: String,
+    pub(crate) journal: Option<Vec<u8>>,
+}
+
+/// The content with which a document opens, or which it merges.
+pub(crate) struct Decoded {
+    pub(crate) loaded: Loaded,
+    /// What `loaded` does not tell about the stored records.
+    pub(crate) stored: Stored,
+    /// See [`Collector::verified_ms`].
+    pub(crate) verified_ms: Option<u64>,
+    /// The stored journal, and the records that continue it.
+    pub(crate) journal: Option<(Vec<u8>, loading::Records)>,
+}
+
 /// An open document.
 pub(crate) struct Document {
-    pub(crate) name: DocumentName,
-    pub(crate) client: Rc<Client>,
+    state: driver::Document<Client>,
     pub(crate) doc: RefCell<Doc>,
     pub(crate) handles: RefCell<Handles>,
     pub(crate) stored: RefCell<Stored>,
-    /// A copy of the storage and sync progress, taken from the client core when the document was closed.
-    pub(crate) last_progress: RefCell<Option<Progress>>,
-    /// Whether the document is stored on this device, rather than only in memory.
-    pub(crate) persistent: Cell<bool>,
-    pub(crate) ids: RefCell<Identity>,
-    /// Whether the next open in this tab must learn which replica IDs were used. A background document rarely writes.
-    pub(crate) remembers_ids: Cell<bool>,
-    /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
-    pub(crate) can_borrow_id: Cell<bool>,
-    pub(crate) owner: RefCell<Owner>,
-    /// The keys of the stored outbox entries (markers of unsent changes) whose changes this document contains.
-    pub(crate) outbox: RefCell<Vec<Rc<str>>>,
     /// The status that was last reported to JavaScript.
-    pub(crate) reported: RefCell<Option<Status>>,
-    /// The relay's state, while `discardUnsent` is removing the stored copy.
-    pub(crate) replacement: Cell<Option<Vec<u8>>>,
+    pub(crate) reported: RefCell<Option<driver::DocumentStatus<Failure>>>,
     commit_due: Cell<bool>,
     /// The time of the first edit in the current JavaScript task, or 0 if there was none.
     edited_at: Cell<u64>,
@@ -126,11 +127,9 @@ pub(crate) struct Document {
     /// The document's history, if the app has enabled the journal.
     pub(crate) journal: RefCell<Option<Journal>>,
     /// Whether a seed callback is running. `doc` is then a temporary empty document that receives the initial content.
-    pub(super) seeding: Cell<bool>,
+    pub(crate) seeding: Cell<bool>,
     /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
-    /// Whether there are relay acknowledgements that are not stored yet.
-    pub(crate) acks_due: Cell<bool>,
     /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].
     pub(crate) compaction: Timer,
     pub(crate) compacting: Cell<bool>,
@@ -139,47 +138,51 @@ pub(crate) struct Document {
     pub(crate) sink: Option<Sink>,
 }
 
+impl Deref for Document {
+    type Target = driver::Document<Client>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.state
+    }
+}
+
 /// A type-erased edit.
 type AnyEdit<'a> = &'a mut dyn FnMut(&mut Edit<'_>, &Path) -> Result<(), Failure>;
 
 impl Document {
-    /// Creates an open document from the result of loading its records.
     pub(crate) fn new(
-        name: DocumentName,
-        client: Rc<Client>,
-        loaded: Loaded,
-        ids: Identity,
-        persistent: bool,
+        weak: &Weak<Self>,
+        state: driver::Document<Client>,
+        decoded: Decoded,
         sink: Option<Sink>,
-    ) -> Rc<Self> {
+    ) -> Self {
+        let timer = |run: fn(&Rc<Self>)| {
+            let weak = weak.clone();
+            Timer::new(move || weak.upgrade().iter().for_each(run))
+        };
         let Loaded {
             doc,
-            merged,
+            merged: records,
             damaged,
+            has_erased,
             backups,
-            ..
-        } = loaded;
-        let is_new = doc.version().is_empty();
-        let stored = Stored {
-            records: merged,
-            damaged,
-            ..Stored::default()
-        };
-        Rc::new_cyclic(|weak: &Weak<Self>| Self {
-            name,
-            client,
-            ids: RefCell::new(ids),
-            remembers_ids: Cell::new(sink.is_some()),
-            can_borrow_id: Cell::new(false),
+        } = decoded.loaded;
+        let collect = || timer(|it| it.collect_garbage_if_due());
+        let collector = Collector::new(backups, doc.version().is_empty(), collect);
+        if let Some(verified_ms) = decoded.verified_ms {
+            collector.verified_ms.set(verified_ms);
+        }
+        Self {
+            state,
             doc: RefCell::new(doc),
             handles: RefCell::default(),
-            stored: RefCell::new(stored),
-            last_progress: RefCell::default(),
-            persistent: Cell::new(persistent),
-            owner: RefCell::default(),
-            outbox: RefCell::default(),
+            stored: RefCell::new(Stored {
+                records,
+                damaged,
+                has_erased,
+                ..decoded.stored
+            }),
             reported: RefCell::default(),
-            replacement: Cell::new(None),
             commit_due: Cell::new(false),
             edited_at: Cell::new(0),
             behind: Cell::new(false),
@@ -190,65 +193,34 @@ impl Document {
             restore: RefCell::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
-            collector: Collector::new(weak.clone(), backups, is_new),
-            acks_due: Cell::new(false),
-            compaction: Timer::new({
-                let weak = weak.clone();
-                move || {
-                    if let Some(document) = weak.upgrade() {
-                        document.compact();
-                    }
-                }
-            }),
+            collector,
+            compaction: timer(Self::compact),
             compacting: Cell::new(false),
             weak: weak.clone(),
             sink,
-        })
+        }
     }
 
-    /// Returns a background document that takes over this one's storage and sync state. This one must not be used for either again.
-    /// It keeps its own content, because the app can still read a closed document, which must not change.
-    pub(crate) fn split_off_background(&self) -> Rc<Self> {
-        self.compaction.cancel();
-        let progress = self.progress().clone();
-        self.last_progress.replace(Some(progress));
-        let loaded = Loaded {
-            doc: self.doc.borrow().clone(),
-            merged: SortedMap::new(),
-            damaged: Vec::new(),
-            has_erased: false,
-            backups: Backups {
-                keys: self.collector.backups.take(),
-                are_needed: false,
-            },
-        };
-        let (name, ids) = (self.name.clone(), self.ids.borrow().clone());
-        let next = Self::new(name, self.client.clone(), loaded, ids, true, None);
-        next.stored.replace(self.stored.borrow().clone());
-        next.owner.replace(self.owner.borrow().clone());
-        next.outbox.swap(&self.outbox);
-        next.remembers_ids.set(true);
-        let verified_ms = self.collector.verified_ms.get();
-        next.collector.verified_ms.set(verified_ms);
-        next
+    /// The store, if the document has a copy in it.
+    pub(crate) fn own_store(&self) -> Option<Rc<Store>> {
+        self.client.store().filter(|_| self.persistent.get())
     }
 
-    /// Registers the document with the client core. If it is registered already, reports a stored copy that was merged into it.
-    pub(crate) fn open_in_core(&self, copy: &LocalCopy) {
-        self.client
-            .driver
-            .core_mut()
-            .open(&self.name, copy, Some(self.replica()));
+    /// Switches to a safe replica ID if necessary.
+    pub(crate) fn before_edit(&self) {
+        self.choose_id(self);
     }
 
-    /// How far the document is stored and synced.
-    pub(crate) fn progress(&self) -> Ref<'_, Progress> {
-        Ref::filter_map(self.last_progress.borrow(), Option::as_ref).unwrap_or_else(|_| {
-            Ref::map(self.client.driver.core(), |core| {
-                core.progress(&self.name)
-                    .expect("the core has every open document")
-            })
-        })
+    /// Asks the other tabs to reread the document, because this tab will close before it can send its changes.
+    pub(crate) fn hand_over_to_tabs(&self) {
+        if self.is_open() && self.persistent.get() && self.unsaved(Level::Local) > 0 {
+            let setup = self.client.setup.borrow();
+            tabs::broadcast_stored(
+                &setup.database,
+                setup.owner().as_deref(),
+                self.name.as_str(),
+            );
+        }
     }
 
     /// The current replica ID. [`Self::before_edit`] may still replace it.
@@ -366,13 +338,13 @@ impl Document {
     }
 
     /// Commits the pending edits and submits their delta.
-    pub(crate) fn commit(&self) {
+    pub(crate) fn commit_edits(&self) {
         self.edited_at.set(0);
         if !self.commit_due.replace(false) {
             return;
         }
         let (imported, is_behind) = (self.imported.take(), self.behind.replace(false));
-        let is_alone = driver::can_skip_encoding(self);
+        let is_alone = self.is_alone();
         let is_emitted = self.emits_deltas.get();
         if (is_alone || is_behind) && !is_emitted && self.journal.borrow().is_none() {
             self.doc.borrow_mut().commit_without_delta();
@@ -380,10 +352,10 @@ impl Document {
         let mut delta = Vec::new();
         let is_edited = self.encode_edits(&mut delta);
         if is_edited && is_emitted {
-            self.emit(Event::Delta(delta.clone()));
+            self.tell(Event::Delta(delta.clone()));
         }
         if is_alone {
-            driver::advance_version(self);
+            self.submit_version();
         } else if is_behind {
             let since = self.progress().queued.clone();
             let all = self.doc.borrow().encode_since(&since);
@@ -439,9 +411,13 @@ impl Document {
             written.note(&delta);
             !written.is_empty()
         });
-        driver::submit(&self.client, &self.name, delta);
+        early_changes::send_early(&self.client, &self.name, &delta);
+        self.submit_local(delta);
+        if self.client.is_suspended() {
+            self.hand_over_to_tabs();
+        }
         if has_hashes {
-            self.emit(Event::Status);
+            self.tell(Event::Status);
         }
     }
 
@@ -455,7 +431,7 @@ impl Document {
 
     fn emit_delta(&self, delta: &Delta) {
         if self.emits_deltas.get() && !delta.is_empty() {
-            self.emit(Event::Delta(delta.encode()));
+            self.tell(Event::Delta(delta.encode()));
         }
     }
 
@@ -507,7 +483,7 @@ impl Document {
         }
         self.reconcile_tombstones(&mut loaded);
         let mut stored = self.stored.borrow_mut();
-        stored.listed |= !loaded.merged.is_empty();
+
         for (key, size) in loaded.merged {
             stored.damaged.retain(|other| *other != key);
             stored.records.insert(key, size);
@@ -525,32 +501,6 @@ impl Document {
         };
         let saved = self.progress().saved(level).get(replica);
         seq <= if self.is_in_doubt(level) { 0 } else { saved }
-    }
-
-    /// Whether a version is saved at a level.
-    pub(crate) fn is_version_saved(&self, level: Level, version: &VersionVector) -> bool {
-        version.is_empty()
-            || !self.is_in_doubt(level) && self.progress().saved(level).includes(version)
-    }
-
-    /// How many changes of the document are not saved at a level.
-    pub(crate) fn unsaved(&self, level: Level) -> u64 {
-        let doc = self.doc.borrow();
-        if self.is_in_doubt(level) {
-            return doc.version().ahead_of(&VersionVector::new());
-        }
-        doc.version().ahead_of(self.progress().saved(level))
-    }
-
-    /// Whether nothing counts as saved at a level, because the browser may have deleted the stored copy.
-    fn is_in_doubt(&self, level: Level) -> bool {
-        level == Level::Local
-            && self.last_progress.borrow().is_none()
-            && self
-                .client
-                .storage
-                .store()
-                .is_some_and(|it| !it.is_intact())
     }
 }
 

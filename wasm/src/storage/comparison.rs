@@ -101,7 +101,7 @@ pub(crate) async fn copies(
     let mut belongs = SortedMap::new();
     if is_only_relay && !is_first {
         for (key, value) in read_section(database, DOCUMENTS, owner).await? {
-            let acks = Metadata::decode(bytes_of(&value).as_deref()).acks;
+            let acks = Metadata::decode(bytes_of(&value).as_deref()).map(|it| it.0);
             if let Ok(name) = DocumentName::new(&part(&key, 1)) {
                 belongs.insert(name, acks.is_some_and(|it| !it.relay.is_empty()));
             }
@@ -132,10 +132,10 @@ async fn purged(database: &Database, owner: Option<&str>) -> Result<Vec<Document
     let mut names = Vec::new();
     for (_, value) in read_section(database, LISTINGS, owner).await? {
         let entries = bytes_of(&value).and_then(|it| listing::decode(&it));
-        for (name, mut entry) in entries.into_iter().flatten() {
+        for mut entry in entries.into_iter().flatten() {
             entry.set_stored(&any_version);
             if entry.state() == DocumentState::Purged {
-                names.push(name);
+                names.push(entry.name().clone());
             }
         }
     }

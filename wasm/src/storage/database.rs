@@ -11,7 +11,7 @@ use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
 use crate::platform::locks::{self, LockResult};
-use crate::setup::{Setup, ADAPTER_PREFIX};
+use crate::setup::{has_adapter, Setup, ADAPTER_PREFIX};
 use crate::storage::adapter::{self, Adapter};
 use crate::storage::indexeddb::{self, IndexedDb, Transaction, Update};
 
@@ -185,7 +185,7 @@ impl Database {
 
 /// Whether this environment has the backend that `setup` selects.
 pub(crate) fn has_backend(setup: &Setup) -> bool {
-    setup.adapter.is_some() || indexeddb::exists()
+    has_adapter(setup) || indexeddb::exists()
 }
 
 /// The range of all keys that begin with these parts.

@@ -76,7 +76,7 @@ async fn copies_without_revision(
     for (key, value) in documents {
         let name = DocumentName::new(&part(&key, 1)).ok();
         if let Some(name) = name.filter(|it| !edited.contains(it)) {
-            let acks = Metadata::decode(bytes_of(&value).as_deref()).acks;
+            let acks = Metadata::decode(bytes_of(&value).as_deref()).map(|it| it.0);
             copies.insert(name, acks.unwrap_or_default().relay);
         }
     }

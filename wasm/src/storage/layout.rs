@@ -295,7 +295,7 @@ pub(crate) fn adopt(
             let target = section(&kind, Some(&user));
             if kind == DOCUMENTS {
                 // The user's copy gets a new salt for its replica IDs, because a guest tab may still write under the old one.
-                let acks = Metadata::decode(bytes_of(&value).as_deref()).acks;
+                let acks = Metadata::decode(bytes_of(&value).as_deref()).map(|it| it.0);
                 let metadata = Metadata::encode(&acks.unwrap_or_default(), host::random_u64());
                 value = Uint8Array::from(&*metadata).into();
             }

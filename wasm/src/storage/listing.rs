@@ -1,7 +1,6 @@
 //! The stored copy of a workspace's listing. It is a cache: losing it costs one full listing from the relay.
 
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 use wasm_bindgen::JsValue;
 
@@ -10,9 +9,6 @@ use crate::storage::database::between;
 use crate::storage::layout::bytes_of;
 use crate::storage::record::{self, Kind};
 use crate::storage::store::Store;
-use crate::util::sorted_map::SortedMap;
-
-pub(crate) type Listing = SortedMap<DocumentName, WorkspaceEntry>;
 
 pub(crate) fn encode<'a>(entries: impl Iterator<Item = &'a WorkspaceEntry>) -> Vec<u8> {
     let mut out = Writer::new();
@@ -23,25 +19,25 @@ pub(crate) fn encode<'a>(entries: impl Iterator<Item = &'a WorkspaceEntry>) -> V
     record::encode(Kind::Listing, &out.into_vec())
 }
 
-/// Reads a workspace's stored list of documents, unless it is missing or damaged. No document is marked as having a local copy,
-/// because that copy may have been deleted since.
-pub(crate) async fn read(store: &Store, key: &JsValue) -> Result<Option<Listing>, Failure> {
+/// Reads a workspace's stored list of documents, unless it is missing or damaged.
+pub(crate) async fn read(
+    store: &Store,
+    key: &JsValue,
+) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
     let rows = store.database().read(&[between(key, key)?]).await?;
     Ok(rows
         .first()
         .and_then(|(_, value)| decode(&bytes_of(value)?)))
 }
 
-pub(super) fn decode(bytes: &[u8]) -> Option<Listing> {
+pub(super) fn decode(bytes: &[u8]) -> Option<Vec<WorkspaceEntry>> {
     let (Kind::Listing, payload) = record::decode(bytes).ok()? else {
         return None;
     };
-    let (mut input, mut listing) = (Reader::new(payload), Listing::new());
+    let (mut input, mut listing) = (Reader::new(payload), Vec::new());
     while let Ok(name) = input.bytes() {
         let name = DocumentName::new(std::str::from_utf8(name).ok()?).ok()?;
-        let mut entry = WorkspaceEntry::decode(name.clone(), input.bytes().ok()?).ok()?;
-        entry.set_stored(&VersionVector::new());
-        listing.insert(name, entry);
+        listing.push(WorkspaceEntry::decode(name, input.bytes().ok()?).ok()?);
     }
     Some(listing)
 }

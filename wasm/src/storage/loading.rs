@@ -7,20 +7,12 @@ use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
 
 use crate::platform::error::Failure;
-use crate::platform::host;
 use crate::platform::memory;
 use crate::storage::record::{self, Kind, Unreadable};
 use crate::util::sorted_map::SortedMap;
 
-/// A stored document's metadata.
-pub(crate) struct Metadata {
-    /// The versions that relays have acknowledged. `None` if the metadata record is missing or damaged, and the document then
-    /// gets a new salt.
-    pub(crate) acks: Option<Acks>,
-    /// The value that makes this document's replica IDs differ from those in other documents; see
-    /// [`salted`](driftwood_client_core::identity::salted).
-    pub(crate) salt: u64,
-}
+/// A stored document's metadata: its acknowledgements, and the [salt](driftwood_client_core::identity::salted) of its replica IDs.
+pub(crate) struct Metadata;
 
 impl Metadata {
     /// Encodes a document's metadata record.
@@ -32,25 +24,19 @@ impl Metadata {
         record::encode(Kind::Metadata, &out.into_vec())
     }
 
-    /// Decodes the record, or creates new metadata if there is none.
-    pub(crate) fn decode(stored: Option<&[u8]>) -> Self {
-        let metadata = stored.and_then(Self::whole);
-        metadata.unwrap_or_else(|| Self {
-            acks: None,
-            salt: host::random_u64(),
-        })
-    }
-
-    fn whole(stored: &[u8]) -> Option<Self> {
-        let (Kind::Metadata, payload) = record::decode(stored).ok()? else {
+    /// Decodes the record, unless it is missing or damaged.
+    pub(crate) fn decode(stored: Option<&[u8]>) -> Option<(Acks, u64)> {
+        let (Kind::Metadata, payload) = record::decode(stored?).ok()? else {
             return None;
         };
         let mut input = Reader::new(payload);
         let relay = VersionVector::read(&mut input).ok()?;
         let replicated = VersionVector::read(&mut input).ok()?;
         let salt = input.u64_le().ok()?;
-        let acks = Some(Acks { relay, replicated });
-        input.finish().ok().map(|()| Self { acks, salt })
+        input
+            .finish()
+            .ok()
+            .map(|()| (Acks { relay, replicated }, salt))
     }
 }
 
@@ -225,4 +211,15 @@ fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
 fn too_new() -> Failure {
     let what = "this document was stored by a newer version of driftwood-sync; reload or upgrade";
     Failure::new("FORMAT_TOO_NEW", what)
+}
+
+/// The failure that reports the records which could not be loaded, unless they only wait for a relay.
+pub(crate) fn corrupt(keys: &[Rc<str>]) -> Option<Failure> {
+    let damaged = keys
+        .iter()
+        .filter(|it| !it.starts_with(record::AWAITS_RELAY));
+    let count = damaged.count();
+    let mut message = count.to_string();
+    message.push_str(" stored records of this document are damaged and were skipped");
+    (count > 0).then(|| Failure::new("STORE_CORRUPT", message))
 }

@@ -4,6 +4,7 @@
 //! the key of the next entry that its tab has not seen ([`crate::storage::fence`]). If that entry exists, the write aborts, and the
 //! tab applies the log before it retries. This holds for frozen tabs too, which miss broadcasts.
 
+use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_sync::DocumentName;
 use js_sys::Array;
 use serde::Serialize;
@@ -27,7 +28,7 @@ pub(crate) struct Removal {
     /// Hashes of owner and name, so that the log does not keep the names of deleted documents.
     copies: Vec<String>,
     /// Whether open copies restart from the relay's state instead of closing.
-    pub(crate) is_discard: bool,
+    is_discard: bool,
 }
 
 impl FromJs for Removal {
@@ -37,6 +38,20 @@ impl FromJs for Removal {
             copies: field(entry, "copies")?,
             is_discard: field(entry, "is_discard")?,
         })
+    }
+}
+
+impl driver::Removal for Removal {
+    fn kind(&self) -> RemovalKind {
+        match (self.all, self.is_discard) {
+            (true, _) => RemovalKind::Wipe,
+            (false, true) => RemovalKind::DiscardUnsent,
+            (false, false) => RemovalKind::Destroy,
+        }
+    }
+
+    fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
+        self.all || self.copies.contains(&copy_hash(name, owner))
     }
 }
 
@@ -60,10 +75,6 @@ impl Removal {
 
     pub(crate) fn is_wipe(&self) -> bool {
         self.all
-    }
-
-    pub(crate) fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
-        self.all || self.copies.contains(&copy_hash(name, owner))
     }
 
     /// The index and the entry in a row, if the row belongs to the log.

@@ -11,7 +11,7 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::platform::locks::{Lock, LockResult};
 use crate::platform::{host, local_storage};
-use crate::setup::Setup;
+use crate::setup::{has_adapter, Setup};
 use crate::storage::database::{prefix, Database};
 use crate::storage::indexeddb::page_cache;
 use crate::storage::record::{self, Kind};
@@ -20,45 +20,7 @@ use crate::storage::record::{self, Kind};
 const RETIRED: &str = "driftwood-retired:";
 
 /// The right to write under a replica ID, until this is dropped.
-#[derive(Debug)]
-pub(crate) struct Lease {
-    pub(crate) replica: ReplicaId,
-    lock: Option<Lock>,
-    is_retired: bool,
-    is_unique: bool,
-}
-
-impl Lease {
-    /// A new ID that no later session will use.
-    pub(crate) fn for_session() -> Self {
-        Self {
-            replica: random_id(),
-            lock: None,
-            is_retired: false,
-            is_unique: true,
-        }
-    }
-
-    /// Records that the ID was removed from the pool.
-    pub(crate) fn retired(&mut self) {
-        self.is_retired = true;
-    }
-
-    /// The ID, if this lease holds its lock.
-    pub(crate) fn locked_id(&self) -> Option<ReplicaId> {
-        self.lock.as_ref().map(|_| self.replica)
-    }
-
-    /// Whether no copy of the database can have written under this ID: it is new, or the backend detects copies.
-    pub(crate) fn is_unique(&self) -> bool {
-        self.is_unique
-    }
-
-    /// Whether no later session can use the ID, so that its changes may be sent unstored.
-    pub(crate) fn is_for_session(&self) -> bool {
-        self.lock.is_none() || self.is_retired
-    }
-}
+pub(crate) type Lease = driftwood_client_core::driver::Lease<Lock>;
 
 /// Leases `wanted` if it is free, else any free ID of the pool, else a new ID.
 pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lease {
@@ -68,7 +30,7 @@ pub(crate) async fn lease(database: &Database, wanted: Option<ReplicaId>) -> Lea
             Ok(Some(_)) if hidings != page_cache::hidings() => {}
             Ok(Some(lease)) => return lease,
             // Without locks or a working pool, only a single-session ID is safe.
-            Ok(None) | Err(_) => return Lease::for_session(),
+            Ok(None) | Err(_) => return Lease::for_session(random_id()),
         }
     }
 }
@@ -93,7 +55,7 @@ pub(crate) async fn retire(database: &Database, replica: ReplicaId) -> Result<()
 ///
 /// An adapter's pool is trusted without that check, so its IDs can only be retired through the adapter.
 pub(crate) fn retire_without_database(setup: &Setup, replica: ReplicaId) -> bool {
-    setup.adapter.is_none()
+    !has_adapter(setup)
         && (!local_storage::exists() || local_storage::set(&retired_key(replica), ""))
 }
 

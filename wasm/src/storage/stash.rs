@@ -10,6 +10,7 @@
 use std::future::Future;
 use std::rc::Rc;
 
+use driftwood_client_core::driver::Removal as _;
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};

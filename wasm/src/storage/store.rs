@@ -1,12 +1,13 @@
 //! The write queue in front of the database.
 //!
-//! Writes use group commit: records queued during a transaction go into the next one. A failed write stays queued and
-//! is retried with later ones. A version is reported as durable only after its transaction and all earlier ones
+//! Writes use group commit: records queued during a transaction go into the next one. A failed write stays queued until
+//! the driver retries it. A version is reported as durable only after its transaction and all earlier ones
 //! complete.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
+use driftwood_client_core::driver::Removal as _;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::DocumentName;
 use js_sys::Uint8Array;
@@ -14,20 +15,20 @@ use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
-use crate::platform::host::{self, Timer};
+use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::copy_reads::CopyReads;
 use crate::storage::database::{between, Database, Loss, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
-use crate::storage::loading::Records;
 use crate::storage::removal::{self, Removal};
 use crate::util::sorted_map::SortedMap;
 
 /// A large write gets a longer timeout, as if the disk wrote this many bytes per millisecond.
 const SLOW_DISK_BYTES_PER_MS: f64 = 1_000.0;
-const RETRY_MS_MIN: f64 = 500.0;
-const RETRY_MS_MAX: f64 = 30_000.0;
+/// Each failure doubles the time that the next attempt gets, within these bounds.
+const PATIENCE_MS_MIN: f64 = 500.0;
+const PATIENCE_MS_MAX: f64 = 30_000.0;
 
 /// An event for the store's owner.
 pub(crate) enum StoreEvent {
@@ -107,7 +108,7 @@ impl Batch {
     }
 }
 
-/// Queues and retries the writes to a database, and reconnects if the database is closed or cleared.
+/// Queues the writes to a database, and reconnects if the database is closed or cleared.
 pub(crate) struct Store {
     database: Rc<Database>,
     /// Whether the connection was lost, and the documents have not been queued again yet.
@@ -137,8 +138,8 @@ pub(crate) struct Store {
     /// The number of failed writes. A transaction that started before the last failure must not report its versions as durable,
     /// because records that they depend on may be missing.
     failures: Cell<u32>,
-    delay_ms: Cell<f64>,
-    retry: Timer,
+    patience_ms: Cell<f64>,
+
     emit: Box<dyn Fn(StoreEvent)>,
     pub(super) copy_reads: CopyReads,
 }
@@ -147,7 +148,7 @@ impl Store {
     /// A store that writes to `database` and reports to `emit`.
     pub(crate) fn new(database: Database, emit: impl Fn(StoreEvent) + 'static) -> Rc<Self> {
         Rc::new_cyclic(|weak: &std::rc::Weak<Self>| {
-            let (weak, observer) = (weak.clone(), weak.clone());
+            let observer = weak.clone();
             database.observe(Box::new(move |loss| {
                 if let Some(store) = observer.upgrade() {
                     store.on_loss(loss);
@@ -169,12 +170,7 @@ impl Store {
                 running: Cell::new(0),
                 last_failure: RefCell::default(),
                 failures: Cell::new(0),
-                delay_ms: Cell::new(RETRY_MS_MIN),
-                retry: Timer::new(move || {
-                    if let Some(store) = weak.upgrade() {
-                        store.start();
-                    }
-                }),
+                patience_ms: Cell::new(PATIENCE_MS_MIN),
                 emit: Box::new(emit),
                 copy_reads: CopyReads::default(),
             }
@@ -373,23 +369,9 @@ impl Store {
         }
     }
 
-    /// Retries a failed write at once. Returns the number of failures before this retry, for [`Self::failure_since`].
-    pub(crate) fn try_again(self: &Rc<Self>) -> u32 {
-        let failures = self.failures.get();
-        if self.last_failure.borrow().is_some() {
-            self.start();
-        }
-        failures
-    }
-
     /// Why the last write failed, until one succeeds again.
     pub(crate) fn failure(&self) -> Option<Failure> {
         self.last_failure.borrow().clone()
-    }
-
-    /// The error of the last failed write, if it occurred after [`Self::try_again`] returned `failures`.
-    pub(crate) fn failure_since(&self, failures: u32) -> Option<Failure> {
-        self.failure().filter(|_| self.failures.get() > failures)
     }
 
     /// Whether nothing is queued or under way.
@@ -410,7 +392,8 @@ impl Store {
         batch.count = self.queued.get();
         batch.removals_seen = self.removals.borrow().len();
         let size: usize = batch.records.values().flatten().map(|it| it.len()).sum();
-        let extra_ms = self.delay_ms.get() - RETRY_MS_MIN + size as f64 / SLOW_DISK_BYTES_PER_MS;
+        let extra_ms =
+            self.patience_ms.get() - PATIENCE_MS_MIN + size as f64 / SLOW_DISK_BYTES_PER_MS;
         let records = batch.records.iter();
         let operations: Vec<_> = records
             .map(|((key, owner), bytes)| operation(key, owner.as_deref(), bytes.as_deref()))
@@ -456,7 +439,7 @@ impl Store {
         match result {
             Ok(is_whole) if failures == self.failures.get() => {
                 if self.last_failure.take().is_some() {
-                    self.delay_ms.set(RETRY_MS_MIN);
+                    self.patience_ms.set(PATIENCE_MS_MIN);
                     (self.emit)(StoreEvent::Recovered);
                 }
                 self.is_repeating.set(false);
@@ -475,8 +458,8 @@ impl Store {
                 };
                 self.next.borrow_mut().put_before(versions);
                 if self.last_failure.borrow().is_some() {
-                    // The last retry may have done nothing because this transaction was still running, so schedule another.
-                    self.retry.set(self.delay_ms.get());
+                    // The last retry may have done nothing because this transaction was still running. The driver schedules another.
+                    (self.emit)(StoreEvent::Flushed(SortedMap::new()));
                 }
             }
             Err(failure) => {
@@ -517,9 +500,8 @@ impl Store {
     fn fail(&self, failure: Failure) {
         *self.last_failure.borrow_mut() = Some(failure.clone());
         self.failures.set(self.failures.get() + 1);
-        let delay = self.delay_ms.get();
-        self.delay_ms.set((delay * 2.0).min(RETRY_MS_MAX));
-        self.retry.set(delay);
+        self.patience_ms
+            .set((self.patience_ms.get() * 2.0).min(PATIENCE_MS_MAX));
         (self.emit)(StoreEvent::Failed(failure));
     }
 
@@ -556,7 +538,7 @@ impl Store {
 
     /// Reconnects, and reads the removal log.
     async fn reconnect(&self) -> Result<Rows, Failure> {
-        self.database.reconnect(self.delay_ms.get()).await?;
+        self.database.reconnect(self.patience_ms.get()).await?;
         self.database.read(&[removal::range_from(0)?]).await
     }
 
@@ -626,10 +608,11 @@ impl Store {
     }
 
     /// Reads the metadata and the content records of an open document.
+    #[cfg(test)]
     pub(crate) async fn read(
         &self,
         name: &DocumentName,
-    ) -> Result<(Option<Vec<u8>>, Records), Failure> {
+    ) -> Result<(Option<Vec<u8>>, crate::storage::loading::Records), Failure> {
         let copy = self.read_copy(name, self.owner(name)).await?;
         Ok((copy.metadata, copy.records))
     }

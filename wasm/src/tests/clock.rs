@@ -7,7 +7,7 @@ async fn protocol_time_advances_when_the_system_clock_is_set_back() {
     let document = open(&unique("doc"), in_memory(&[]), &Heard::default())
         .await
         .expect("opening succeeds");
-    let now = || document.client.driver.now().as_millis();
+    let now = || document.client.now().as_millis();
     let (date, member) = (host::global("Date"), JsValue::from("now"));
     let right = Reflect::get(&date, &member).expect("`Date.now` exists");
     let begun = now();

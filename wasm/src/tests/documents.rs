@@ -157,11 +157,7 @@ async fn the_queued_version_of_a_keystroke_lists_only_its_own_replica() {
     // The first edit's transaction is still running, so this edit stays in the queue.
     write(&document, "b");
     document.commit();
-    let store = document
-        .client
-        .storage
-        .store()
-        .expect("IndexedDB is available");
+    let store = document.client.store().expect("IndexedDB is available");
     let marked = store
         .queued_version(&document.name)
         .expect("the edit is queued");
@@ -175,12 +171,12 @@ async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
     let (first, name) = (open_plain(&unique("doc")).await, unique("doc"));
     write(&first, "a");
     // Follow the steps of `open`: get the client first, and read the stored document later.
-    let client = lifetime::find_or_start(setup(&[]))
+    let client = registry::find_or_start(setup(&[]).into())
         .await
         .expect("the client starts");
     close(&first).await;
     let opened = DocumentName::new(&name).expect("the name is valid");
-    let second = opening::open(&client, opened, Heard::default().sink()).await;
+    let second = client.open(opened, Some(Heard::default().sink())).await;
     let second = second.expect("opening succeeds");
     write(&second, "b");
     stored(&second).await;
@@ -230,7 +226,7 @@ async fn a_damaged_record_is_reported_and_the_rest_is_loaded() {
     let again = open(&name, setup(&[]), &heard)
         .await
         .expect("opening succeeds");
-    assert!(heard.has(3, "STORE_CORRUPT"));
+    assert!(heard.has("storage", "STORE_CORRUPT"));
     assert_eq!(
         body(&again),
         "a",
@@ -349,7 +345,7 @@ async fn an_export_can_be_imported_after_the_document_is_destroyed_and_recreated
         .await
         .expect("the document can be deleted");
     // Simulate a later page load, which does not know the replica IDs that this page used.
-    let _forgotten = crate::runtime::identity::take_previous(&setup(&[]), None, &id);
+    let _forgotten = registry::process().take_ids(&setup(&[]), None, &id);
     let again = open_plain(&name).await;
     write(&again, "new");
     again.import(&backup).expect("the import succeeds");
@@ -376,7 +372,6 @@ async fn externally_deleted_records_are_stored_again_with_the_next_change() {
     // Load the stored records directly, as another tab would if this one crashed now.
     let (_, found) = document
         .client
-        .storage
         .store()
         .expect("the client has a store")
         .read(&document.name)
@@ -401,9 +396,12 @@ async fn an_open_document_is_stored_again_after_the_database_is_deleted() {
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    until("storing it again fails", || heard.has(3, "STORAGE_FULL")).await;
-    assert!(heard.has(3, "STORAGE_CLEARED"));
-    assert!(!document.status().saved.local);
+    until("storing it again fails", || {
+        heard.has("storage", "STORAGE_FULL")
+    })
+    .await;
+    assert!(heard.has("storage", "STORAGE_CLEARED"));
+    assert!(!document.status().saved[0]);
     drop(full);
     close(&document).await;
     let again = open_plain(&name).await;
@@ -427,7 +425,7 @@ async fn unsent_edits_do_not_pass_from_one_scope_to_another() {
     write(&first, "refused");
     close(&first).await;
     let setup = |document: &Document| document.client.setup.borrow().clone();
-    let unsent = |document| crate::runtime::retained::unsent_for(&setup(document)).len();
+    let unsent = |document| registry::process().unsent_for(&setup(document)).len();
     let second = open_in("second", &unique("doc")).await;
     assert_eq!((unsent(&other), unsent(&second)), (1, 0));
     close(&second).await;

@@ -83,7 +83,7 @@ async fn collected_tombstones_are_absent_after_a_reload() {
     // One tombstone is kept: the remaining text was inserted before the first deleted character, and is anchored to it.
     assert_eq!(collect_garbage(&document, 0), 4_999);
     assert_ne!(document.doc.borrow().save(), before);
-    document.put_snapshot();
+    document.store_snapshot();
     stored(&document).await;
     document.compact();
     until("compaction ends", || !document.compacting.get()).await;

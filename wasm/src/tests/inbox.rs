@@ -9,8 +9,8 @@ const MESSAGES: usize = 100;
 /// Creates a stand-in for the TypeScript wrapper that blocks for five milliseconds on each change event, and counts those events.
 fn slow_face(told: &Rc<Cell<usize>>) -> Sink {
     let told = told.clone();
-    let sink = Closure::<dyn FnMut(f64)>::new(move |event: f64| {
-        if event == 0.0 {
+    let sink = Closure::<dyn FnMut(String)>::new(move |event: String| {
+        if event == "changes" {
             told.set(told.get() + 1);
             let begun = host::now_ms();
             while host::now_ms() < begun + 5 {}
@@ -26,16 +26,16 @@ async fn a_flood_of_messages_does_not_block_the_event_loop() {
         .await
         .expect("opening succeeds");
     let told = Rc::new(Cell::new(0));
-    let reader = lifetime::find_or_start(in_memory(&[NOWHERE]))
+    let reader = registry::find_or_start(in_memory(&[NOWHERE]).into())
         .await
         .expect("the client starts");
-    let reader = opening::open(
-        &reader,
-        DocumentName::new(&name).expect("the name is valid"),
-        slow_face(&told),
-    )
-    .await
-    .expect("opening succeeds");
+    let reader = reader
+        .open(
+            DocumentName::new(&name).expect("the name is valid"),
+            Some(slow_face(&told)),
+        )
+        .await
+        .expect("opening succeeds");
     write(&writer, "first ");
     until("the change arrives", || body(&reader) == body(&writer)).await;
 

@@ -61,11 +61,7 @@ async fn erased_content_is_removed_from_the_stored_journal() {
         .map_err(|failure| failure.code)
         .expect("the version can be named");
     let key = Key::Journal(DocumentName::new(&name).expect("the name is valid"));
-    let store = document
-        .client
-        .storage
-        .store()
-        .expect("the client has a store");
+    let store = document.client.store().expect("the client has a store");
     let holds = || async {
         let bytes = store.get(&key).await.expect("the read succeeds");
         let bytes = bytes.expect("the journal is stored");

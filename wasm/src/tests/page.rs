@@ -10,7 +10,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        !document.client.storage.holds_lock()
+        !document.client.holds_lease()
     })
     .await;
     assert_eq!(
@@ -21,7 +21,7 @@ async fn a_resumed_page_leases_its_previous_replica_id_again() {
     sleep(50.0).await;
     page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
-        document.client.storage.lease().is_some()
+        document.client.leased_id().is_some()
     })
     .await;
     assert_eq!(document.replica(), replica);
@@ -37,7 +37,7 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
     write(&document, "a");
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        !document.client.storage.holds_lock()
+        !document.client.holds_lease()
     })
     .await;
     sleep(50.0).await;
@@ -53,7 +53,7 @@ async fn a_resumed_page_loads_changes_that_another_tab_made_under_its_replica_id
 
     page_lifecycle::resume(&document.client);
     until("a replica ID is leased", || {
-        document.client.storage.lease().is_some()
+        document.client.leased_id().is_some()
     })
     .await;
     assert!(shared, "the other page leases the released replica ID");
@@ -76,14 +76,14 @@ async fn an_edit_right_after_resuming_uses_a_temporary_replica_id() {
     let replica = document.replica();
     page_lifecycle::suspend(&document.client);
     until("the replica ID is released", || {
-        !document.client.storage.holds_lock()
+        !document.client.holds_lease()
     })
     .await;
     page_lifecycle::resume(&document.client);
     let mark = write(&document, "b");
     assert_ne!(document.replica(), replica);
     until("a replica ID is leased", || {
-        document.client.storage.lease().is_some()
+        document.client.leased_id().is_some()
     })
     .await;
     until("the document uses the leased ID", || {
@@ -141,7 +141,6 @@ async fn closing_a_document_retries_a_write_that_failed_on_a_full_disk() {
     document.commit();
     assert!(document
         .client
-        .storage
         .store()
         .expect("the client has a store")
         .failure()

@@ -45,11 +45,7 @@ async fn text_of(name: &str) -> String {
 async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before_the_replay() {
     let name = unique("doc");
     let document = open_plain(&name).await;
-    let id = document
-        .client
-        .storage
-        .leased_id()
-        .expect("there is a lease");
+    let id = document.client.leased_id().expect("there is a lease");
     write(&document, "a");
     stored(&document).await;
     let (database, full) = (database().await, FullDisk::new());
@@ -151,7 +147,7 @@ async fn a_guest_copy_that_could_not_be_adopted_is_stashed_whole_for_its_user() 
     write(&document, "guest");
     stored(&document).await;
     let full = FullDisk::new();
-    crate::runtime::client::account::reconcile(&document, Some("u1".into()));
+    document.reconcile(Some("u1".into()));
     write(&document, "user ");
     page_lifecycle::suspend(&document.client);
     let changes = stash::documents(DATABASE).remove(0);

@@ -7,14 +7,10 @@ use wasm_bindgen_test::wasm_bindgen_test;
 
 use super::*;
 use crate::bindings::document::RawDocument;
-use crate::runtime::client::{documents, siblings};
+use crate::runtime::client::siblings;
 
 async fn assert_is_stored(document: &Document, text: &str) {
-    let store = document
-        .client
-        .storage
-        .store()
-        .expect("the client has a store");
+    let store = document.client.store().expect("the client has a store");
     let (_, records) = store.read(&document.name).await.expect("the read succeeds");
     let loaded =
         crate::storage::loading::load(document.replica(), &records).expect("the records load");
@@ -32,11 +28,7 @@ async fn compaction_on_a_full_disk_keeps_the_existing_records() {
     let full = FullDisk::new();
     document.replace_records().await;
     drop(full);
-    let store = document
-        .client
-        .storage
-        .store()
-        .expect("the client has a store");
+    let store = document.client.store().expect("the client has a store");
     assert!(
         store.failure().is_none() && store.is_idle(),
         "a failed compaction leaves no write queued"
@@ -94,7 +86,7 @@ async fn another_tabs_concurrent_edit_in_an_erased_text_is_kept() {
     let there = open(&name, setup(&[NOWHERE]), &Heard::default()).await;
     let there = there.expect("opening succeeds");
     // Disconnect the second tab, so that its edit reaches the first tab only through storage.
-    assert!(there.client.siblings.channel().is_some());
+    assert!(there.client.tabs().is_some());
     siblings::leave(&there.client);
     write(&there, "new");
     close(&there).await;
@@ -129,10 +121,10 @@ async fn a_continuously_edited_document_still_syncs_and_closes() {
     host::spawn({
         let (document, goes_on) = (document.clone(), goes_on.clone());
         async move {
-            while goes_on.get() && document.client.documents.contains(&document) {
+            while goes_on.get() && document.is_open() {
                 write(&document, "x");
                 document.commit();
-                document.client.activity.next().await;
+                document.client.next_event().await;
             }
         }
     });
@@ -157,8 +149,8 @@ async fn deleted_records_are_stored_again_even_if_an_acknowledgement_is_written_
     stored(&document).await;
     let destroyed = delete_records(&database().await, &document.name).await;
     destroyed.expect("the records can be deleted");
-    document.acks_due.set(true);
-    documents::put_acks(&document.client.documents, &document.client.storage);
+    document.store_metadata();
+    document.client.store_acks();
     write(&document, "b");
     stored(&document).await;
     assert_is_stored(&document, "ba").await;
@@ -175,7 +167,10 @@ async fn a_document_opened_after_the_connection_was_lost_is_stored() {
     factory
         .delete_database(DATABASE)
         .expect("IndexedDB accepts the request");
-    until("the loss is noticed", || heard.has(3, "STORAGE_CLEARED")).await;
+    until("the loss is noticed", || {
+        heard.has("storage", "STORAGE_CLEARED")
+    })
+    .await;
     let second = open_plain(&unique("doc")).await;
     assert!(second.persistent.get());
     write(&second, "a");
@@ -193,17 +188,16 @@ async fn a_write_retried_after_reopening_is_merged_into_the_open_document() {
     stored(&document).await;
     let full = FullDisk::new();
     write(&document, "b");
-    assert!(opening::close(&document).await.is_err());
+    assert!(document.close().await.is_err());
     let again = open_plain(&name).await;
     assert_eq!(body(&again), "ba", "the edit comes from the stash");
     assert!(again.unsaved(Level::Local) > 0);
     drop(full);
     other
         .client
-        .storage
         .store()
         .expect("the client has a store")
-        .try_again();
+        .commit_now();
     stored(&again).await;
     assert_is_stored(&again, "ba").await;
     close(&again).await;

@@ -29,8 +29,8 @@ async fn tabs_sync_with_each_other_without_a_relay() {
     write(&there, "two ");
     until("the change arrives", || body(&here) == "two one ").await;
     assert_eq!(
-        status::connectivity(&here.client.driver, &here.client.links),
-        (crate::runtime::status::State::Local, 1)
+        here.client.connectivity(),
+        (driftwood_client_core::driver::State::Local, 1)
     );
     stored(&here).await;
     stored(&there).await;
@@ -41,7 +41,7 @@ async fn tabs_sync_with_each_other_without_a_relay() {
     );
     close(&here).await;
     until("the other tab drops the link", || {
-        status::connectivity(&there.client.driver, &there.client.links).1 == 0
+        there.client.connectivity().1 == 0
     })
     .await;
     close(&there).await;
@@ -115,11 +115,17 @@ async fn a_tab_is_notified_when_another_tab_sets_presence_and_closes() {
     let state = Some(br#"{"name":"Ada"}"#.as_slice().into());
     let document = there.name.clone();
     there.client.input(Input::Presence { document, state });
-    let peer = there.client.driver.node().config().node.to_string();
-    until("the presence event arrives", || heard.has(2, &peer)).await;
+    let peer = there.client.node().config().node.to_string();
+    until("the presence event arrives", || {
+        heard.has("presence", &peer)
+    })
+    .await;
     heard.0.borrow_mut().clear();
     close(&there).await;
-    until("the presence event arrives", || heard.has(2, &peer)).await;
+    until("the presence event arrives", || {
+        heard.has("presence", &peer)
+    })
+    .await;
     close(&here).await;
 }
 

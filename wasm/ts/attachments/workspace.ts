@@ -19,7 +19,8 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   /** The documents with unsent files. */
   unsent: readonly string[] = [];
   readonly #uploader: Uploader;
-  #isSettled = true;
+  /** Whether every transfer has ended. */
+  isSettled = true;
   #refusals: FilesOutcome[2] = [];
 
   constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly host: WorkspaceHost) {
@@ -30,7 +31,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   /** Adds the files to the outcome of the documents' changes. */
   amend(outcome: RawOutcome): RawOutcome {
     const refusals = [...new Map<string, RawOutcome["refusals"][number][1]>([...this.#refusals, ...outcome.refusals])];
-    return { ...outcome, refusals, unsent: [...new Set([...outcome.unsent, ...this.unsent])], settled: outcome.settled && this.#isSettled };
+    return { refusals, unsent: [...new Set([...outcome.unsent, ...this.unsent])] };
   }
 
   /** Reads which files are unsent, also those of other tabs. */
@@ -88,8 +89,8 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     const [unsent, result, refusals] = this.#uploader.outcome(this.prefix);
     const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
     const areListsSame = isSameList(unsent, this.unsent) && isSameList(refusals.flat(), this.#refusals.flat());
-    if (areListsSame && isSettled === this.#isSettled && error === this.error) return;
-    [this.unsent, this.#refusals, this.#isSettled, this.error] = [unsent, refusals, isSettled, error];
+    if (areListsSame && isSettled === this.isSettled && error === this.error) return;
+    [this.unsent, this.#refusals, this.isSettled, this.error] = [unsent, refusals, isSettled, error];
     this.host.wake();
   }
 

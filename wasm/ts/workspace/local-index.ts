@@ -163,18 +163,14 @@ export class LocalIndex {
 
   async #commitDownloads(writes: StorageWrite[], rows: Map<string, Row>): Promise<void> {
     const error = await this.raw.write(writes, this.raw.fence()).then(() => undefined, asDriftwoodError);
-    if (error?.code === "FENCED") {
-      // A concurrent destroy() aborted the write.
-      for (const name of rows.keys()) this.raw.refresh(name);
-      return;
-    }
-    if (error !== undefined) this.sink.error(error);
+    // FENCED means that a concurrent destroy() has aborted the write.
+    if (error !== undefined && error.code !== "FENCED") this.sink.error(error);
     for (const [name, row] of rows) {
       const wasDirty = this.dirty.has(name);
       if (error === undefined) this.#accept(name, row, true);
       // The announcement of the new copy comes back to this workspace too.
       if (!wasDirty) this.dirty.delete(name);
-      this.raw.fetchDone(name, error === undefined);
+      this.raw.downloadEnded(name, new Uint8Array(row[2]), error?.code);
     }
   }
 

@@ -1,7 +1,7 @@
 /** Runs a workspace's background work, and publishes its changes and status. */
 import { attachmentHooks } from "../attachment-hooks.js";
 import type { WorkspaceAttachments } from "../attachments/workspace.js";
-import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type RawWorkspaceStatus, type Setup, type WorkspaceSink } from "../core.js";
+import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type Setup, type SyncState, type WorkspaceSink } from "../core.js";
 import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -285,11 +285,11 @@ export class Synchronizer implements WorkspaceSink {
 
   async #update(index: LocalIndex): Promise<void> {
     await index.update();
-    const { settled } = await this.#readOutbox();
+    await this.#readOutbox();
     this.#updateDueMs = this.#waiters.size > 0 && this.#unsent === 0 ? 0 : performance.now() + UPDATE_INTERVAL_MS;
     if (this.#unsent === 0 || !this.#isRunning) return;
     // No event tells of the acknowledgements that other tabs receive.
-    this.#workAlarm.within(this.raw.status().state === "online" && !settled ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
+    this.#workAlarm.within(this.raw.status().state === "online" && this.#syncState(false, 0)[0] === "pending" ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);
   }
 
   async #readOutbox(): Promise<RawOutcome> {
@@ -297,6 +297,10 @@ export class Synchronizer implements WorkspaceSink {
     const outcome = this.#outcome();
     this.#unsent = outcome.unsent.length;
     return outcome;
+  }
+
+  #syncState(isIndexing: boolean, downloads: number): SyncState {
+    return this.raw.syncState(isIndexing, downloads > 0 || this.#attachments?.isSettled === false);
   }
 
   #outcome(): RawOutcome {
@@ -336,18 +340,17 @@ export class Synchronizer implements WorkspaceSink {
     this.raw.emitEntries(false);
     const startMs = performance.now();
     const [raw, outcome, isStoring] = [this.raw.status(), this.#outcome(), this.raw.isStoring()];
-    const endMs = performance.now();
-    this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
     if (!isStoring) this.catalog.dropEarlyNames();
-    if (raw.persistent && this.#hasRemoval && this.#hasListing) void this.#writeListing();
-    else if (raw.persistent) this.#hidden?.update(this.catalog);
     const { live, stored, bytes } = this.catalog;
     const [isLocal, leader] = [raw.state === "local", this.#leadership.isLeader];
     const pending = raw.state === "online" ? raw.pending + (this.keepsAll && !leader ? live.size - stored : 0) : 0;
-    const isBusy = (this.#isWorking && !this.#isStoringListing) || this.#needsScan || isStoring || this.#index?.dirty.size !== 0;
-    const liveness = this.raw.client().liveness();
-    const isIdle = !isBusy && (isLocal || (outcome.settled && pending === 0 && liveness < 2));
-    const failure = this.#failure(raw, outcome, isIdle) ?? (isIdle ? this.#attachments?.error : undefined);
+    const syncState = this.#syncState((this.#isWorking && !this.#isStoringListing) || this.#needsScan || this.#index?.dirty.size !== 0, pending);
+    const endMs = performance.now();
+    this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
+    if (raw.persistent && this.#hasRemoval && this.#hasListing) void this.#writeListing();
+    else if (raw.persistent) this.#hidden?.update(this.catalog);
+    const isIdle = syncState[0] !== "pending" && syncState[0] !== "refused";
+    const failure = this.#failure(syncState, outcome);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
     const done = Math.max(previous.done, previous.total - pending);
     if (pending === 0 || done > previous.done) this.#takeoverAlarm.cancel();
@@ -357,7 +360,7 @@ export class Synchronizer implements WorkspaceSink {
       // After synced(), a reload must find the whole list.
       this.#listingDueMs = 0;
       this.wake();
-    } else if ((isIdle && !this.#isWorking && liveness === 0) || failure !== undefined) this.#settle(failure);
+    } else if ((syncState[0] === "synced" && !this.#isWorking) || failure !== undefined) this.#settle(failure);
     this.#emit({
       state: raw.state, refusal: raw.refusal, persistent: raw.persistent, synced: isIdle && failure === undefined, loaded: this.#hasListing && this.#hasScanned,
       documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
@@ -366,17 +369,18 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   /** The reason why the workspace cannot finish syncing. */
-  #failure({ state, refusal, unreadable }: RawWorkspaceStatus, { refused, refusals, failed }: RawOutcome, isIdle: boolean): DriftwoodError | undefined {
-    if (refusal !== undefined) return new DriftwoodError(refusal.code, refusal.message);
-    if (isIdle && unreadable) return unreadableError();
-    if (!isIdle || state === "local") return undefined;
-    if (refused !== undefined) {
-      const reason = refusals.find(([name]) => name === refused)?.[1];
-      const detail = reason === undefined ? "; open the document for details" : `: ${reason.message} (${reason.code})`;
-      return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${refused}"${detail}`);
+  #failure([state, detail]: SyncState, { refusals }: RawOutcome): DriftwoodError | undefined {
+    if (state === "pending") return undefined;
+    if (state === "refused") return new DriftwoodError(detail.code, detail.message);
+    if (state === "unreadable") return unreadableError();
+    if (state === "downloadsFailed") return this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${detail} documents could not be downloaded`);
+    if (state === "uploadFailed") {
+      const reason = refusals.find(([name]) => name === detail)?.[1];
+      const cause = reason === undefined ? "; open the document for details" : `: ${reason.message} (${reason.code})`;
+      return new DriftwoodError("UPLOAD_FAILED", `the relay refused the changes to "${detail}"${cause}`);
     }
-    if (failed === 0) this.#lastError = undefined;
-    return failed > 0 ? (this.#lastError ?? new DriftwoodError("DOWNLOAD_FAILED", `${failed} documents could not be downloaded`)) : undefined;
+    this.#lastError = undefined;
+    return this.#attachments?.error;
   }
 
   #emit(status: WorkspaceStatus): void {

@@ -6,11 +6,11 @@ use std::collections::VecDeque;
 
 use crate::net::tabs::EarlyChange;
 use crate::platform::host::{self, Timer};
-use crate::runtime::client::links::{self, Endpoint};
-use crate::runtime::client::Client;
+use crate::runtime::client::links::Endpoint;
 
 /// The time budget of one batch.
 const WORK_MS: u64 = 8;
+
 /// The longest pause between batches.
 const REST_MS: u64 = 100;
 
@@ -22,6 +22,8 @@ pub(crate) enum Message {
     Early(EarlyChange),
 }
 
+type Deliver = Box<dyn Fn(&Endpoint, Message)>;
+
 /// The queue of incoming messages, which are processed in short batches.
 pub(crate) struct Inbox {
     waiting: RefCell<VecDeque<(Endpoint, Message)>>,
@@ -29,81 +31,79 @@ pub(crate) struct Inbox {
     working: Cell<Option<u64>>,
     resting: Cell<bool>,
     turn: Timer,
+    deliver: Deliver,
 }
 
 impl Inbox {
-    /// Creates an empty inbox. The timer must call [`turn`].
-    pub(crate) fn new(turn: Timer) -> Self {
+    /// Creates an empty inbox. The timer must call [`Self::turn`].
+    pub(super) fn new(turn: Timer, deliver: Deliver) -> Self {
         Self {
             waiting: RefCell::default(),
             working: Cell::new(None),
             resting: Cell::new(false),
             turn,
+            deliver,
         }
     }
 
     /// Drops the waiting messages of sibling tabs.
-    pub(crate) fn forget_tabs(&self) {
+    pub(super) fn forget_tabs(&self) {
         self.waiting
             .borrow_mut()
-            .retain(|(from, _)| !matches!(from, Endpoint::Tab(_)));
+            .retain(|(from, _)| from.relay().is_some());
     }
-}
 
-/// Queues an incoming message, and processes it at once if the inbox is idle.
-pub(crate) fn arrived(client: &Client, from: Endpoint, message: Message) {
-    client.inbox.waiting.borrow_mut().push_back((from, message));
-    if client.inbox.working.get().is_none() || is_hidden() {
-        process_batch(client);
-    }
-}
-
-/// Runs after a batch of messages and the app's change listeners. Starts the next batch, after a pause if this one took too
-/// long.
-pub(crate) fn turn(client: &Client) {
-    let inbox = &client.inbox;
-    let Some(since) = inbox.working.get() else {
-        return;
-    };
-    if inbox.waiting.borrow().is_empty() {
-        inbox.working.set(None);
-        return;
-    }
-    let worked = host::now_ms().saturating_sub(since);
-    if worked > WORK_MS && !inbox.resting.replace(true) {
-        inbox.turn.set(worked.min(REST_MS) as f64);
-    } else {
-        process_batch(client);
-    }
-}
-
-fn process_batch(client: &Client) {
-    let since = host::now_ms();
-    client.inbox.working.set(Some(since));
-    client.inbox.resting.set(false);
-    // A zero timer fires after the app's change listeners have run and further messages have arrived, so their time counts
-    // too.
-    client.inbox.turn.set(0.0);
-    // Browsers delay the timers of hidden tabs by seconds, so a hidden tab processes all messages without pausing.
-    let patient = is_hidden();
-    while process_next(client) {
-        if !patient && host::now_ms().saturating_sub(since) > WORK_MS {
-            break;
+    /// Queues an incoming message, and processes it at once if the inbox is idle.
+    pub(super) fn push(&self, from: Endpoint, message: Message) {
+        self.waiting.borrow_mut().push_back((from, message));
+        if self.working.get().is_none() || is_hidden() {
+            self.process_batch();
         }
     }
-}
 
-fn process_next(client: &Client) -> bool {
-    let Some((from, message)) = client.inbox.waiting.borrow_mut().pop_front() else {
-        return false;
-    };
-    links::received(client, &from, message);
-    true
-}
+    /// Runs after a batch of messages and the app's change listeners. Starts the next batch, after a pause if this one took too
+    /// long.
+    pub(super) fn turn(&self) {
+        let Some(since) = self.working.get() else {
+            return;
+        };
+        if self.waiting.borrow().is_empty() {
+            return self.working.set(None);
+        }
+        let worked = host::now_ms().saturating_sub(since);
+        if worked > WORK_MS && !self.resting.replace(true) {
+            self.turn.set(worked.min(REST_MS) as f64);
+        } else {
+            self.process_batch();
+        }
+    }
 
-/// Processes all queued messages, before a link ends or begins.
-pub(crate) fn drain(client: &Client) {
-    while process_next(client) {}
+    fn process_batch(&self) {
+        let since = host::now_ms();
+        self.working.set(Some(since));
+        self.resting.set(false);
+        // A zero timer fires after the app's change listeners have run and further messages have arrived, so their time counts
+        // too.
+        self.turn.set(0.0);
+        // Browsers delay the timers of hidden tabs by seconds, so a hidden tab processes all messages without pausing.
+        let patient = is_hidden();
+        while self.process_next() {
+            if !patient && host::now_ms().saturating_sub(since) > WORK_MS {
+                break;
+            }
+        }
+    }
+
+    fn process_next(&self) -> bool {
+        let next = self.waiting.borrow_mut().pop_front();
+        next.map(|(from, message)| (self.deliver)(&from, message))
+            .is_some()
+    }
+
+    /// Processes all queued messages, before a link ends or begins.
+    pub(super) fn drain(&self) {
+        while self.process_next() {}
+    }
 }
 
 fn is_hidden() -> bool {

@@ -1,47 +1,32 @@
 //! Joins and leaves the channel between the tabs that share a database, and handles its events.
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::driver::Removal as _;
 use driftwood_sync::DocumentName;
 
 use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
-use crate::runtime::client::early_changes::{self, Guards};
-use crate::runtime::client::inbox::{self, Message};
-use crate::runtime::client::links::{self, Endpoint};
-use crate::runtime::client::{account, durability, eviction, Client};
-use crate::runtime::workspace;
+use crate::runtime::client::inbox::Message;
+use crate::runtime::client::links::Endpoint;
+use crate::runtime::client::{connections, early_changes, Client};
+use crate::storage::removal::Removal;
 
-/// A client's connection to its sibling tabs.
-#[derive(Default)]
-pub(crate) struct Siblings {
-    channel: RefCell<Option<Rc<Tabs>>>,
-    guards: Guards,
-}
-
-impl Siblings {
-    /// The channel between the tabs, while this client has joined it.
-    pub(crate) fn channel(&self) -> Option<Rc<Tabs>> {
-        self.channel.borrow().clone()
-    }
-
-    pub(super) fn guards(&self) -> &Guards {
-        &self.guards
-    }
-}
+/// How long the names of written documents are collected before other tabs are notified.
+const NOTICE_DELAY_MS: f64 = 100.0;
 
 /// Joins the channel between the tabs, unless the client is isolated.
-pub(crate) fn join(client: &Client) {
+pub(super) fn join(client: &Client) {
     let setup = client.setup.borrow().clone();
     if setup.isolated {
         return;
     }
-    let weak = client.lifetime.weak();
+    let weak = client.weak();
     // The tab takes a new random name on each join, so that messages addressed to its earlier links are ignored.
     let me = host::random_u64().to_string();
-    *client.siblings.channel.borrow_mut() = Tabs::join(
-        &setup.database(),
+    *client.tabs.borrow_mut() = Tabs::join(
+        &setup.database,
         setup.owner().as_deref(),
         me,
         move |event| {
@@ -50,16 +35,16 @@ pub(crate) fn join(client: &Client) {
             }
         },
     );
-    for document in client.documents.all() {
-        account::declare_owner(&document);
+    for document in client.documents() {
+        document.declare_owner();
     }
 }
 
 /// Sends the pending notices, closes the guards and leaves the channel.
 pub(crate) fn leave(client: &Client) {
-    workspace::announce_written(&client.workspaces, &client.siblings);
+    announce_written(client);
     early_changes::close_guards(client, &|_| true);
-    if let Some(tabs) = client.siblings.channel.take() {
+    if let Some(tabs) = client.tabs.take() {
         tabs.leave();
     }
 }
@@ -69,81 +54,91 @@ pub(crate) fn leave(client: &Client) {
 pub(crate) fn rejoin(client: &Client) {
     leave(client);
     client.inbox.forget_tabs();
-    links::drop_links(client, &|endpoint| matches!(endpoint, Endpoint::Tab(_)));
-    let client = client.lifetime.shared();
+    connections::drop_links(client, &|endpoint| endpoint.relay().is_none());
+    let client = client.shell();
     host::spawn(async move {
-        if let Some(store) = client.storage.store() {
+        if let Some(store) = client.store() {
             store.check_removals().await;
         }
-        if !client.lifetime.is_suspended() && client.siblings.channel().is_none() {
+        if !client.is_suspended() && client.tabs().is_none() {
             join(&client);
-            links::dial(&client.links, &client.lifetime);
+            client.dial_relays();
         }
     });
 }
 
-/// Handles an event on the channel between tabs.
-fn tab_event(client: &Client, event: tabs::Event) {
-    match event {
-        tabs::Event::Joined(tab) => links::connected(client, Endpoint::Tab(tab)),
-        tabs::Event::Left(tab) => {
-            let endpoint = Endpoint::Tab(tab);
-            links::drop_links(client, &|other| *other == endpoint);
-            // The tab may have left before it could upload its changes.
-            for document in client.documents.all() {
-                client.update(|core| core.release_deferred(&document.name));
-            }
+/// Tells the other tabs shortly that a stored copy has changed.
+pub(crate) fn note_written(client: &Client, name: &DocumentName) {
+    if client.tabs().is_some() && client.store().is_some() {
+        let (mut names, timer) = (client.written.0.borrow_mut(), &client.written.1);
+        if names.is_empty() {
+            timer.set(NOTICE_DELAY_MS);
         }
-        tabs::Event::Message(tab, bytes) => {
-            inbox::arrived(client, Endpoint::Tab(tab), Message::Binary(bytes));
-        }
-        tabs::Event::Early(tab, change) => {
-            inbox::arrived(client, Endpoint::Tab(tab), Message::Early(change));
-        }
-        tabs::Event::Challenged(tab, challenge) => {
-            early_changes::answer_challenge(&client.storage, &client.siblings, &tab, challenge);
-        }
-        tabs::Event::Confirmed(challenge) => client.siblings.guards.confirm(challenge),
-        tabs::Event::Notice(notice) => on_notice(client, notice),
-        tabs::Event::Stored(name) => on_stored(client, &name),
+        names.insert(name.clone());
     }
 }
 
-/// Rereads a document that a closing tab has stored without sending its changes.
-pub(super) fn on_stored(client: &Client, name: &str) {
-    client.workspaces.on_written(name);
-    let name = DocumentName::new(name).ok();
-    if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
-        durability::spawn_merge_stored(document);
+pub(super) fn announce_written(client: &Client) {
+    client.written.1.cancel();
+    let names = client.written.0.take();
+    if let Some(tabs) = client.tabs().filter(|_| !names.is_empty()) {
+        let names = names.iter().map(|name| name.as_str().to_owned());
+        tabs.notify(&Notice::Written(names.collect()));
     }
+}
+
+fn tab_event(client: &Client, event: tabs::Event) {
+    match event {
+        tabs::Event::Joined(tab) => connections::connected(client, Endpoint::Tab(tab)),
+        tabs::Event::Left(tab) => {
+            let endpoint = Endpoint::Tab(tab);
+            connections::drop_links(client, &|other| *other == endpoint);
+            client.on_tab_left();
+        }
+        tabs::Event::Message(tab, bytes) => client
+            .inbox
+            .push(Endpoint::Tab(tab), Message::Binary(bytes)),
+        tabs::Event::Early(tab, change) => client
+            .inbox
+            .push(Endpoint::Tab(tab), Message::Early(change)),
+        tabs::Event::Challenged(tab, challenge) => {
+            early_changes::answer_challenge(client, &tab, challenge)
+        }
+        tabs::Event::Confirmed(challenge) => client.guards.confirm(challenge),
+        tabs::Event::Notice(notice) => on_notice(client, notice),
+        tabs::Event::Stored(name) => {
+            if let Ok(name) = DocumentName::new(&name) {
+                client.reread(&name);
+            }
+        }
+    }
+}
+
+/// Handles the announcement that a tab has deleted stored copies.
+pub(super) fn on_removal(client: &Client, removal: &Removal) {
+    client.forget_copies(&|name, owner| removal.covers(name, owner));
+    client.on_removal_announced(removal);
 }
 
 fn on_notice(client: &Client, notice: Notice) {
-    let tokenless_copy = |name: &str| {
-        let document = client.documents.get(&DocumentName::new(name).ok()?);
-        document.filter(|_| client.setup.borrow().user().is_none())
-    };
+    let open = |name: &str| client.document(&DocumentName::new(name).ok()?);
+    let tokenless_copy = |name: &str| open(name).filter(|_| client.setup.borrow().user().is_none());
     match notice {
-        Notice::Written(names) => {
-            for name in names {
-                client.workspaces.on_written(&name);
-            }
-        }
+        Notice::Written(names) => names.iter().for_each(|name| client.on_copy_written(name)),
         Notice::Journal(change) => {
-            let name = DocumentName::new(&change.document).ok();
-            if let Some(document) = name.and_then(|name| client.documents.get(&name)) {
+            if let Some(document) = open(&change.document) {
                 document.repeat_journal_change(&change);
             }
         }
-        Notice::Removed(removal) => eviction::removal_announced(client, &removal),
+        Notice::Removed(removal) => on_removal(client, &removal),
         Notice::Owner(name, owner) => {
             if let Some(document) = tokenless_copy(&name) {
-                account::reconcile(&document, owner.map(Rc::from));
+                document.reconcile(owner.map(Rc::from));
             }
         }
         Notice::AskOwner(name) => {
             if let Some(it) = tokenless_copy(&name).filter(|it| it.owner.borrow().is_some()) {
-                account::declare_owner(&it);
+                it.declare_owner();
             }
         }
     }

@@ -1,34 +1,24 @@
 //! Stashes unstored changes, and takes over those of other pages; see [`crate::storage::stash`].
 
-use std::cell::RefCell;
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_crdt::ReplicaId;
 use driftwood_sync::Level;
 use wasm_bindgen::JsValue;
 
 use crate::platform::host;
-use crate::runtime::client::{siblings, Client};
+use crate::runtime::client::Client;
 use crate::runtime::document::Document;
+use crate::setup::has_adapter;
 use crate::storage::fence::Fence;
 use crate::storage::stash::{self, Changes, ALL_REMOVALS, BYTES_MAX};
 use crate::storage::store::Store;
 use crate::storage::{indexeddb, outbox_entry};
 
-/// The client's stash entry while its page is hidden.
-#[derive(Default)]
-pub(crate) struct Stashed(RefCell<Entry>);
-
-#[derive(Default)]
-struct Entry {
-    key: String,
-    documents: Vec<Changes>,
-    replicas: Vec<ReplicaId>,
-}
-
 fn has_stash(client: &Client) -> bool {
     let setup = client.setup.borrow();
-    !setup.memory && setup.adapter.is_none() && indexeddb::exists()
+    !setup.memory && !has_adapter(&setup) && indexeddb::exists()
 }
 
 /// The stashed changes of the copies that `user` may open, without those that the removal log has deleted.
@@ -36,10 +26,7 @@ pub(crate) fn visible(client: &Client, user: Option<&str>) -> Vec<Changes> {
     if !has_stash(client) {
         return Vec::new();
     }
-    let (mut documents, store) = (
-        stash::documents(&client.setup.borrow().database()),
-        client.storage.store(),
-    );
+    let (mut documents, store) = (stash::documents(&client.database()), client.store());
     documents.retain(|it| {
         let is_removed = |store: &Rc<Store>| {
             store.is_removed_since(it.removals_seen, &it.name, it.owner.as_deref())
@@ -64,7 +51,7 @@ fn is_at_risk(document: &Document) -> bool {
 
 /// Whether the owner's copy may lack what was stored earlier, because it was cleared or a guest copy is still to be adopted.
 fn may_lack_records(document: &Document) -> bool {
-    let store = document.client.storage.store();
+    let store = document.client.store();
     store.is_some_and(|it| !it.has_written(document.stored.borrow().whole_at))
 }
 
@@ -87,7 +74,7 @@ fn unstored(document: &Document) -> Changes {
     if let Some(owner) = &owner {
         destination.user = owner.to_string();
     }
-    let store = client.storage.store().filter(|_| document.persistent.get());
+    let store = client.store().filter(|_| document.persistent.get());
     let outbox = (!destination.is_local()).then(|| outbox_entry::encode(&destination));
     // Only Chromium completes the write of an unloading page, and with it a view that a needless replay would invalidate.
     let stored = document.stored.borrow();
@@ -107,26 +94,26 @@ fn unstored(document: &Document) -> Changes {
 
 /// The pooled replica IDs under which this tab may hold unstored changes.
 fn replicas(client: &Client) -> Vec<ReplicaId> {
-    let mut replicas = client.siblings.guards().needed_ids(&client.storage);
-    replicas.extend(client.storage.locked_id());
+    let mut replicas = client.guarded_ids();
+    replicas.extend(client.locked_id());
     replicas
 }
 
 /// Brings the client's entry up to date. Call it after every change while the page is hidden.
-pub(super) fn save(client: &Client) {
+pub(crate) fn save(client: &Client) {
     if !has_stash(client) {
         return;
     }
-    let open = client.documents.all();
+    let open = client.documents();
     let documents: Vec<_> = open
         .iter()
         .filter(|it| is_at_risk(it))
         .map(|it| unstored(it))
         .collect();
-    let entry = &mut *client.stashed.0.borrow_mut();
+    let entry = &mut *client.stashed.borrow_mut();
     if entry.documents != documents {
         entry.replicas.extend(replicas(client));
-        let database = client.setup.borrow().database();
+        let database = client.database();
         entry.key = stash::write(&database, &entry.key, &documents, &entry.replicas);
         entry.documents = documents;
     }
@@ -134,20 +121,16 @@ pub(super) fn save(client: &Client) {
 
 /// Writes an entry for one document.
 fn save_alone(document: &Document) {
-    let (client, database) = (&document.client, document.client.setup.borrow().database());
+    let (client, database) = (&document.client, document.client.database());
     stash::write(&database, "", &[unstored(document)], &replicas(client));
 }
 
 /// Stashes the changes of a document that closes while storage is failing.
 pub(crate) fn on_closing(document: &Document) {
     let client = &document.client;
-    let store = client.storage.store().filter(|_| document.persistent.get());
+    let store = client.store().filter(|_| document.persistent.get());
     let is_failing = store.is_none_or(|it| it.failure().is_some());
-    if has_stash(client)
-        && is_failing
-        && client.documents.contains(document)
-        && is_at_risk(document)
-    {
+    if has_stash(client) && is_failing && document.is_open() && is_at_risk(document) {
         save_alone(document);
     }
 }
@@ -156,7 +139,7 @@ pub(crate) fn on_closing(document: &Document) {
 pub(crate) fn on_erasure(document: &Document) {
     let document = document.weak.upgrade();
     host::spawn(async move {
-        let open = document.filter(|it| it.client.documents.contains(it));
+        let open = document.filter(|it| it.is_open());
         if let Some(document) = open.filter(|it| !stashed_of(it).is_empty()) {
             document.commit();
             save_alone(&document);
@@ -170,8 +153,8 @@ pub(crate) fn restore(document: &Document) {
     // Entries have no order, and one may build on another.
     for _ in 0..waiting.len() {
         waiting.retain(|it| {
-            let is_due = document.client.documents.contains(document)
-                && !document.doc.borrow().version().includes(&it.version);
+            let is_due =
+                document.is_open() && !document.doc.borrow().version().includes(&it.version);
             is_due && document.import(&it.delta).is_err()
         });
         document.commit();
@@ -180,14 +163,14 @@ pub(crate) fn restore(document: &Document) {
 
 /// Leaves the client's own entry to be replayed like any other, because the page is shown again.
 pub(super) fn resume(client: &Client) {
-    client.stashed.0.take();
+    client.stashed.take();
     take_over(client, Vec::new());
 }
 
 /// Handles a `storage` event, with which the browser reports another tab's write to `localStorage`.
 pub(super) fn on_storage_event(client: &Client, event: &JsValue) {
     let text = |name| host::member(event, name).as_string();
-    let prefix = stash::key_prefix(&client.setup.borrow().database());
+    let prefix = stash::key_prefix(&client.database());
     if let Some(value) =
         text("newValue").filter(|_| text("key").is_some_and(|it| it.starts_with(&prefix)))
     {
@@ -197,21 +180,21 @@ pub(super) fn on_storage_event(client: &Client, event: &JsValue) {
 }
 
 /// Replays the stash, and rereads its documents and `documents`. After a failure, the entries stay for the next replay.
-pub(super) fn take_over(client: &Client, mut documents: Vec<Changes>) {
-    let Some(database) = client.storage.database() else {
+pub(crate) fn take_over(client: &Client, mut documents: Vec<Changes>) {
+    let Some(database) = client.store().map(|it| it.database()) else {
         return;
     };
-    let name = client.setup.borrow().database();
+    let name = client.database();
     documents.extend(stash::documents(&name));
-    let (replay, client) = (stash::replay(&database, &name), client.lifetime.shared());
+    let (replay, client) = (stash::replay(&database, &name), client.shell());
     host::spawn(async move {
         let is_stored = replay.await.is_ok();
-        if !documents.is_empty() && !client.lifetime.is_suspended() {
+        if !documents.is_empty() && !client.is_suspended() {
             for changes in documents {
-                if let Some(document) = client.documents.get(&changes.name).filter(|_| !is_stored) {
+                if let Some(document) = client.document(&changes.name).filter(|_| !is_stored) {
                     restore(&document);
                 }
-                siblings::on_stored(&client, changes.name.as_str());
+                client.reread(&changes.name);
             }
             client.update(driftwood_client_core::Core::upload);
         }

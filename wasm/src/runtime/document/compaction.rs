@@ -7,12 +7,13 @@
 
 use std::rc::Rc;
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::deletion;
 
 use crate::platform::host;
 use crate::platform::locks::{try_lock, LockResult};
-use crate::runtime::client::{durability, stashing};
+use crate::runtime::client::stashing;
 use crate::runtime::document::{Document, Stored};
 use crate::storage::layout::Key;
 use crate::storage::loading::Metadata;
@@ -36,15 +37,18 @@ const AGAIN_MS: f64 = 300_000.0;
 
 impl Document {
     /// Queues a record.
-    pub(crate) fn put(&self, kind: Kind, from: &VersionVector, to: &VersionVector, payload: &[u8]) {
-        let Some(store) = self.client.storage.store() else {
-            return;
-        };
-        self.put_record(&store, kind, (from, to), payload);
+    pub(crate) fn put(
+        &self,
+        store: &Store,
+        kind: Kind,
+        (from, to): (&VersionVector, &VersionVector),
+        payload: &[u8],
+    ) {
+        self.put_record(store, kind, (from, to), payload);
         if kind == Kind::Delta && self.collector.needs_snapshot() {
-            self.put_tombstones(&store);
+            self.put_tombstones(store);
         }
-        self.put_initial_progress(&store);
+        self.put_initial_progress(store);
         store.queue_version(&self.name, to);
         let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
         let is_erasing = may_erase && Delta::is_erasing(payload);
@@ -55,11 +59,6 @@ impl Document {
         // Every record invalidates the view. These may also remove content that must not stay on the disk.
         if is_erasing || kind == Kind::Snapshot || deletion::may_change_state(to) {
             store.delete(Key::View(self.name.clone()));
-        }
-        // A document's first record is written together with its metadata, which adds it to the list of stored documents.
-        if !self.stored.borrow().listed {
-            self.acks_due.set(true);
-            self.put_acks();
         }
     }
 
@@ -98,23 +97,7 @@ impl Document {
         );
     }
 
-    /// Queues the versions that relays have acknowledged for storage, if they have changed.
-    pub(crate) fn put_acks(&self) {
-        if let Some(store) = self
-            .client
-            .storage
-            .store()
-            .filter(|_| self.acks_due.replace(false))
-        {
-            store.put(Key::Document(self.name.clone()), self.metadata());
-            if !std::mem::replace(&mut self.stored.borrow_mut().listed, true) {
-                store.note_whole(&self.name);
-            }
-            self.put_origin();
-        }
-    }
-
-    fn metadata(&self) -> Vec<u8> {
+    pub(crate) fn metadata(&self) -> Vec<u8> {
         Metadata::encode(&self.progress().acks, self.ids.borrow().salt())
     }
 
@@ -127,14 +110,15 @@ impl Document {
     }
 
     /// Queues a snapshot of the whole document, because the database may have lost its records.
-    pub(crate) fn put_snapshot(&self) {
-        let snapshot = self.snapshot();
-        self.stored.borrow_mut().listed = false;
-        self.stored.borrow_mut().origin = None;
-        if let Some((snapshot, version)) = snapshot {
-            self.put(Kind::Snapshot, &VersionVector::new(), &version, &snapshot);
-            let store = self.client.storage.store();
-            self.stored.borrow_mut().whole_at = store.map_or(0, |it| it.queued());
+    pub(crate) fn put_snapshot(&self, store: &Store) {
+        if let Some((snapshot, version)) = self.snapshot() {
+            self.put(
+                store,
+                Kind::Snapshot,
+                (&VersionVector::new(), &version),
+                &snapshot,
+            );
+            self.stored.borrow_mut().whole_at = store.queued();
         }
     }
 
@@ -143,12 +127,12 @@ impl Document {
         host::spawn(async move {
             stashing::restore(&self);
             if !self.stored.borrow().damaged.is_empty() {
-                self.client.storage.commit_before_reading();
-                if !durability::merge_stored(&self).await {
+                self.client.commit_unless_failing();
+                if !self.merge_stored().await {
                     return;
                 }
             }
-            if self.client.documents.contains(&self) {
+            if self.is_open() {
                 self.stored.borrow_mut().repaired = true;
                 self.schedule_compaction();
             }
@@ -197,20 +181,20 @@ impl Document {
         }
         let document = self.clone();
         host::spawn(async move {
-            let database = document.client.setup.borrow().database();
+            let database = document.client.database();
             let name = format!("dw-compact:{database}:{}", document.name);
             let lock = try_lock(&name).await;
             // After an erasure, compact even if another tab is compacting: that tab may not have the erasure yet.
             let is_due = !matches!(lock, LockResult::Busy)
                 || document.stored.borrow().has_erased
                 || document.stored.borrow().records.len() > RECORDS_LOCKED_MAX;
-            if is_due && document.client.documents.contains(&document) {
+            if is_due && document.is_open() {
                 document.replace_records().await;
             }
             drop(lock);
             document.compacting.set(false);
             let stored = document.stored.borrow();
-            if stored.has_erased && document.client.documents.contains(&document) {
+            if stored.has_erased && document.is_open() {
                 let is_full = stored.refused_at > 0;
                 document
                     .compaction
@@ -224,19 +208,18 @@ impl Document {
     pub(crate) async fn replace_records(&self) {
         if self
             .client
-            .storage
             .store()
             .is_none_or(|store| store.failure().is_some())
         {
             return;
         }
         let has_closed_journal = self.has_closed_journal().await;
-        if !self.client.documents.contains(self) {
+        if !self.is_open() {
             return;
         }
         // Records of other tabs may hold or reference the erased content.
         let has_erased = self.stored.borrow().has_erased;
-        if has_erased && !durability::merge_stored(self).await {
+        if has_erased && !self.merge_stored().await {
             let mut stored = self.stored.borrow_mut();
             stored.refused_at = stored.records.len();
             return;
@@ -258,8 +241,7 @@ impl Document {
         backups: Vec<(Rc<str>, Option<Vec<u8>>)>,
         has_closed_journal: bool,
     ) -> bool {
-        let (Some(store), Some((snapshot, version))) =
-            (self.client.storage.store(), self.snapshot())
+        let (Some(store), Some((snapshot, version))) = (self.client.store(), self.snapshot())
         else {
             return false;
         };

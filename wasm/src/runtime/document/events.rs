@@ -1,25 +1,13 @@
-//! The events that a document sends to its TypeScript wrapper.
+//! Converts the changes of a document to events for its TypeScript wrapper.
 
 use driftwood_crdt::{ChangeKind, Changes, Doc, Key, Kind, NodeRef, Path, PathSegment, TextDelta};
-use js_sys::{Array, Uint8Array};
+use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
-use crate::platform::error::Failure;
 use crate::platform::shared_buffer::{self, Patch};
 use crate::runtime::document::handles::Handle;
+use crate::runtime::document::sink::{Event, Sink};
 use crate::runtime::document::Document;
-
-#[wasm_bindgen]
-extern "C" {
-    /// The receiver of a document's events; see `Sink` in `ts/core.d.ts`. It queues them and never throws.
-    pub type Sink;
-    #[wasm_bindgen(method)]
-    fn tell(this: &Sink, event: u8, a: &JsValue, b: &JsValue);
-    #[wasm_bindgen(method)]
-    fn changed(this: &Sink, handle: Handle);
-    #[wasm_bindgen(method)]
-    pub(crate) fn listens(this: &Sink) -> u8;
-}
 
 /// The result of merging a remote keystroke.
 pub(crate) enum KeystrokeChange {
@@ -29,55 +17,12 @@ pub(crate) enum KeystrokeChange {
     Other(Changes),
 }
 
-/// An event for the [`Sink`].
-pub(crate) enum Event {
-    /// Changes that a peer made, or that the app imported.
-    Changes(Array),
-    /// The changes of this document's own restore.
-    Restored(Array),
-    /// The connection state or the saved versions may have changed.
-    Status,
-    /// A peer's ID and its new presence state.
-    Presence(String, JsValue),
-    /// Storage has failed, or has recovered from a failure.
-    Storage(Failure),
-    /// An error that does not concern storage.
-    Error(Failure),
-    /// The encoded delta of local changes.
-    Delta(Vec<u8>),
-    /// The document is close to a limit.
-    Warning(Failure),
-    /// The document was closed without the app asking for it.
-    Evicted(Failure),
-    /// The document is about to be emptied.
-    Resetting,
-    /// The token was replaced. The value is the new token's `Login::identity`.
-    Identity(String),
-}
-
 impl Document {
-    /// Emits an event. No `RefCell` may be borrowed, because the sink calls `describe`.
-    pub(crate) fn emit(&self, event: Event) {
-        let (number, a, b) = match event {
-            Event::Changes(changes) => (0, changes.into(), JsValue::UNDEFINED),
-            Event::Restored(changes) => (0, changes.into(), JsValue::TRUE),
-            Event::Status => (1, JsValue::UNDEFINED, JsValue::UNDEFINED),
-            Event::Presence(peer, state) => (2, peer.into(), state),
-            Event::Storage(failure) => (3, failure.code.into(), failure.message.into()),
-            Event::Error(failure) => (4, failure.code.into(), failure.message.into()),
-            Event::Delta(delta) => (5, Uint8Array::from(&*delta).into(), JsValue::UNDEFINED),
-            Event::Warning(failure) => (6, failure.code.into(), failure.message.into()),
-            Event::Evicted(failure) => (7, failure.code.into(), failure.message.into()),
-            Event::Resetting => (8, JsValue::UNDEFINED, JsValue::UNDEFINED),
-            Event::Identity(identity) => (9, identity.into(), JsValue::UNDEFINED),
-        };
+    /// Emits an event, unless the document is open only for background sync.
+    pub(crate) fn tell(&self, event: Event) {
         if let Some(sink) = &self.sink {
-            sink.tell(number, &a, &b);
+            sink.send(event);
         }
-    }
-
-    pub(crate) fn is_background(&self) -> bool {
-        self.sink.is_none()
     }
 
     pub(crate) fn listens(&self) -> u8 {
@@ -96,7 +41,7 @@ impl Document {
             return;
         }
         let changes = self.changes_to_js(changes);
-        self.emit(Event::Changes(changes));
+        self.tell(Event::Changes(changes));
     }
 
     pub(crate) fn emit_keystroke(&self, change: &KeystrokeChange) {

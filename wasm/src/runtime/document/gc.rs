@@ -11,89 +11,25 @@
 //! Version 0.1.0 does not follow rule 3, so documents that it created keep their backup for [`UPGRADE_MS`].
 //! Other devices need no protection: the sync protocol fetches missing tombstones from the sender.
 
-use std::cell::{Cell, RefCell};
-use std::rc::{Rc, Weak};
-
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Doc, VersionVector};
-use js_sys::Promise;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::{future_to_promise, JsFuture};
 
-use crate::platform::host::{self, Timer};
-use crate::runtime::client::durability;
+use crate::platform::host;
+use crate::runtime::document::collector::VERIFIED_MS;
 use crate::runtime::document::Document;
 use crate::storage::layout::Key;
-use crate::storage::loading::{Backups, Loaded};
+use crate::storage::loading::Loaded;
 use crate::storage::record::{self, Kind};
 use crate::storage::store::Store;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 const DAY_MS: u64 = 24 * HOUR_MS;
-const VERIFIED_MS: u64 = 7 * DAY_MS;
 const BACKUP_MS: u64 = 2 * VERIFIED_MS;
 const UPGRADE_MS: u64 = 90 * DAY_MS;
-/// The delay before the first scan for tombstones. A scan walks the whole document, so it must not slow the page's startup.
-const START_DELAY_MS: f64 = 3_000.0;
-
-/// The collection state of an open document.
-pub(crate) struct Collector {
-    document: Weak<Document>,
-    /// The earliest time of the next check.
-    pub(crate) due_ms: Cell<u64>,
-    /// When the store last held every tombstone that is in memory; 0 if unknown.
-    pub(crate) verified_ms: Cell<u64>,
-    /// The keys of the stored backups, which are the snapshots from before earlier collections.
-    pub(crate) backups: RefCell<Vec<Rc<str>>>,
-    /// Whether this tab creates the document and has yet to store its [`Progress`].
-    is_new: Cell<bool>,
-    has_custom_transport: Cell<bool>,
-    running: RefCell<Option<Promise>>,
-    _start: Option<Timer>,
-}
-
-impl Collector {
-    pub(crate) fn new(document: Weak<Document>, backups: Backups, is_new: bool) -> Self {
-        let start = (!is_new).then(|| {
-            let document = document.clone();
-            let timer = Timer::new(move || {
-                if let Some(document) = document.upgrade() {
-                    document.collect_garbage_if_due();
-                }
-            });
-            timer.set(START_DELAY_MS);
-            timer
-        });
-        Self {
-            document,
-            due_ms: Cell::new(0),
-            verified_ms: Cell::new(if backups.are_needed {
-                0
-            } else {
-                host::now_ms()
-            }),
-            backups: RefCell::new(backups.keys),
-            is_new: Cell::new(is_new),
-            has_custom_transport: Cell::new(false),
-            running: RefCell::default(),
-            _start: start,
-        }
-    }
-
-    /// Records that the app exchanges deltas itself. It cannot fetch missing tombstones, so without a relay none are collected.
-    pub(crate) fn note_custom_transport(&self) {
-        if !self.has_custom_transport.replace(true) {
-            self.due_ms.set(0);
-        }
-    }
-
-    /// Whether the next delta must be stored with a snapshot, because another tab may have collected tombstones that the delta
-    /// references.
-    pub(crate) fn needs_snapshot(&self) -> bool {
-        host::now_ms().abs_diff(self.verified_ms.get()) > VERIFIED_MS
-    }
-}
 
 /// The stored state of garbage collection, which survives a page load. Losing it only delays collection.
 #[derive(Default)]
@@ -152,7 +88,7 @@ impl Document {
             if due_ms > 0 {
                 self.drop_tombstones(&mut self.doc.borrow_mut());
             }
-        } else if let Some(document) = collector.document.upgrade() {
+        } else if let Some(document) = self.weak.upgrade() {
             collector
                 .running
                 .replace(Some(future_to_promise(async move {
@@ -213,12 +149,7 @@ impl Document {
             .replace(std::mem::take(&mut loaded.backups.keys));
         if is_complete {
             self.collector.verified_ms.set(host::now_ms());
-        } else if let Some(store) = self
-            .client
-            .storage
-            .store()
-            .filter(|_| self.persistent.get())
-        {
+        } else if let Some(store) = self.own_store() {
             self.put_tombstones(&store);
             store.commit();
         }
@@ -228,12 +159,11 @@ impl Document {
     async fn scan(&self) -> Option<()> {
         let store = self
             .client
-            .storage
             .store()
             .filter(|store| store.failure().is_none())?;
         let has_backup = !self.collector.backups.borrow().is_empty();
         let size: usize = self.stored.borrow().records.values().sum();
-        if size < gc::STORED_BYTES_MIN && !has_backup || !self.client.documents.contains(self) {
+        if size < gc::STORED_BYTES_MIN && !has_backup || !self.is_open() {
             return None;
         }
         let key = Key::Tombstones(self.name.clone());
@@ -256,7 +186,7 @@ impl Document {
             .scan
             .is_due(now_ms, self.doc.borrow().version(), has_backup)
         {
-            let settings = self.client.setup.borrow().settings();
+            let settings = self.client.options().settings;
             let collects =
                 progress
                     .scan
@@ -271,7 +201,7 @@ impl Document {
             );
         }
         let after = progress.encode();
-        if after != before && self.client.documents.contains(self) {
+        if after != before && self.is_open() {
             store
                 .write_best_effort(vec![(key, Some(after))])
                 .await
@@ -292,7 +222,7 @@ impl Document {
             return Some(());
         }
         let has_closed_journal = self.has_closed_journal().await;
-        durability::merge_stored(self).await.then_some(())?;
+        self.merge_stored().await.then_some(())?;
         if has_live_backup() || self.stored.borrow().has_erased {
             return Some(());
         }

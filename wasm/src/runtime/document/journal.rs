@@ -4,6 +4,7 @@
 //! and on close. Changes that it lacks are still among the document's records, so they are added when the journal is opened.
 //! A tab that has not opened the journal adds them before it compacts those records.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::journal::{self, RevertError};
 use driftwood_crdt::{Delta, Doc, Journal, JournalError, ReplicaId, VersionVector};
 use js_sys::Uint8Array;
@@ -11,7 +12,7 @@ use js_sys::Uint8Array;
 use crate::net::tabs::{JournalChange, Notice};
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::document::events::Event;
+use crate::runtime::document::sink::Event;
 use crate::runtime::document::Document;
 use crate::storage::database::{between, Queued};
 use crate::storage::layout::{self, Key};
@@ -26,7 +27,7 @@ impl Document {
     /// the stored one.
     pub(crate) async fn open_journal(&self) -> Result<(), Failure> {
         let (mut stored, mut records) = (None, Records::new());
-        let store = self.client.storage.store();
+        let store = self.client.store();
         if let Some(store) = store.filter(|_| self.persistent.get() && !self.has_journal()) {
             // The read must see the changes that have arrived since the document was opened.
             if store.failure().is_none() {
@@ -41,7 +42,7 @@ impl Document {
             return Ok(());
         }
         self.start_journal(stored.as_deref(), &records)?;
-        if stored.is_none() && self.client.documents.contains(self) {
+        if stored.is_none() && self.is_open() {
             // Only a stored journal tells other tabs and later sessions to keep the history.
             self.put_journal();
         }
@@ -55,7 +56,7 @@ impl Document {
     /// Whether storage has a journal that this tab has not opened.
     pub(crate) async fn has_closed_journal(&self) -> bool {
         let read = async {
-            let store = self.client.storage.store();
+            let store = self.client.store();
             let store = store.filter(|_| !self.has_journal())?;
             let key = Key::Journal(self.name.clone()).to_js(store.owner(&self.name).as_deref());
             let range = between(&key, &key).ok()?;
@@ -67,7 +68,7 @@ impl Document {
     /// Starts a transaction that adds the stored deltas to the stored journal. It reads and writes atomically, so it keeps the
     /// versions that other tabs have named. A journal that cannot be read is left for [`Self::open_journal`] to report.
     pub(crate) fn extend_closed_journal(&self) -> Option<Queued> {
-        let store = self.client.storage.store()?;
+        let store = self.client.store()?;
         store.commit_now();
         let owner = store.owner(&self.name);
         let key = Key::Journal(self.name.clone()).to_js(owner.as_deref());
@@ -96,7 +97,7 @@ impl Document {
         let (journal, error) = journal::resume(payload, &deltas(records), &self.doc.borrow())?;
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = failure.or(error.map(Failure::from)) {
-            self.emit(Event::Storage(failure));
+            self.tell(Event::Storage(failure));
         }
         Ok(())
     }
@@ -118,12 +119,7 @@ impl Document {
         version: &[u8],
     ) -> Result<(), Failure> {
         self.apply_journal_change(label, version)?;
-        if let Some(tabs) = self
-            .client
-            .siblings
-            .channel()
-            .filter(|_| self.persistent.get())
-        {
+        if let Some(tabs) = self.client.tabs().filter(|_| self.persistent.get()) {
             tabs.notify(&Notice::Journal(JournalChange {
                 document: self.name.as_str().into(),
                 owner: self.owner.borrow().as_deref().map(Into::into),
@@ -160,12 +156,7 @@ impl Document {
     }
 
     fn put_journal_of(&self, journal: &Journal) {
-        if let Some(store) = self
-            .client
-            .storage
-            .store()
-            .filter(|_| self.persistent.get())
-        {
+        if let Some(store) = self.own_store() {
             let bytes = record::encode(Kind::Journal, &journal.to_bytes());
             store.put(Key::Journal(self.name.clone()), bytes);
             store.commit();

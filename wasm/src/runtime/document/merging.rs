@@ -1,10 +1,12 @@
 //! Merges deltas that the app imports or a peer sends.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{Delta, ImportError, MergeError};
 
 use super::Document;
 use crate::platform::shared_buffer::{self, Patch};
-use crate::runtime::document::events::{Event, KeystrokeChange};
+use crate::runtime::document::events::KeystrokeChange;
+use crate::runtime::document::sink::Event;
 
 impl Document {
     /// Merges a delta from a custom transport.
@@ -133,7 +135,7 @@ impl Document {
         let changes = self.doc.borrow_mut().merge(delta)?;
         let is_own = self.adopt_restore() && delta.to().len() == 1;
         if is_own {
-            self.emit(Event::Restored(self.changes_to_js(&changes)));
+            self.tell(Event::Restored(self.changes_to_js(&changes)));
         } else {
             self.emit_changes(&changes);
         }

@@ -1,5 +1,6 @@
 //! Applies a [restore](driftwood_client_core::restore) of this document, which the relay may send before it answers the request.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::MergeError;
 
 use super::Document;

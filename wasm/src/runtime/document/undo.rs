@@ -1,5 +1,6 @@
 //! Undo and redo on an open document.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{Doc, UndoManager, Undone};
 use js_sys::Array;
 

@@ -2,6 +2,7 @@
 //!
 //! The row quotes the document's revision marker, so the next write of any tab invalidates it. `ts/view.ts` computes the value.
 
+use driftwood_client_core::driver::io::Content as _;
 use driftwood_sync::deletion;
 use js_sys::Array;
 use wasm_bindgen::JsValue;
@@ -15,13 +16,13 @@ impl Document {
     pub(crate) fn revision(&self) -> Option<String> {
         self.commit();
         let stored = self.stored.borrow();
-        (self.persistent.get() && stored.listed).then(|| stored.revision.clone())
+        (self.persistent.get() && self.has_metadata()).then(|| stored.revision.clone())
     }
 
     /// Writes the view, or deletes it if `value` is `undefined` or the document is deleted. The transaction begins at once, after the queued records, so a
     /// closing page completes it and a later erasure deletes its result. A failure only costs the next visit its preview.
     pub(crate) fn store_view(&self, value: &JsValue) {
-        let store = self.client.storage.store();
+        let store = self.client.store();
         let Some(store) = store.filter(|it| it.failure().is_none()) else {
             return;
         };

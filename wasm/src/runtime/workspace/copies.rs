@@ -1,23 +1,25 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
 use driftwood_client_core::attachments::{references, References};
+use driftwood_client_core::driver::io::Content as _;
+use driftwood_client_core::driver::io::{Listener as _, Storage as _};
+use driftwood_client_core::driver::Download;
 use driftwood_client_core::Acks;
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, FetchedDocument, Level};
+use driftwood_sync::{DocumentName, Level};
 use js_sys::{Array, Uint8Array};
 use wasm_bindgen::JsValue;
 
-use super::{Workspace, Workspaces};
+use super::Workspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::opening::corrupt;
-use crate::runtime::client::{account, stashing};
+use crate::runtime::client::stashing;
 use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
 use crate::storage::layout::{self, Key, StoredCopy};
-use crate::storage::loading::{self, Metadata};
+use crate::storage::loading::{self, corrupt, Metadata};
 use crate::storage::record::{self, Kind};
 use crate::storage::stash::Changes;
 
@@ -27,7 +29,7 @@ const READER: ReplicaId = ReplicaId::new(0);
 impl Workspace {
     /// The attachment references in a local copy.
     pub(crate) async fn references(&self, name: &DocumentName) -> Result<References, Failure> {
-        if let Some(document) = self.client.documents.get(name) {
+        if let Some(document) = self.client.document(name) {
             return Ok(references(&document.doc.borrow()));
         }
         let copy = self.read_copy(name).await?;
@@ -36,14 +38,36 @@ impl Workspace {
 
     async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
         let client = &self.client;
-        let mut copy = match self.store() {
-            Some(store) => account::read_copy(&client.setup, &store, name).await?.0,
-            None => client.workspaces.memory_copy(name, None),
+        let (owner, mut copy) = if self.is_stored() {
+            let (copy, _) = client.read_own_copy(name).await?;
+            (copy.owner, copy.records)
+        } else {
+            (None, client.read_memory(name).records)
         };
         let stashed = stashing::visible(client, self.user.borrow().as_deref());
         let own = stashed.iter().filter(|it| it.name == *name);
         copy.records.extend(own.filter_map(Changes::record));
-        Ok(copy)
+        Ok(StoredCopy {
+            owner,
+            revision: copy.revision,
+            records: copy.records,
+            ..StoredCopy::default()
+        })
+    }
+
+    /// The names of all documents that have a snapshot from before their expiry, also outside the prefix. Names may repeat.
+    pub(crate) async fn expired_names(&self) -> Result<Array, Failure> {
+        let (user, names) = (self.user.borrow().clone(), Array::new());
+        self.client.commit_unless_failing();
+        if let Some(store) = self.store() {
+            for name in layout::expired(&store.database(), user.as_deref()).await? {
+                names.push(&name.into());
+            }
+        }
+        for (name, _) in self.client.expired.borrow().iter() {
+            names.push(&name.as_str().into());
+        }
+        Ok(names)
     }
 
     /// The names of all local copies, also outside the prefix. A name is repeated if it has several copies.
@@ -55,13 +79,13 @@ impl Workspace {
                 names.push(&name.into());
             }
         }
-        for (name, _) in self.client.workspaces.memory_copies.borrow().iter() {
+        for (name, _) in self.client.memory_copies.borrow().iter() {
             names.push(&name.as_str().into());
         }
         for changes in stashing::visible(&self.client, user.as_deref()) {
             names.push(&changes.name.as_str().into());
         }
-        for document in self.client.documents.all() {
+        for document in self.client.documents() {
             names.push(&document.name.as_str().into());
         }
         Ok(names)
@@ -83,7 +107,7 @@ impl Workspace {
         name: &DocumentName,
         with_content: bool,
     ) -> Result<Option<Array>, Failure> {
-        if let Some(document) = self.client.documents.get(name) {
+        if let Some(document) = self.client.document(name) {
             document.commit();
             return Ok(self.describe_open(&document, with_content));
         }
@@ -91,7 +115,7 @@ impl Workspace {
         let loaded = loading::load(READER, &copy.records)?;
         if let Some(mut failure) = corrupt(&loaded.damaged) {
             failure.message = format!("\"{name}\": {}", failure.message);
-            self.sink.error(failure.into(), false);
+            self.listener.error(failure, false);
         }
         Ok(self.describe(
             name,
@@ -134,7 +158,7 @@ impl Workspace {
         if doc.version().is_empty() {
             return None;
         }
-        let content = with_content.then(|| self.sink.content(write_document(doc)));
+        let content = with_content.then(|| self.listener.content(write_document(doc)));
         let fields: [JsValue; 6] = [
             name.as_str().into(),
             layout::index_key(copy.owner.as_deref(), name, &self.prefix),
@@ -147,41 +171,17 @@ impl Workspace {
     }
 
     /// Describes the next downloaded document, and appends the `[key, value]` pairs that store it to `writes`.
-    ///
-    /// A download that cannot become a new copy turns into a refresh job.
     pub(crate) fn take_fetched(&self, with_content: bool, writes: &Array) -> Option<Array> {
-        loop {
-            let fetched = self.client.update(|core| core.take_fetched(&self.prefix))?;
-            match self.create_copy(&fetched, with_content, writes) {
-                None => self.client.update(|core| core.refresh(fetched.name)),
-                info => return info,
-            }
-        }
-    }
-
-    fn create_copy(
-        &self,
-        fetched: &FetchedDocument,
-        with_content: bool,
-        writes: &Array,
-    ) -> Option<Array> {
-        let name = &fetched.name;
-        let mut doc = Doc::new(READER);
-        doc.keep_tombstones(true);
-        for delta in &fetched.deltas {
-            doc.merge_without_events(delta).ok()?;
-        }
-        let acks = Acks {
-            relay: doc.version().clone(),
-            ..Acks::default()
-        };
+        let Download {
+            name, doc, acks, ..
+        } = self.take_download()?;
         let copy = snapshot_copy(&doc, &acks, self.client.setup.borrow().owner());
         let (key, snapshot) = copy.records.first()?;
-        let info = self.describe(name, &copy, snapshot.len(), &doc, with_content)?;
-        if self.persistent.get() {
+        let info = self.describe(&name, &copy, snapshot.len(), &doc, with_content);
+        if self.is_persistent() {
             for (key, bytes) in [
                 (Key::Document(name.clone()), copy.metadata.as_ref()?),
-                (Key::Record(name.clone(), key.clone()), snapshot),
+                (Key::Record(name, key.clone()), snapshot),
             ] {
                 writes.push(&Array::of2(
                     &key.to_js(copy.owner.as_deref()),
@@ -189,71 +189,31 @@ impl Workspace {
                 ));
             }
         } else {
-            self.client
-                .workspaces
-                .memory_copies
-                .borrow_mut()
-                .insert(name.clone(), Box::new(copy));
+            let mut copies = self.client.memory_copies.borrow_mut();
+            copies.insert(name, Box::new(copy));
         }
-        Some(info)
-    }
-
-    /// Whether an edit is still being written, and storage is working.
-    pub(crate) fn is_storing(&self) -> bool {
-        self.store().is_some_and(|store| store.failure().is_none())
-            && self.client.documents.all().iter().any(|it| {
-                self.covers(&it.name) && it.persistent.get() && it.unsaved(Level::Local) > 0
-            })
+        info
     }
 }
 
-impl Workspaces {
-    /// The copy that a workspace keeps in memory, or an empty one.
-    pub(crate) fn memory_copy(&self, name: &DocumentName, owner: Owner) -> StoredCopy {
-        let copy = self.memory_copies.borrow().get(name).cloned();
-        StoredCopy {
-            owner,
-            ..*copy.unwrap_or_default()
+/// Gives the workspaces what they need of a document before it leaves memory, so that they do not have to read it again. If the
+/// document is not stored, its workspace keeps it in memory.
+pub(crate) fn on_closing(document: &Document) {
+    let (client, name, doc) = (&document.client, &document.name, document.doc.borrow());
+    if !document.persistent.get() {
+        if !doc.version().is_empty() && client.workspace_for(name).is_some() {
+            let owner = document.owner.borrow().clone();
+            let copy = Box::new(snapshot_copy(&doc, &document.progress().acks, owner));
+            client.memory_copies.borrow_mut().insert(name.clone(), copy);
+            client.on_copy_written(name.as_str());
         }
-    }
-
-    /// Gives the workspaces what they need of a document before it leaves memory, so that they do not have to read it again.
-    pub(crate) fn on_closing(&self, document: &Document) {
-        self.keep_in_memory(document);
-        if !document.persistent.get() || document.unsaved(Level::Local) > 0 {
-            return;
-        }
-        for workspace in self.all() {
-            let needs = workspace.sink.needs_copy(document.name.as_str());
+    } else if document.unsaved(Level::Local) == 0 {
+        for workspace in client.workspaces().into_iter().map(Workspace) {
+            let needs = workspace.listener.needs_copy(name.as_str());
             if let Some(copy) = needs.and_then(|it| workspace.describe_open(document, it)) {
-                workspace.sink.closing(copy);
+                workspace.listener.closing(copy);
             }
         }
-    }
-
-    /// Keeps a closing document in memory if it belongs to a workspace and is not stored.
-    fn keep_in_memory(&self, document: &Document) {
-        let doc = document.doc.borrow();
-        if !document.persistent.get()
-            && !doc.version().is_empty()
-            && self.worker_for(&document.name).is_some()
-        {
-            let copy = snapshot_copy(
-                &doc,
-                &document.progress().acks,
-                document.owner.borrow().clone(),
-            );
-            self.memory_copies
-                .borrow_mut()
-                .insert(document.name.clone(), Box::new(copy));
-            self.on_written(document.name.as_str());
-        }
-    }
-
-    /// Switches to storage that has become available. Unsent changes reach it through [`crate::runtime::retained`].
-    pub(crate) fn on_storage_recovered(&self) {
-        self.memory_copies.take();
-        self.rescan();
     }
 }
 

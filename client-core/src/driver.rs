@@ -1,0 +1,241 @@
+//! The client driver, which sequences the decisions of [`Core`] with a shell's storage, network and clock.
+//!
+//! The npm package, the Rust client and the simulation all run this code. A shell implements the traits in [`io`] for one type,
+//! which owns a [`Driver`] and dereferences to it. In the same way, the shell's type for an open document owns a [`Document`].
+//!
+//! The driver runs on one thread. An operation that waits is a future, which the shell polls; [`Tasks`] does that for a shell
+//! without an executor. Anything can happen during a wait, so each operation checks afterwards that its document is still open
+//! and that its user is still signed in. No `RefCell` is borrowed during a wait, or during a call of the shell that can report an
+//! event.
+//!
+//! The three shells are the only users, so this module is not part of the crate's stable API.
+
+#![allow(
+    clippy::missing_errors_doc,
+    async_fn_in_trait,
+    reason = "errors are the shell's, and all futures stay on one thread"
+)]
+
+mod background;
+mod commands;
+mod comparison;
+mod connection;
+mod document;
+mod durability;
+mod error;
+mod identity;
+pub mod io;
+mod lifetime;
+mod login;
+mod opening;
+mod options;
+mod outbox;
+mod recovery;
+mod removal;
+mod retained;
+mod setup;
+mod tasks;
+mod timers;
+mod workspace;
+
+use std::cell::{Cell, Ref, RefCell, RefMut};
+use std::future::Future;
+use std::rc::{Rc, Weak};
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_sync::{Config, DocumentName, Input, Node, Time};
+
+use self::connection::Connection;
+pub use self::connection::State;
+pub use self::document::{Document, DocumentStatus};
+pub use self::durability::StorageEvent;
+use self::durability::StorageState;
+pub use self::error::Error;
+pub use self::identity::Lease;
+use self::io::{Content as _, Event, Shell};
+use self::lifetime::Lifetime;
+pub use self::options::{Follow, Options};
+pub use self::removal::{Removal, RemovalKind};
+pub use self::retained::Process;
+pub use self::setup::{fingerprint, Login, Owner, Setup};
+use self::tasks::Activity;
+pub use self::tasks::Tasks;
+use self::timers::Timers;
+pub use self::workspace::{Backlog, Download, DownloadResult, SyncState, Task, Workspace};
+use crate::{Command, Core};
+
+/// The sync state, storage state and connections that a client's documents and workspaces share.
+pub struct Driver<S: Shell> {
+    shell: Weak<S>,
+    /// The client's storage location, relays and login.
+    pub setup: RefCell<Setup>,
+    options: Options,
+    process: Rc<Process>,
+    core: RefCell<Core>,
+    is_pumping: Cell<bool>,
+    /// The documents that are open, for the app or for background sync.
+    documents: RefCell<BTreeMap<DocumentName, Rc<S::Content>>>,
+    workspaces: RefCell<Vec<Rc<Workspace<S>>>>,
+    connection: Connection<S::Error>,
+    storage: StorageState<S>,
+    lifetime: Lifetime,
+    timers: Timers,
+    activity: Activity,
+}
+
+impl<S: Shell> Driver<S> {
+    /// Creates the driver of a shell that is being built with [`Rc::new_cyclic`]. It does nothing until [`Self::start`].
+    pub fn new(
+        shell: Weak<S>,
+        mut config: Config,
+        setup: Setup,
+        mut options: Options,
+        process: Rc<Process>,
+    ) -> Self {
+        config.token = setup.login.as_ref().map(|it| it.token.clone().into_bytes());
+        options.settings.has_relay = !setup.relays.is_empty();
+        Self {
+            shell,
+            core: RefCell::new(Core::new(config, options.settings)),
+            connection: Connection::new(setup.relays.len()),
+            setup: RefCell::new(setup),
+            options,
+            process,
+            is_pumping: Cell::new(false),
+            documents: RefCell::default(),
+            workspaces: RefCell::default(),
+            storage: StorageState::default(),
+            lifetime: Lifetime::default(),
+            timers: Timers::default(),
+            activity: Activity::default(),
+        }
+    }
+
+    /// Returns the shell. Holding it does not keep the client running; see [`Self::retain`].
+    pub fn shell(&self) -> Rc<S> {
+        self.shell.upgrade().expect("the shell owns its driver")
+    }
+
+    /// Returns a reference to the shell for a callback.
+    pub fn weak(&self) -> Weak<S> {
+        self.shell.clone()
+    }
+
+    /// Returns the options.
+    pub fn options(&self) -> &Options {
+        &self.options
+    }
+
+    /// Borrows the core.
+    pub fn core(&self) -> Ref<'_, Core> {
+        self.core.borrow()
+    }
+
+    /// Borrows the core for a change whose commands wait for the next [`Self::pump`].
+    pub fn core_mut(&self) -> RefMut<'_, Core> {
+        self.core.borrow_mut()
+    }
+
+    /// Borrows the protocol state.
+    pub fn node(&self) -> Ref<'_, Node> {
+        Ref::map(self.core(), Core::node)
+    }
+
+    /// Returns an open document.
+    pub fn document(&self, name: &DocumentName) -> Option<Rc<S::Content>> {
+        self.documents.borrow().get(name).cloned()
+    }
+
+    /// Returns a copy of the list of open documents, so that the caller may close them while iterating.
+    pub fn documents(&self) -> Vec<Rc<S::Content>> {
+        self.documents.borrow().values().cloned().collect()
+    }
+
+    /// Calls a method of the core, and executes all commands that follow.
+    pub fn update<R>(&self, method: impl FnOnce(&mut Core) -> R) -> R {
+        let result = method(&mut self.core_mut());
+        self.pump();
+        result
+    }
+
+    /// Passes an input to the protocol.
+    pub fn input(&self, input: Input) {
+        self.update(|core| core.handle(input));
+    }
+
+    /// Executes the core's commands. Unless the shell [works in turns](Options::works_in_turns), this is [`Self::advance`].
+    pub fn pump(&self) {
+        self.run(!self.options.works_in_turns);
+    }
+
+    /// Executes the core's commands and lets it decide on more, until none is left. Then starts the queued writes, publishes the
+    /// connection state and resumes the waiting tasks.
+    pub fn advance(&self) {
+        self.run(true);
+    }
+
+    /// Returns whether a command of the core is being executed.
+    pub fn is_pumping(&self) -> bool {
+        self.is_pumping.get()
+    }
+
+    fn run(&self, advances: bool) {
+        if self.is_pumping.replace(true) {
+            // The outer call executes the new commands after the current one.
+            return;
+        }
+        let shell = self.shell();
+        loop {
+            let now = shell.now();
+            while let Some(command) = self.poll(&shell, now) {
+                self.execute(&shell, command);
+            }
+            if !advances {
+                return self.is_pumping.set(false);
+            }
+            let is_reachable = self.is_reachable();
+            let mut core = self.core_mut();
+            core.set_reachable(is_reachable);
+            if !core.advance(now) {
+                break;
+            }
+        }
+        self.is_pumping.set(false);
+        shell.flush_links();
+        if self.is_suspended() {
+            // A closing page may never run another task.
+            self.commit_unless_failing();
+            shell.on_suspended_change();
+        } else {
+            shell.commit();
+        }
+        self.schedule_timer();
+        self.publish_connectivity();
+        self.hold_for_background_work();
+        self.activity.wake();
+    }
+
+    fn poll(&self, shell: &S, now: Time) -> Option<Command> {
+        let bypasses = shell.write_failure().is_some() && self.may_send_unstored();
+        let mut core = self.core_mut();
+        core.set_bypasses_storage(bypasses);
+        core.poll(now)
+    }
+
+    /// Waits for the next storage or protocol event.
+    pub async fn next_event(&self) {
+        self.activity.next().await;
+    }
+
+    /// Emits an event on every open document and workspace.
+    pub fn emit_all(&self, event: &Event<S::Error>) {
+        for document in self.documents() {
+            document.emit(event.clone());
+        }
+        self.emit_on_workspaces(event);
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + 'static) {
+        self.shell().spawn_task(Box::pin(task));
+    }
+}

@@ -1,0 +1,193 @@
+//! Opens and closes documents for the core, which syncs them in the background.
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Level};
+
+use super::io::{Content as _, Shell};
+use super::{Document, Driver, Error, Follow};
+use crate::{Goal, LocalCopy, OutboxEntry};
+
+impl<S: Shell> Driver<S> {
+    /// Answers [`Command::ReadOutbox`](crate::Command::ReadOutbox).
+    pub(super) fn read_outbox(&self) {
+        let client = self.retain();
+        client.on_upload_round();
+        self.spawn(async move {
+            let entries = client.outbox_entries().await;
+            let open = entries
+                .iter()
+                .filter_map(|it| client.document(&it.document));
+            let open: Vec<_> = open.collect();
+            client.update(|core| core.outbox_read(entries));
+            for document in open {
+                // An open document uploads its own changes. But the entry may be for changes that another tab stored before it
+                // closed.
+                if !document.has_outbox_entry() {
+                    document.merge_stored().await;
+                }
+            }
+            client.release();
+        });
+    }
+
+    /// Reads the outbox, which other tabs change too, for the status of the workspaces. It starts no upload.
+    pub async fn observe_outbox(&self) {
+        let entries = self.outbox_entries().await;
+        self.core_mut().outbox_observed(entries);
+    }
+
+    /// Reads the outbox entries that this client may upload.
+    async fn outbox_entries(&self) -> Vec<OutboxEntry> {
+        let (shell, owner) = (self.shell(), self.setup.borrow().owner());
+        let mut entries = Vec::new();
+        if shell.is_connected() && self.options.has_outbox() {
+            self.commit_unless_failing();
+            match shell.read_outbox(owner.clone()).await {
+                Ok(stored) => entries = stored,
+                Err(error) => self.report(Error::OutboxUnreadable(error)),
+            }
+        }
+        // The user may have changed during the read.
+        let setup = self.setup.borrow();
+        entries.extend(self.process.unsent_for(&setup));
+        entries.extend(shell.unstored_outbox(owner.as_deref()));
+        let (connection, mut own) = (setup.destination(), Vec::new());
+        for (document, entry) in entries {
+            if setup.uploads(&entry) || connection.is_local() && entry.is_local() {
+                own.push(OutboxEntry {
+                    document,
+                    has_other_grants: setup.has_other_grants(&entry),
+                });
+            }
+        }
+        own
+    }
+
+    pub(super) fn load_in_background(&self, name: DocumentName, goal: Goal) {
+        let client = self.retain();
+        // Hold the document while it loads. Otherwise, if the app opens and closes it meanwhile, the core would forget to close the
+        // copy that is loaded here.
+        self.core_mut().acquire(&name, goal);
+        self.spawn(async move {
+            if let Err(error) = client.find_or_open(&name).await {
+                client.fail(&name, goal, error);
+            }
+            client.update(|core| core.release(&name));
+            client.release();
+        });
+    }
+
+    pub(super) fn unload(&self, name: &DocumentName, goal: Goal) {
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        let outlives_storage = self.options.outlives_storage;
+        if goal == Goal::Upload && outlives_storage {
+            return document.close_background();
+        }
+        let client = self.retain();
+        self.spawn(async move {
+            let name = &document.name;
+            let is_due = || document.is_open() && client.core().is_unloading(name);
+            let mut result = Ok(());
+            if outlives_storage {
+                result = document.finish_storing().await;
+            }
+            // Only an open document keeps such a client's unstored changes.
+            while !outlives_storage && is_due() && document.unsaved(Level::Local) > 0 {
+                client.next_event().await;
+            }
+            if is_due() {
+                if let Err(error) = result {
+                    client.fail(name, goal, error);
+                }
+                // Notify workspaces even if nothing was downloaded: another tab may have stored the changes and crashed before
+                // announcing them.
+                client.note_written(name);
+                document.close_background();
+            }
+            client.release();
+        });
+    }
+
+    fn fail(&self, name: &DocumentName, goal: Goal, cause: S::Error) {
+        self.core_mut().fail(name);
+        match goal {
+            Goal::Upload => self.report(Error::UploadFailed(name.clone(), cause)),
+            _ => self.download_failed(name, cause),
+        }
+    }
+
+    /// Opens a closed document for some maintenance, and stores and closes it afterwards.
+    pub async fn maintain(&self, name: &DocumentName, start: &dyn Fn(&S::Content)) {
+        self.retain();
+        self.core_mut().acquire(name, Goal::Upload);
+        if let Ok(document) = self.open(name.clone(), None).await {
+            start(&document);
+            let _reported_by_an_event = document.finish_storing().await;
+            document.close_background();
+            self.note_written(name);
+        }
+        self.update(|core| core.release(name));
+        self.release();
+    }
+
+    /// Returns whether a stored document stays in sync without the app asking for it.
+    pub fn follows(&self, name: &DocumentName) -> bool {
+        match self.options.follow {
+            Follow::Never => false,
+            Follow::Selected => self.workspace_for(name).is_some(),
+            Follow::All => true,
+        }
+    }
+
+    pub(super) fn follow_if_selected(&self, name: &DocumentName, copy: &LocalCopy) {
+        if self.follows(name) {
+            self.core_mut().follow(name, Level::Relay, copy);
+        }
+    }
+
+    /// Reports a stored document that the client may not know yet.
+    pub fn found_copy(&self, name: &DocumentName, copy: &LocalCopy) {
+        self.core_mut().set_stored(name, &copy.version);
+        self.follow_if_selected(name, copy);
+        self.pump();
+    }
+
+    /// Reports that another process has added to a stored copy. If the document is open, the shell has merged those changes.
+    pub fn copy_changed(&self, name: &DocumentName, copy: &LocalCopy) {
+        if let Some(document) = self.document(name) {
+            document.open_in_core(copy);
+        }
+        self.update(|core| core.copy_changed(name, copy));
+    }
+
+    /// Reports that another process has removed a stored copy whose content is not in memory.
+    pub fn copy_removed(&self, name: &DocumentName) {
+        if let Some(document) = self.document(name) {
+            document.detach();
+        }
+        self.update(|core| {
+            core.set_stored(name, &VersionVector::new());
+            core.copy_changed(name, &LocalCopy::default());
+        });
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Closes a background document at once, if it is still open. Any changes that are not stored yet are kept in memory.
+    pub(super) fn close_background(&self) {
+        if !self.is_open() {
+            return;
+        }
+        self.store_acks();
+        self.forget_retained();
+        if self.unsaved(Level::Local) > 0 {
+            self.keep_in_memory();
+        }
+        self.remember_ids();
+        self.content().on_closing();
+        self.detach();
+        self.client.wake_workspaces();
+    }
+}

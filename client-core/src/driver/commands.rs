@@ -1,0 +1,190 @@
+//! Executes the commands of the core.
+
+use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId, ProtocolError};
+
+use super::io::{Content as _, Event, Shell, Write};
+use super::{Driver, Error};
+use crate::{Command, Impact, Notice};
+
+impl<S: Shell> Driver<S> {
+    /// Completes a command, or starts a task for it.
+    pub(super) fn execute(&self, shell: &S, command: Command) {
+        match command {
+            Command::Send {
+                link,
+                channel,
+                frame,
+            } => shell.send(link, channel, frame),
+            Command::Disconnect { link, code, reason } => {
+                shell.disconnect(link, code, reason);
+                self.disconnected(link);
+            }
+            Command::Merge {
+                document, delta, ..
+            } => {
+                if let Some(Err(refusal)) =
+                    self.document(&document).map(|it| it.merge_remote(&delta))
+                {
+                    self.core_mut().refuse(refusal, None);
+                }
+            }
+            Command::Store {
+                document,
+                delta,
+                from,
+                to,
+                is_unsent,
+            } => {
+                let Some(document) = self.document(&document) else {
+                    return;
+                };
+                document.emit(Event::Status);
+                if document.persistent.get() {
+                    let (delta, from, to) = (&delta, &from, &to);
+                    document.store_record(Write::Delta { delta, from, to });
+                }
+                if is_unsent {
+                    document.store_outbox_entry();
+                }
+                if self.core().sends_unstored(&document.name) {
+                    self.note_written(&document.name);
+                }
+            }
+            Command::Export {
+                document: name,
+                link,
+                since,
+                anchors,
+            } => {
+                if let Some(document) = self.document(&name) {
+                    document.commit();
+                    let (version, deltas) = document.export(&since, &anchors);
+                    self.core_mut().exported(&name, link, version, deltas);
+                }
+            }
+            Command::ReadOutbox => self.read_outbox(),
+            Command::Load { document, goal } => self.load_in_background(document, goal),
+            Command::Unload { document, goal } => self.unload(&document, goal),
+            Command::ReadComparison => self.read_for_comparison(None),
+            Command::ListCopies { state, is_first } => {
+                self.read_for_comparison(Some((state, is_first)));
+            }
+            Command::StoreComparison(state) => {
+                if shell.is_connected() {
+                    self.store_acks();
+                    shell.store_comparison(state);
+                }
+            }
+            Command::ReadClock => self.core_mut().clock_read(shell.now(), shell.system_time()),
+            Command::RenewToken => {
+                let client = self.shell();
+                self.spawn(async move { client.renew_token().await });
+            }
+            Command::Notify(notice) => {
+                self.act_on(&notice);
+                shell.on_notice(notice);
+            }
+        }
+    }
+
+    fn act_on(&self, notice: &Notice) {
+        match notice {
+            // The report of the write has already told the app.
+            Notice::Saved {
+                level: Level::Local,
+                ..
+            } => {}
+            Notice::Saved { document, .. } | Notice::UploadAbandoned(document) => {
+                if let Some(document) = self.document(document) {
+                    document.on_acks_changed();
+                }
+            }
+            Notice::AcksWithdrawn(document) => {
+                if let Some(document) = self.document(document) {
+                    document.on_acks_withdrawn();
+                }
+            }
+            Notice::Synced { document, link } => {
+                let Some(document) = self.document(document) else {
+                    return;
+                };
+                if self.relay_of(*link).is_some() {
+                    document.on_synced();
+                    document.verify_leased_id();
+                    document.store_origin();
+                }
+                document.emit(Event::Status);
+            }
+            Notice::Forked { document, replica } => self.on_fork(document, *replica),
+            Notice::Problem {
+                document,
+                link,
+                error,
+                impact,
+            } => self.on_problem(document.as_ref(), *link, *error, *impact),
+            Notice::UploadFailed(name, error) => {
+                self.report(Error::UploadFailed(name.clone(), (*error).into()));
+            }
+            Notice::DownloadFailed(name, error) => self.download_failed(name, (*error).into()),
+            Notice::Workspace => self.wake_workspaces(),
+            Notice::Event(NodeEvent::Lent { document, last }) => self.on_lent(document, *last),
+            Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
+            Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
+                self.on_login_accepted(*link);
+            }
+            Notice::Event(
+                NodeEvent::Access { document, .. }
+                | NodeEvent::Progress { document, .. }
+                | NodeEvent::Replication { document },
+            ) => {
+                if let Some(document) = self.document(document) {
+                    document.emit(Event::Status);
+                }
+            }
+            Notice::Status(_)
+            | Notice::Presence { .. }
+            | Notice::RelayLostData
+            | Notice::Event(_) => {}
+        }
+    }
+
+    fn on_problem(
+        &self,
+        name: Option<&DocumentName>,
+        link: Option<LinkId>,
+        error: ProtocolError,
+        impact: Impact,
+    ) {
+        let document = name.and_then(|name| self.document(name));
+        if let Some(document) = &document {
+            document.store_origin();
+        }
+        let relay = link.and_then(|link| self.relay_of(link));
+        // Tabs have no login. One refuses another only if the browser has dropped the first message between them.
+        let is_between_tabs = link.is_some() && relay.is_none();
+        match (impact, relay) {
+            (Impact::None, _) => return,
+            _ if is_between_tabs && error.code == ErrorCode::Unauthenticated => return,
+            (Impact::Login, Some(relay)) if !self.on_login_refused(relay, error) => return,
+            (Impact::ReplicaId, _) if self.options.shares_replica_id => self.replace_lease(None),
+            _ => {}
+        }
+        if let Some(document) = document {
+            if error.code == ErrorCode::Purged && !self.options.has_outbox() {
+                // No relay holds the copy any more, and only its acknowledgements can show that.
+                self.core_mut().forget_acks(&document.name);
+                document.on_acks_withdrawn();
+            }
+            document.emit(Event::Error(error.into()));
+            document.emit(Event::Status);
+            self.wake_workspaces();
+        } else if name.is_none() {
+            self.emit_all(&Event::Error(error.into()));
+        }
+    }
+
+    /// Reports a failure of background work to all documents and workspaces.
+    pub(super) fn report(&self, error: Error<S::Error>) {
+        self.emit_all(&Event::Error(error.into()));
+    }
+}

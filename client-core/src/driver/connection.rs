@@ -1,0 +1,260 @@
+//! The state of the connections to the relays, and the policy for refused logins.
+
+use std::cell::{Cell, RefCell};
+
+use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError};
+
+use super::io::{Event, Shell};
+use super::Driver;
+
+/// The state of a client's connections to its relays.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum State {
+    /// No relay is configured.
+    Local,
+    /// The first attempt is in progress, or the connection is being checked after a sleep.
+    Connecting,
+    /// A relay is connected.
+    Online,
+    /// No relay can be reached.
+    Offline,
+    /// A relay or the host has refused the last attempt.
+    Refused,
+}
+
+struct Relay<E> {
+    link: Option<LinkId>,
+    /// Whether the relay has shown on this link that it accepts the login.
+    has_accepted: bool,
+    refusal: Option<E>,
+}
+
+pub(super) struct Connection<E> {
+    relays: RefCell<Vec<Relay<E>>>,
+    /// The open links, to relays and to tabs.
+    links: RefCell<Vec<LinkId>>,
+    /// Whether the app has switched the connections off.
+    is_switched_off: Cell<bool>,
+    /// Whether to ignore the next refused login, which may concern the token that was just replaced. A relay also ends the
+    /// connection if the new token is for another user.
+    pub(super) tolerates_refusal: Cell<bool>,
+    /// The state and the number of peers that the app was last told.
+    reported: Cell<Option<(State, usize)>>,
+}
+
+impl<E> Connection<E> {
+    pub(super) fn new(relays: usize) -> Self {
+        let relay = |_| Relay {
+            link: None,
+            has_accepted: false,
+            refusal: None,
+        };
+        Self {
+            relays: RefCell::new((0..relays).map(relay).collect()),
+            links: RefCell::default(),
+            is_switched_off: Cell::new(false),
+            tolerates_refusal: Cell::new(false),
+            reported: Cell::new(None),
+        }
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Reports a new link to the relay with this index, or else to a sibling tab.
+    pub fn connected(&self, link: LinkId, relay: Option<usize>) {
+        self.connection.links.borrow_mut().push(link);
+        let mut kind = LinkKind::Tab;
+        if let Some(index) = relay {
+            let relay = &mut self.connection.relays.borrow_mut()[index];
+            (relay.link, relay.has_accepted, kind) = (Some(link), false, LinkKind::Up);
+        }
+        self.input(Input::Connected { link, kind });
+    }
+
+    /// Reports that a link has ended.
+    pub fn disconnected(&self, link: LinkId) {
+        self.connection.links.borrow_mut().retain(|it| *it != link);
+        for relay in &mut *self.connection.relays.borrow_mut() {
+            relay.link.take_if(|it| *it == link);
+        }
+        self.input(Input::Disconnected { link });
+    }
+
+    /// Reports that a sibling tab has left, perhaps before it could upload its changes.
+    pub fn on_tab_left(&self) {
+        for document in self.documents() {
+            self.update(|core| core.release_deferred(&document.name));
+        }
+    }
+
+    /// Reports what a failed attempt has shown: why the relay or the host refuses connections, or that nothing is known to.
+    pub fn set_refusal(&self, relay: usize, refusal: Option<S::Error>)
+    where
+        S::Error: PartialEq,
+    {
+        let mut relays = self.connection.relays.borrow_mut();
+        let before = std::mem::replace(&mut relays[relay].refusal, refusal.clone());
+        drop(relays);
+        if before != refusal {
+            if let Some(refusal) = refusal {
+                self.emit_all(&Event::Error(refusal));
+            }
+            self.pump();
+        }
+    }
+
+    /// Returns why a relay or the host has refused the last attempt.
+    pub fn refusal(&self) -> Option<S::Error> {
+        let relays = self.connection.relays.borrow();
+        relays.iter().find_map(|it| it.refusal.clone())
+    }
+
+    /// Forgets the refusals, because the next attempt may succeed.
+    pub fn clear_refusals(&self) {
+        for relay in &mut *self.connection.relays.borrow_mut() {
+            relay.refusal = None;
+        }
+    }
+
+    /// Returns the index of a link's relay.
+    pub fn relay_of(&self, link: LinkId) -> Option<usize> {
+        let relays = self.connection.relays.borrow();
+        relays.iter().position(|it| it.link == Some(link))
+    }
+
+    /// Returns whether any link to a relay or a tab is open.
+    pub fn has_links(&self) -> bool {
+        !self.connection.links.borrow().is_empty()
+    }
+
+    /// Returns whether the app has switched the connections off.
+    pub fn is_switched_off(&self) -> bool {
+        self.connection.is_switched_off.get()
+    }
+
+    /// Switches the connections to the relays off or on.
+    pub fn set_offline(&self, is_offline: bool) {
+        self.connection.is_switched_off.set(is_offline);
+        if is_offline {
+            self.disconnect_relays();
+        } else {
+            self.dial_relays();
+            self.publish_connectivity();
+        }
+    }
+
+    /// Connects to the relays, unless the client is switched off or suspended.
+    pub fn dial_relays(&self) {
+        if !self.is_switched_off() && !self.is_suspended() {
+            self.shell().dial();
+        }
+    }
+
+    pub(super) fn disconnect_relays(&self) {
+        self.clear_refusals();
+        self.shell().hang_up();
+        self.publish_connectivity();
+        self.activity.wake();
+    }
+
+    /// Handles a relay's refusal of the token or the protocol version. Returns whether the app must hear of it.
+    pub(super) fn on_login_refused(&self, relay: usize, error: ProtocolError) -> bool {
+        let (shell, is_token) = (self.shell(), error.code == ErrorCode::Unauthenticated);
+        self.note_answers();
+        if self.options.confirms_refusals {
+            if is_token && self.connection.tolerates_refusal.take() {
+                return false;
+            }
+            let may_recover =
+                shell.has_token_source() || error.denial() == Some(Denial::UnknownKey);
+            if !(is_token && may_recover) {
+                shell.hang_up();
+            }
+        }
+        self.connection.relays.borrow_mut()[relay].refusal = Some(error.into());
+        self.emit_all(&Event::Status);
+        true
+    }
+
+    pub(super) fn on_login_accepted(&self, link: LinkId) {
+        let mut relays = self.connection.relays.borrow_mut();
+        let Some(relay) = relays.iter_mut().find(|it| it.link == Some(link)) else {
+            return;
+        };
+        if !std::mem::replace(&mut relay.has_accepted, true) {
+            relay.refusal = None;
+            if self.shell().has_token_source() {
+                self.connection.tolerates_refusal.set(true);
+            }
+        }
+    }
+
+    /// A relay that has answered a request has accepted the login.
+    fn note_answers(&self) {
+        for link in self.node().links().filter(|link| link.answered) {
+            self.on_login_accepted(link.link);
+        }
+    }
+
+    fn has_relay_link(&self) -> bool {
+        let relays = self.connection.relays.borrow();
+        relays.iter().any(|it| it.link.is_some())
+    }
+
+    /// Returns the state of the connections to the relays, and the number of connected relays and tabs.
+    pub fn connectivity(&self) -> (State, usize) {
+        let (mut peers, mut has_answered) = (0, false);
+        for link in self.node().links().filter(|link| link.node.is_some()) {
+            peers += 1;
+            has_answered |= link.kind == LinkKind::Up && link.answered;
+        }
+        let is_eager = self.options.is_online_when_connected;
+        let state = if self.connection.relays.borrow().is_empty() {
+            State::Local
+        } else if has_answered && !is_eager {
+            match self.liveness() {
+                Liveness::Stale => State::Connecting,
+                _ => State::Online,
+            }
+        } else if self.refusal().is_some() {
+            State::Refused
+        } else if is_eager && self.has_relay_link() {
+            State::Online
+        } else if self.shell().is_first_attempt() {
+            State::Connecting
+        } else {
+            State::Offline
+        };
+        (state, peers)
+    }
+
+    /// Returns whether, as the app was last told, a relay is connected or the first attempt is in progress.
+    pub fn may_reach_relay(&self) -> bool {
+        let reported = self.connection.reported.get();
+        matches!(reported, Some((State::Connecting | State::Online, _)))
+            && !self.setup.borrow().isolated
+    }
+
+    /// Returns whether closed documents can sync. A client without open documents may never become [`State::Online`], because
+    /// the relay has nothing to answer.
+    pub(super) fn is_reachable(&self) -> bool {
+        self.may_reach_relay() && self.has_relay_link()
+    }
+
+    /// Tells the app if the connection state has changed.
+    pub(super) fn publish_connectivity(&self) {
+        self.note_answers();
+        let connectivity = self.connectivity();
+        let before = self.connection.reported.replace(Some(connectivity));
+        if before == Some(connectivity) {
+            return;
+        }
+        self.emit_all(&Event::Status);
+        if connectivity.0 == State::Online && before.is_none_or(|it| it.0 != State::Online) {
+            self.clear_refusals();
+            self.core_mut().retry_all();
+            self.advance();
+        }
+        self.hold_for_background_work();
+    }
+}

@@ -1,0 +1,251 @@
+//! The driver's state of an open document, and the status that the app sees.
+
+use std::cell::{Cell, Ref, RefCell};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Input, Level};
+
+use super::io::{Content as _, Event, Shell};
+use super::{Owner, State};
+use crate::account::Destination;
+use crate::identity::Identity;
+use crate::{Access, Fault, LocalCopy, Progress};
+
+/// The storage and sync state of an open document. The shell's [`Content`](super::io::Content) owns it.
+pub struct Document<S: Shell> {
+    /// The name.
+    pub name: DocumentName,
+    /// The client.
+    pub client: Rc<S>,
+    /// The user whose copy this is.
+    pub owner: RefCell<Owner>,
+    /// Whether the document is stored on this device, rather than only in memory.
+    pub persistent: Cell<bool>,
+    /// The replica IDs.
+    pub ids: RefCell<Identity>,
+    content: Weak<S::Content>,
+    /// Whether the document is open without a [`Shell::Handle`].
+    pub(super) is_background: bool,
+    pub(super) is_open: Cell<bool>,
+    /// The core's progress when the document was closed.
+    pub(super) last_progress: RefCell<Progress>,
+    /// Whether the next open in this process must learn which replica IDs were used. A background document rarely writes.
+    pub(super) remembers_ids: Cell<bool>,
+    /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
+    pub(super) can_borrow_id: Cell<bool>,
+    /// Whether the copy's metadata is stored or queued.
+    pub(super) has_metadata: Cell<bool>,
+    /// Whether the acknowledgements have changed since they were queued.
+    pub(super) acks_due: Cell<bool>,
+    /// Whether that change has withdrawn some.
+    pub(super) has_withdrawal: Cell<bool>,
+    /// The keys of the stored outbox entries whose changes this document contains.
+    pub(super) outbox: RefCell<Vec<Rc<str>>>,
+    /// The origin that this client last read or wrote.
+    pub(super) origin: RefCell<Option<Destination>>,
+    /// The relay's state, while the unsent changes are being discarded.
+    pub(super) replacement: Cell<Option<Vec<u8>>>,
+}
+
+/// A document's connection and sync state.
+#[derive(Clone, Debug, PartialEq)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub struct DocumentStatus<E> {
+    /// The state of the connection, or [`State::Refused`] if the relay refuses this document.
+    pub state: State,
+    /// The number of connected relays and tabs.
+    pub peers: usize,
+    /// Whether all changes are saved locally, on a relay, and on two relays.
+    pub saved: [bool; 3],
+    /// The number of changes to upload, or to store if there is no relay.
+    pub unsaved: u64,
+    /// See [`Document::persistent`].
+    pub persistent: bool,
+    /// Whether the document has the connected relay's changes.
+    pub synced: bool,
+    /// Whether it has had a relay's changes, in this session or an earlier one.
+    pub loaded: bool,
+    /// The user's access.
+    pub access: Access,
+    /// The changes that a running download has received, and their total.
+    pub progress: Option<(u64, u64)>,
+    /// Why the state is [`State::Refused`].
+    pub refusal: Option<E>,
+}
+
+impl<S: Shell> Document<S> {
+    pub(super) fn new(
+        client: Rc<S>,
+        content: Weak<S::Content>,
+        name: DocumentName,
+        ids: Identity,
+        is_background: bool,
+    ) -> Self {
+        Self {
+            name,
+            client,
+            owner: RefCell::default(),
+            persistent: Cell::new(true),
+            ids: RefCell::new(ids),
+            content,
+            is_background,
+            is_open: Cell::new(false),
+            last_progress: RefCell::default(),
+            remembers_ids: Cell::new(true),
+            can_borrow_id: Cell::new(false),
+            has_metadata: Cell::new(false),
+            acks_due: Cell::new(false),
+            has_withdrawal: Cell::new(false),
+            outbox: RefCell::default(),
+            origin: RefCell::default(),
+            replacement: Cell::new(None),
+        }
+    }
+
+    /// Returns the shell's document that owns this state.
+    pub fn content(&self) -> Rc<S::Content> {
+        self.content.upgrade().expect("the content owns its state")
+    }
+
+    /// Returns whether this instance of the document still syncs.
+    pub fn is_open(&self) -> bool {
+        self.is_open.get()
+    }
+
+    /// Returns whether the document is open only for the client's own work.
+    pub fn is_background(&self) -> bool {
+        self.is_background
+    }
+
+    /// Returns whether the document has a stored copy that the client can write to.
+    pub fn is_stored(&self) -> bool {
+        self.persistent.get() && self.client.is_connected()
+    }
+
+    /// Returns whether the stored copy exists, or its first records are queued.
+    pub fn has_metadata(&self) -> bool {
+        self.has_metadata.get()
+    }
+
+    /// Returns how far the document is stored and synced.
+    pub fn progress(&self) -> Ref<'_, Progress> {
+        if !self.is_open() {
+            return self.last_progress.borrow();
+        }
+        Ref::map(self.client.core(), |core| {
+            core.progress(&self.name)
+                .expect("the core has every open document")
+        })
+    }
+
+    /// Registers the document with the core. If it is registered already, reports a copy that was merged into it.
+    pub fn open_in_core(&self, copy: &LocalCopy) {
+        let replica = self.ids.borrow().current();
+        self.client.core_mut().open(&self.name, copy, Some(replica));
+    }
+
+    /// Passes a local delta to the protocol, which stores and then sends it.
+    pub fn submit_local(&self, delta: Arc<[u8]>) {
+        let document = self.name.clone();
+        self.client.input(Input::Local { document, delta });
+    }
+
+    /// Returns whether a local delta need not be encoded, because the document is neither stored nor linked to a peer.
+    pub fn is_alone(&self) -> bool {
+        !self.persistent.get() && !self.client.has_links()
+    }
+
+    /// Reports the new version of a document that [is alone](Self::is_alone).
+    pub fn submit_version(&self) {
+        let (client, content) = (&self.client, self.content());
+        client.core_mut().applied(&self.name, &content.version());
+        content.emit(Event::Status);
+        client.note_written(&self.name);
+        client.pump();
+    }
+
+    /// Returns whether nothing counts as saved at a level, because the stored copy may have been deleted.
+    pub fn is_in_doubt(&self, level: Level) -> bool {
+        level == Level::Local && self.is_open() && !self.client.is_intact()
+    }
+
+    /// Returns whether a version is saved at a level.
+    pub fn is_version_saved(&self, level: Level, version: &VersionVector) -> bool {
+        version.is_empty()
+            || !self.is_in_doubt(level) && self.progress().saved(level).includes(version)
+    }
+
+    /// Returns how many changes are not saved at a level.
+    pub fn unsaved(&self, level: Level) -> u64 {
+        let content = self.content();
+        let version = content.version();
+        if self.is_in_doubt(level) {
+            return version.ahead_of(&VersionVector::new());
+        }
+        version.ahead_of(self.progress().saved(level))
+    }
+
+    /// Returns how many changes this device still has to upload, including the uncommitted edits.
+    pub fn unsent(&self) -> u64 {
+        self.progress().unsent_of(&self.content().version())
+    }
+
+    /// Returns whether committed changes remain to be uploaded.
+    pub fn has_unsent(&self) -> bool {
+        self.progress().unsent() > 0
+    }
+
+    /// Returns why the connected relays refuse this document or its changes, if they do.
+    pub fn refusal(&self) -> Option<S::Error> {
+        let Some(Fault::Protocol(error)) = self.progress().fault else {
+            return None;
+        };
+        let is_refused = self.client.node().is_refused(&self.name);
+        is_refused.then(|| error.into())
+    }
+
+    /// Returns the status.
+    pub fn status(&self) -> DocumentStatus<S::Error> {
+        let (state, peers) = self.client.connectivity();
+        let is_connecting = state == State::Connecting;
+        let refusal = match state {
+            State::Refused => self.client.refusal(),
+            _ => self.refusal(),
+        };
+        let state = refusal.as_ref().map_or(state, |_| State::Refused);
+        let (is_local, node) = (state == State::Local, self.client.node());
+        let synced = if is_local {
+            !self.awaits_storage()
+        } else {
+            !is_connecting && node.is_synced(&self.name)
+        };
+        let progress = self.progress();
+        let loaded = synced || progress.is_loaded;
+        // A document that is still to be downloaded has nothing unsent, but must not look saved.
+        let is_settled = loaded || is_local || state == State::Offline;
+        let unstored = self.unsaved(Level::Local);
+        let is_saved = |level| is_settled && self.unsaved(level) == 0;
+        DocumentStatus {
+            state,
+            peers,
+            saved: [
+                unstored == 0,
+                is_saved(Level::Relay),
+                is_saved(Level::Replicated),
+            ],
+            unsaved: if is_local { unstored } else { self.unsent() },
+            persistent: self.persistent.get(),
+            synced,
+            loaded,
+            access: if is_local {
+                Access::Write
+            } else {
+                progress.access
+            },
+            progress: node.download_progress(&self.name),
+            refusal,
+        }
+    }
+}

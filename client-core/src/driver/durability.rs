@@ -1,0 +1,231 @@
+//! Keeps open documents in step with the storage: handles its events, retries failed writes, and rereads stored copies.
+
+use std::cell::{Cell, RefCell};
+use std::time::Duration;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Level};
+
+use super::io::{Content as _, Event, Shell};
+use super::{Document, Driver, Lease, Removal};
+use crate::Core;
+
+/// The delay before the first repetition of a failed write. It doubles with each failure.
+const WRITE_RETRY_MIN: Duration = Duration::from_millis(500);
+
+/// What the shell's storage reports.
+pub enum StorageEvent<'a, E> {
+    /// These versions are durable now.
+    Flushed(Vec<(DocumentName, VersionVector)>),
+    /// A write has failed, and stays queued.
+    Failed(E),
+    /// The failed writes have now succeeded.
+    Recovered,
+    /// Nothing counts as stored until the storage [is intact](super::io::Storage::is_intact) again.
+    Disconnected,
+    /// The host has deleted the storage. `Emptied` follows, and then `Recovered`.
+    Cleared(E),
+    /// Stored copies may be missing, so every open document must be written again.
+    Emptied,
+    /// A client has removed stored copies. Any queued writes to them were dropped.
+    Removed(&'a dyn Removal),
+}
+
+pub(super) struct StorageState<S: Shell> {
+    /// Why the storage could not be opened.
+    pub(super) open_failure: RefCell<Option<S::Error>>,
+    /// The delay before the last attempt to open it, and whether an attempt is planned or running.
+    pub(super) recovery: Cell<(Duration, bool)>,
+    /// The number of writes that have ever failed.
+    failures: Cell<u32>,
+    /// The delay before the last failed write is repeated.
+    retry_delay: Cell<Duration>,
+    pub(super) lease: RefCell<Option<Lease<S::Lock>>>,
+    /// The lease of a suspended client. It only keeps other clients from the ID until its changes are stored.
+    pub(super) expired_lease: RefCell<Option<Lease<S::Lock>>>,
+}
+
+impl<S: Shell> Default for StorageState<S> {
+    fn default() -> Self {
+        Self {
+            open_failure: RefCell::default(),
+            recovery: Cell::default(),
+            failures: Cell::default(),
+            retry_delay: Cell::default(),
+            lease: RefCell::default(),
+            expired_lease: RefCell::default(),
+        }
+    }
+}
+
+impl<S: Shell> StorageState<S> {
+    pub(super) fn write_retry_delay(&self) -> Duration {
+        self.retry_delay.get().max(WRITE_RETRY_MIN)
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Starts the queued writes, because a read sees only the transactions that began before it.
+    pub fn commit_unless_failing(&self) {
+        let shell = self.shell();
+        if shell.write_failure().is_none() {
+            shell.commit_now();
+        }
+    }
+
+    /// Handles a report of the shell's storage.
+    pub fn on_storage_event(&self, event: StorageEvent<'_, S::Error>) {
+        match event {
+            StorageEvent::Flushed(versions) => {
+                for (name, version) in versions {
+                    self.flushed(&name, &version);
+                }
+            }
+            StorageEvent::Failed(error) => self.on_write_failure(&error),
+            StorageEvent::Recovered => {
+                self.storage.retry_delay.take();
+                self.update(Core::storage_recovered);
+                self.emit_all(&Event::StorageRecovered(false));
+            }
+            StorageEvent::Disconnected => self.emit_all(&Event::Status),
+            StorageEvent::Cleared(error) => self.emit_all(&Event::Storage(error)),
+            StorageEvent::Emptied => self.store_everything(),
+            StorageEvent::Removed(removal) => self.apply_removal(removal, true),
+        }
+        self.schedule_timer();
+        self.activity.wake();
+        self.settle_suspension();
+    }
+
+    fn on_write_failure(&self, error: &S::Error) {
+        let (shell, storage) = (self.shell(), &self.storage);
+        storage.failures.set(storage.failures.get() + 1);
+        let delay = (storage.retry_delay.get() * 2).max(WRITE_RETRY_MIN);
+        (storage.retry_delay).set(delay.min(self.options.write_retry_max));
+        self.timers.write_retry.set(None);
+        self.emit_all(&Event::Storage(error.clone()));
+        if !self.options.outlives_storage {
+            return;
+        }
+        // Changes may be sent unstored once no later session can use their replica IDs.
+        for replica in shell.guarded_ids().into_iter().chain(self.leased_id()) {
+            if self.has_links() {
+                self.retire_id(replica);
+            }
+            if self.options.settings.has_relay && shell.retire_without_storage(replica, error) {
+                self.on_retired(replica);
+            }
+        }
+    }
+
+    fn store_everything(&self) {
+        self.rescan_workspaces();
+        self.store_user();
+        let mut documents = self.documents();
+        documents.retain(|document| document.persistent.get());
+        for document in &documents {
+            document.store_snapshot();
+            document.mark_all_unsent();
+        }
+        // Storing a journal starts a transaction, so all snapshots must be queued before this loop.
+        for document in &documents {
+            document.store_journal();
+        }
+        self.emit_all(&Event::Status);
+    }
+
+    /// Handles a version that is durable now.
+    pub(super) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
+        self.note_written(name);
+        // A background document can close before the changes that it received are stored.
+        let Some(document) = self.document(name) else {
+            return;
+        };
+        let (mut version, held) = (version.clone(), document.version());
+        if !held.includes(&version) {
+            // The document was closed while these changes could not be stored, and was opened again without them.
+            let common = |(replica, seq): (_, u64)| (replica, seq.min(held.get(replica)));
+            version = version.iter().map(common).collect();
+            document.merge_stored_soon();
+        }
+        drop(held);
+        self.core_mut().stored(name, &version);
+        document.emit(Event::Status);
+        self.pump();
+        document.on_stored();
+    }
+
+    /// Rereads a document that another client has stored without sending its changes.
+    pub fn reread(&self, name: &DocumentName) {
+        self.on_copy_written(name.as_str());
+        if let Some(document) = self.document(name) {
+            document.merge_stored_soon();
+        }
+    }
+}
+
+impl<S: Shell> Document<S> {
+    pub(super) fn merge_stored_soon(&self) {
+        let document = self.content();
+        (self.client).spawn(async move { _ = document.merge_stored().await });
+    }
+
+    /// Merges the stored copy into the document. Returns whether that succeeded.
+    pub async fn merge_stored(&self) -> bool {
+        let client = &self.client;
+        // Changes outside the storage belong to the copy, and may hold content that is about to be erased.
+        if !self.is_stored() || !client.complete_copies().await {
+            return false;
+        }
+        let owner = self.owner.borrow().clone();
+        let Ok(copy) = client.read(&self.name, owner).await else {
+            return false;
+        };
+        let replica = self.ids.borrow().current();
+        let Ok(decoded) = client.decode(replica, copy.records) else {
+            return false;
+        };
+        let is_merged = self.is_open() && self.content().merge_decoded(decoded.content).is_ok();
+        if is_merged {
+            if !decoded.version.is_empty() {
+                self.has_metadata.set(true);
+            }
+            self.inherit_outbox(copy.outbox, &decoded.version);
+            client.flushed(&self.name, &decoded.version);
+        }
+        is_merged
+    }
+
+    /// Waits until the document is stored, if the client has storage.
+    pub(super) async fn finish_storing(&self) -> Result<(), S::Error> {
+        if !self.client.is_connected() {
+            return Ok(());
+        }
+        self.attach_storage().await?;
+        self.wait_until_stored().await
+    }
+
+    /// Waits until the current version is stored. Later remote changes do not extend the wait.
+    pub(super) async fn wait_until_stored(&self) -> Result<(), S::Error> {
+        let (client, content) = (&self.client, self.content());
+        let (journal, failures) = (content.store_journal(), client.storage.failures.get());
+        let version = content.version().clone();
+        if client.write_failure().is_some() {
+            // Space may have been freed since.
+            client.commit_now();
+        }
+        while !(self.is_version_saved(Level::Local, &version) && client.has_written(journal)) {
+            if !self.is_open() || !content.version().includes(&version) {
+                // Another client has removed the copy meanwhile.
+                return Ok(());
+            }
+            let has_failed = client.storage.failures.get() > failures;
+            if let Some(error) = client.write_failure().filter(|_| has_failed) {
+                return Err(error);
+            }
+            client.next_event().await;
+        }
+        content.tidy().await;
+        Ok(())
+    }
+}

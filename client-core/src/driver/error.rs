@@ -1,0 +1,32 @@
+//! The failures that the driver itself detects. Each shell words them for its app.
+
+use driftwood_sync::DocumentName;
+
+/// A failure of the driver. `E` is the shell's error.
+#[derive(Clone, Debug)]
+pub enum Error<E> {
+    /// The app has the document open already.
+    AlreadyOpen,
+    /// The copy belongs to a user who is no longer signed in.
+    AccountChanged,
+    /// The token function has returned another user's token, although the namespace belongs to one user.
+    OtherUsersToken,
+    /// The document's copy was removed from this device.
+    Destroyed,
+    /// All copies were removed from this device.
+    Wiped,
+    /// The workspace was closed.
+    WorkspaceClosed,
+    /// The document must be downloaded first, and no relay is connected.
+    NotDownloaded(DocumentName),
+    /// The user may not change the document.
+    Forbidden(DocumentName),
+    /// The stored copy cannot be read.
+    Unreadable(E),
+    /// The outbox cannot be read.
+    OutboxUnreadable(E),
+    /// The changes of a closed document remain unsent.
+    UploadFailed(DocumentName, E),
+    /// A workspace's document could not be downloaded.
+    DownloadFailed(DocumentName, E),
+}

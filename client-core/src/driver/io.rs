@@ -1,0 +1,504 @@
+//! What the driver needs from a shell.
+//!
+//! A method with a default serves a feature that only some shells have, such as sibling tabs or a stored outbox.
+
+#![allow(unused_variables, reason = "the names document the default methods")]
+
+use std::cell::Ref;
+use std::future::Future;
+use std::ops::Deref;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use driftwood_crdt::{Delta, Doc, Dot, EditError, MergeError, ReplicaId, VersionVector};
+use driftwood_sync::{
+    ChangeKind, Channel, DocumentName, ErrorCode, Frame, LinkId, ProtocolError, Time,
+    WorkspaceEntry,
+};
+
+use super::{Document, Driver, Error, Lease, Login, Owner};
+use crate::account::Destination;
+use crate::identity::Trust;
+use crate::{Acks, ComparisonState, MergeRefusal, Notice};
+
+/// A client's environment, and the types of its open documents and workspaces.
+pub trait Shell: Network + Storage + Deref<Target = Driver<Self>> {
+    /// An open document.
+    type Content: Content<Self>;
+    /// The app's end of a document that it has opened.
+    type Handle;
+    /// The receiver of a workspace's events.
+    type Listener: Listener<Self::Error>;
+
+    /// Builds an open document around the driver's state. It must not call the driver.
+    fn create(
+        &self,
+        me: &Weak<Self::Content>,
+        document: Document<Self>,
+        decoded: Self::Decoded,
+        handle: Option<Self::Handle>,
+    ) -> Self::Content;
+}
+
+/// Time, randomness, tasks, tokens and events.
+pub trait Host: Sized + 'static {
+    /// The error that the app sees.
+    type Error: Clone
+        + From<Error<Self::Error>>
+        + From<ProtocolError>
+        + From<EditError>
+        + From<MergeError>;
+
+    /// Returns the time for the protocol, which never decreases.
+    fn now(&self) -> Time;
+
+    /// Returns the time of the system clock.
+    fn system_time(&self) -> Time;
+
+    /// Returns 64 random bits.
+    fn random(&self) -> u64;
+
+    /// Calls [`Driver::on_timer`] at a time, instead of the one that was set before.
+    fn set_timer(&self, due: Option<Time>);
+
+    /// Runs a future in the background. It must not be polled during this call.
+    fn spawn_task(&self, task: Pin<Box<dyn Future<Output = ()>>>);
+
+    /// Returns whether the app has a function that supplies tokens.
+    fn has_token_source(&self) -> bool;
+
+    /// Calls that function. `None` means that its answer is reported elsewhere.
+    async fn request_login(&self) -> Result<Option<Login>, Self::Error>;
+
+    /// Receives each notice of the core, after the driver has acted on it.
+    fn on_notice(&self, notice: Notice);
+
+    /// Called when the client retries its uploads, so that those of attachments are retried too.
+    fn on_upload_round(&self) {}
+
+    /// Called when the stored copy of a document has changed.
+    fn on_written(&self, name: &DocumentName) {}
+
+    /// Called after each change while the client is suspended.
+    fn on_suspended_change(&self) {}
+
+    /// Called when all documents have moved to another replica ID. `forked` is the document that showed a fork.
+    fn on_lease_replaced(&self, forked: Option<DocumentName>) {}
+
+    /// Called when the client has shut down.
+    fn on_end(&self) {}
+}
+
+/// The links to relays and sibling tabs. A relay is identified by its index in [`Setup::relays`](super::Setup::relays).
+///
+/// The shell reports their events to [`Driver::connected`], [`Driver::input`] and [`Driver::disconnected`].
+pub trait Network: Host {
+    /// Sends a message.
+    fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame);
+
+    /// Sends the messages that [`Self::send`] has collected.
+    fn flush_links(&self) {}
+
+    /// Closes a link. The shell dials its relay again after a delay.
+    fn disconnect(&self, link: LinkId, code: u16, reason: ErrorCode);
+
+    /// Starts to keep a connection to each relay, unless it does already. Before each attempt it calls [`Driver::dialling`].
+    fn dial(&self);
+
+    /// Makes the attempt that [`Driver::dialling`] has announced.
+    fn connect(&self, relay: usize) {}
+
+    /// Makes the next attempt early, because there is a new token.
+    fn redial(&self) {}
+
+    /// Closes the connections to the relays, and stops dialling.
+    fn hang_up(&self);
+
+    /// Returns whether a relay is being dialled, and no attempt or connection has failed yet.
+    fn is_first_attempt(&self) -> bool;
+
+    /// Ends the links to other tabs, and makes new ones once this tab knows of all removals.
+    fn rejoin_tabs(&self) {}
+}
+
+/// One owner's stored copy of a document.
+#[derive(Clone, Default)]
+pub struct StoredCopy<R> {
+    /// The owner.
+    pub owner: Owner,
+    /// Whether anything is stored.
+    pub exists: bool,
+    /// The acknowledgements and the salt, unless they are missing or damaged.
+    pub metadata: Option<(Acks, u64)>,
+    /// The outbox entries, with their keys.
+    pub outbox: Vec<(Rc<str>, Destination)>,
+    /// The relays that the copy was last synced with.
+    pub origin: Option<Destination>,
+    /// The content, for [`Storage::decode`].
+    pub records: R,
+}
+
+/// The result of [`Storage::find`].
+#[derive(Default)]
+pub struct Found<R> {
+    /// The copy of the owner that was asked for.
+    pub own: StoredCopy<R>,
+    /// Whether that owner is a user, and there is a guest copy too.
+    pub has_guest_copy: bool,
+    /// The user who signed in last.
+    pub last_user: Owner,
+}
+
+/// The result of [`Storage::decode`].
+pub struct Decoded<D> {
+    /// The content.
+    pub content: D,
+    /// Its version.
+    pub version: VersionVector,
+    /// Whether some records could not be read.
+    pub is_damaged: bool,
+}
+
+/// The stored documents. Writes are queued with [`Content::store`], and become durable in order.
+///
+/// A failed write stays queued. The shell reports the results to [`Driver::on_storage_event`].
+pub trait Storage: Host {
+    /// A stored document's content as it is read. The default is that of a missing document.
+    type Records: Default;
+    /// A stored document's content after decoding.
+    type Decoded;
+    /// What keeps other clients from a leased replica ID.
+    type Lock;
+
+    /// Returns whether the storage is open. Until then, documents work in memory.
+    fn is_connected(&self) -> bool {
+        true
+    }
+
+    /// Returns whether storage may become available.
+    fn may_connect(&self) -> bool {
+        true
+    }
+
+    /// Opens the storage, unless it is open. It may wait `extra` longer than usual.
+    async fn open_storage(&self, extra: Duration) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Closes the storage of a client that has shut down and written everything.
+    fn close_storage(&self) {}
+
+    /// Returns whether an error rules out further attempts, because a later release has written the data.
+    fn is_permanent(error: &Self::Error) -> bool {
+        false
+    }
+
+    /// Starts to write the queue soon, unless a write has failed.
+    fn commit(&self);
+
+    /// Starts to write the queue now. Later reads see those writes.
+    fn commit_now(&self);
+
+    /// Returns why the last write failed, until one succeeds.
+    fn write_failure(&self) -> Option<Self::Error>;
+
+    /// Returns whether nothing is queued or being written.
+    fn is_idle(&self) -> bool;
+
+    /// Returns whether the storage is known to hold what it has reported as durable.
+    fn is_intact(&self) -> bool {
+        true
+    }
+
+    /// Returns whether the writes up to a result of [`Content::store_journal`] are durable.
+    fn has_written(&self, mark: u64) -> bool {
+        true
+    }
+
+    /// Reads an owner's copy after its queued writes, and looks for a guest copy.
+    async fn find(
+        &self,
+        name: &DocumentName,
+        owner: Owner,
+    ) -> Result<Found<Self::Records>, Self::Error>;
+
+    /// Reads an owner's copy.
+    async fn read(
+        &self,
+        name: &DocumentName,
+        owner: Owner,
+    ) -> Result<StoredCopy<Self::Records>, Self::Error> {
+        Ok(self.find(name, owner).await?.own)
+    }
+
+    /// Returns the copy that a workspace without storage keeps in memory.
+    fn read_memory(&self, name: &DocumentName) -> StoredCopy<Self::Records> {
+        StoredCopy::default()
+    }
+
+    /// Drops those copies, because storage has become available or another user has signed in.
+    fn forget_memory(&self, is_new_user: bool) {}
+
+    /// Adds the journal to a copy, for a document that has recorded one in memory.
+    async fn read_journal(
+        &self,
+        name: &DocumentName,
+        copy: &mut StoredCopy<Self::Records>,
+    ) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
+    /// Moves changes that wait outside the storage into their copies. Returns whether that succeeded.
+    async fn complete_copies(&self) -> bool {
+        true
+    }
+
+    /// Adds the records of another copy.
+    fn combine(records: &mut Self::Records, other: Self::Records) {}
+
+    /// Decodes a copy, which will be edited under this replica ID.
+    fn decode(
+        &self,
+        replica: ReplicaId,
+        records: Self::Records,
+    ) -> Result<Decoded<Self::Decoded>, Self::Error>;
+
+    /// Starts to move a guest copy to a user. The future waits for that.
+    fn adopt(
+        &self,
+        name: &DocumentName,
+        user: Rc<str>,
+    ) -> impl Future<Output = Result<(), Self::Error>> + 'static {
+        async { Ok(()) }
+    }
+
+    /// Starts to store the signed-in user for [`Found::last_user`]. The future returns whether that succeeded.
+    fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
+        async { true }
+    }
+
+    /// Reads the outbox entries of a user and of the guest.
+    async fn read_outbox(
+        &self,
+        user: Owner,
+    ) -> Result<Vec<(DocumentName, Destination)>, Self::Error> {
+        Ok(Vec::new())
+    }
+
+    /// Returns the outbox entries that wait for [`Self::complete_copies`].
+    fn unstored_outbox(&self, user: Option<&str>) -> Vec<(DocumentName, Destination)> {
+        Vec::new()
+    }
+
+    /// Reads the state of the comparison with the current user's relays.
+    async fn read_comparison(&self) -> Result<Option<ComparisonState>, Self::Error>;
+
+    /// Queues that state.
+    fn store_comparison(&self, state: ComparisonState);
+
+    /// Lists the copies to compare; see [`Command::ListCopies`](crate::Command::ListCopies).
+    async fn list_copies(
+        &self,
+        state: &ComparisonState,
+        is_first: bool,
+    ) -> Result<Vec<DocumentName>, Self::Error>;
+
+    /// Returns the user who signed in last, after applying the removals by other clients.
+    async fn read_last_user(&self) -> Result<Owner, Self::Error> {
+        Ok(None)
+    }
+
+    /// Reads the stored listing of a workspace.
+    async fn read_listing(
+        &self,
+        prefix: &str,
+        user: Owner,
+    ) -> Result<Option<Vec<WorkspaceEntry>>, Self::Error>;
+
+    /// Leases `wanted` if it is free, and otherwise another replica ID.
+    async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Self::Lock>;
+
+    /// Returns when a pooled ID that is not [unique](Lease::is_unique) may write without a relay's confirmation.
+    fn trust(&self) -> Trust {
+        Trust::WithManyIds
+    }
+
+    /// Removes an ID from the pool for good. Returns whether that succeeded.
+    async fn retire(&self, replica: ReplicaId) -> bool;
+
+    /// Retires an ID without the storage, which has failed in this way and may be hanging. Returns whether it did.
+    fn retire_without_storage(&self, replica: ReplicaId, failure: &Self::Error) -> bool {
+        false
+    }
+
+    /// Returns the pooled IDs of other tabs under which this one holds unstored changes.
+    fn guarded_ids(&self) -> Vec<ReplicaId> {
+        Vec::new()
+    }
+
+    /// Called when one of those IDs has left the pool.
+    fn on_guarded_id_retired(&self, replica: ReplicaId) {}
+}
+
+/// A write to the stored copy of an open document.
+#[derive(Clone, Copy)]
+pub enum Write<'a> {
+    /// Appends an encoded delta.
+    Delta {
+        /// The delta.
+        delta: &'a Arc<[u8]>,
+        /// The version that it depends on.
+        from: &'a VersionVector,
+        /// The version entries that it raises.
+        to: &'a VersionVector,
+    },
+    /// Appends the whole document, because the copy may lack earlier records.
+    Snapshot,
+    /// Writes the document's acknowledgements and salt.
+    Metadata {
+        /// Whether the queued records are the whole copy.
+        is_first: bool,
+        /// Whether some of the stored acknowledgements are no longer true.
+        is_withdrawal: bool,
+    },
+    /// Writes the outbox entry with this key, or with `None` deletes it.
+    Outbox(&'a Rc<str>, Option<&'a Destination>),
+    /// Writes [`StoredCopy::origin`].
+    Origin(&'a Destination),
+    /// Directs all further writes to the copy of the document's current owner.
+    Owner,
+}
+
+/// A notification for the app's end of a document.
+#[derive(Clone)]
+pub enum Event<E> {
+    /// The status may have changed.
+    Status,
+    /// Storage has failed.
+    Storage(E),
+    /// Storage works again. The flag is whether the document has worked in memory so far.
+    StorageRecovered(bool),
+    /// An error that does not concern storage.
+    Error(E),
+    /// The document was closed without the app asking for it.
+    Evicted(E),
+    /// The document is about to be emptied.
+    Resetting,
+    /// The token was replaced by one with this [`Login::identity`].
+    Identity(String),
+}
+
+/// Computes a change from a document's content. It is called once.
+pub type MakeChange<'a, E> = &'a mut dyn FnMut(&Doc) -> Result<Option<Delta>, E>;
+
+/// The content of an open document, and the app's end of it.
+pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
+    /// Returns the version, including uncommitted edits.
+    fn version(&self) -> Ref<'_, VersionVector>;
+
+    /// Commits the pending edits, and passes their delta to the protocol.
+    fn commit(&self);
+
+    /// Makes later edits use this replica ID. There are no pending edits.
+    fn set_replica(&self, replica: ReplicaId);
+
+    /// Merges a peer's delta.
+    fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal>;
+
+    /// Merges a stored copy.
+    fn merge_decoded(&self, decoded: S::Decoded) -> Result<(), S::Error>;
+
+    /// Merges a result of [`Self::encode_whole`], which the next commit stores and sends.
+    fn merge_retained(&self, state: &[u8]) -> Result<(), S::Error> {
+        Ok(())
+    }
+
+    /// Computes a change, merges it and passes it to the protocol. Returns whether there was one.
+    fn change(&self, make: MakeChange<'_, S::Error>) -> Result<bool, S::Error>;
+
+    /// Encodes the changes that a peer lacks. Also returns the version that must be durable before they are sent.
+    fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>);
+
+    /// Encodes the document as one delta, to keep it in memory; see [`Options::outlives_storage`](super::Options::outlives_storage).
+    fn encode_whole(&self) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Replaces the content with an encoded state, or with nothing. Returns whether the state was merged.
+    fn replace(&self, state: Option<&[u8]>) -> bool {
+        false
+    }
+
+    /// Returns the content for a background document that finishes the upload, unless it is too large to keep.
+    fn copy_for_upload(&self) -> Option<S::Decoded> {
+        None
+    }
+
+    /// Queues a write.
+    fn store(&self, write: Write<'_>);
+
+    /// Queues the journal, if there is one. Returns a mark for [`Storage::has_written`].
+    fn store_journal(&self) -> u64 {
+        0
+    }
+
+    /// Returns whether the outbox entry with this key is queued, and will be written with the next transaction.
+    fn is_entry_queued(&self, key: &Rc<str>) -> bool {
+        false
+    }
+
+    /// Returns whether the copy has stored changes that can only be merged after a download.
+    fn has_unmerged_changes(&self) -> bool {
+        false
+    }
+
+    /// Does the maintenance of the stored copy that must not wait for a later session.
+    async fn tidy(&self) {}
+
+    /// Reads the copy from before the document's expiry. One that has nothing left to recover is removed instead.
+    async fn read_expired(&self) -> Result<Option<Doc>, S::Error>;
+
+    /// Notifies the app.
+    fn emit(&self, event: Event<S::Error>);
+
+    /// Tells other tabs whose copy this is, before it syncs with them.
+    fn declare_owner(&self) {}
+
+    /// Called when the document has been opened, or has been connected to its stored copy.
+    fn on_opened(&self) {}
+
+    /// Called when more changes are durable.
+    fn on_stored(&self) {}
+
+    /// Called when the document has a relay's changes.
+    fn on_synced(&self) {}
+
+    /// Called before the document is closed in the ordinary way.
+    fn on_closing(&self) {}
+
+    /// Called before the document is closed with changes that may not be stored.
+    fn on_closing_unstored(&self) {}
+
+    /// Called when the document stops syncing.
+    fn on_detached(&self) {}
+}
+
+/// The receiver of a workspace's events. It must not call the driver.
+pub trait Listener<E>: 'static {
+    /// The listing or the status may have changed.
+    fn wake(&self) {}
+
+    /// An entry of the listing has changed.
+    fn entry(&self, entry: &WorkspaceEntry, change: Option<ChangeKind>);
+
+    /// The local copy of a document has changed, in this client or another.
+    fn written(&self, name: &str) {}
+
+    /// Any local copy may have appeared or disappeared.
+    fn rescan(&self) {}
+
+    /// An error has occurred. After a fatal one the workspace must be closed.
+    fn error(&self, error: E, is_fatal: bool) {}
+}

@@ -1,0 +1,260 @@
+//! Tokens, and which user's copy of a document a client works on.
+//!
+//! Without a namespace, a client with a token uses the copies of the token's user, and adopts a guest copy when it opens
+//! one. A client without a token uses the last user's copy if there is one, and the guest copy otherwise. No change ever
+//! moves from one user's copy to another's.
+//!
+//! With a namespace, the copies do not depend on the token. A client therefore starts before the token function has answered,
+//! and connects afterwards.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Input, Time, Token};
+
+use super::io::{Content as _, Event, Found, Shell, StoredCopy, Write};
+use super::{Document, Driver, Error, Login, Owner};
+use crate::account::Handover;
+use crate::Core;
+
+/// How long a reconnect waits for the token function while the present token is still valid.
+const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);
+
+/// A stored copy, and the failure that has kept it from being adopted.
+type ReadCopy<S> = (
+    StoredCopy<<S as super::io::Storage>::Records>,
+    Option<<S as super::io::Host>::Error>,
+);
+
+impl<S: Shell> Driver<S> {
+    fn token_expiry(&self) -> Option<Time> {
+        self.setup.borrow().login.as_ref()?.expires
+    }
+
+    /// Connects to a relay once the token function has answered. A valid token is used if the answer is slow.
+    pub fn dialling(&self, relay: usize) {
+        let (client, setup) = (self.shell(), self.setup.borrow());
+        let (awaits_login, has_login) = (setup.awaits_login, setup.login.is_some());
+        drop(setup);
+        if awaits_login {
+            return;
+        }
+        if !client.has_token_source() {
+            return client.connect(relay);
+        }
+        let is_unexpired = self
+            .token_expiry()
+            .is_none_or(|it| it > client.system_time());
+        let is_valid = has_login && is_unexpired && self.refusal().is_none();
+        let is_due = Rc::new(Cell::new(true));
+        if is_valid {
+            let (client, is_due) = (client.clone(), is_due.clone());
+            let deadline = client.now() + RENEWAL_PATIENCE;
+            self.spawn(async move {
+                while is_due.get() && client.now() < deadline && !client.has_ended() {
+                    client.next_event_until(deadline).await;
+                }
+                if is_due.take() {
+                    client.connect(relay);
+                }
+            });
+        }
+        self.spawn(async move {
+            client.renew_token().await;
+            if is_due.take() {
+                client.connect(relay);
+            }
+        });
+    }
+
+    /// Considers the token with which another document was opened. It replaces the current token if it expires later, or if the
+    /// connection has no token or is being refused.
+    pub fn offer_login(&self, login: Login) {
+        let lacks_login = self.setup.borrow().lacks_login();
+        if lacks_login || login.expires > self.token_expiry() || self.refusal().is_some() {
+            self.set_login(login);
+        }
+    }
+
+    /// Uses a token that the app has chosen from now on, for all documents of this client.
+    pub fn set_login(&self, login: Login) {
+        self.connection.tolerates_refusal.set(true);
+        self.use_login(login, true);
+    }
+
+    fn use_login(&self, login: Login, ends_refusals: bool) {
+        let (shell, before) = (self.shell(), self.setup.borrow().clone());
+        if before
+            .login
+            .as_ref()
+            .is_some_and(|it| it.token == login.token)
+        {
+            // An app that answers every refusal with the same token must not cause a reconnect loop.
+            return;
+        }
+        if before.user() != login.user.as_deref() && !before.awaits_login {
+            self.documents().iter().for_each(|it| it.commit());
+            self.disconnect_relays();
+            self.core_mut().reset_comparison();
+        }
+        let (token, identity) = (
+            Token(login.token.clone().into_bytes()),
+            login.identity.clone(),
+        );
+        let mut setup = self.setup.borrow_mut();
+        (setup.login, setup.awaits_login) = (Some(login), false);
+        let owner = setup.owner();
+        drop(setup);
+        if before.lacks_login() {
+            // The outbox was read without knowing the user, and may list changes that this user must not upload.
+            self.core_mut().outbox_observed(Vec::new());
+        }
+        if identity != before.identity() {
+            self.emit_all(&Event::Identity(identity));
+        }
+        if owner != before.owner() {
+            shell.rejoin_tabs();
+            self.store_user();
+            self.change_workspaces_user(&owner);
+            for document in self.documents() {
+                document.reconcile(owner.clone());
+            }
+        }
+        self.input(Input::Token { token });
+        if before.awaits_login {
+            self.connect_all();
+        } else if ends_refusals {
+            self.dial_relays();
+            self.clear_refusals();
+            shell.redial();
+        }
+        self.schedule_renewal();
+        self.update(Core::retry_all);
+    }
+
+    fn connect_all(&self) {
+        let count = self.setup.borrow().relays.len();
+        (0..count).for_each(|relay| self.shell().connect(relay));
+    }
+
+    /// Handles the first answer of the token function, which the client has waited for; see [`Setup::awaits_login`](super::Setup).
+    pub fn on_first_login(&self, answer: Result<Option<Login>, S::Error>) {
+        self.on_login(answer);
+        if std::mem::take(&mut self.setup.borrow_mut().awaits_login) {
+            // The function has failed. A relay without authentication needs no token.
+            self.connect_all();
+        }
+    }
+
+    /// Uses an answer of the token function. After a failure, the present token stays.
+    pub fn on_login(&self, answer: Result<Option<Login>, S::Error>) {
+        let setup = self.setup.borrow();
+        // When another user signs in from another tab, the function starts to return that user's tokens.
+        let is_foreign = |login: &Login| {
+            let user = setup.user().filter(|_| setup.namespace.is_some());
+            user.is_some() && user != login.user.as_deref()
+        };
+        let answer = match answer.transpose().filter(|_| !self.has_ended()) {
+            Some(Ok(login)) if is_foreign(&login) => Err(Error::OtherUsersToken.into()),
+            Some(answer) => answer,
+            None => return,
+        };
+        drop(setup);
+        match answer {
+            Ok(login) => self.use_login(login, !self.options.confirms_refusals),
+            Err(error) => self.emit_all(&Event::Error(error)),
+        }
+        self.schedule_renewal();
+    }
+
+    /// Plans the next call of the token function. Call it when the app has set that function.
+    pub fn schedule_renewal(&self) {
+        let expires = self.token_expiry();
+        let expires = expires.filter(|_| self.shell().has_token_source());
+        self.update(|core| core.renew_token_before(expires));
+    }
+
+    pub(super) async fn renew_token(&self) {
+        let shell = self.shell();
+        if shell.has_token_source() {
+            self.on_login(shell.request_login().await);
+        }
+    }
+
+    /// Stores who is signed in, so that a later client without a token finds this user's copies.
+    pub(super) fn store_user(&self) {
+        let (client, user) = (self.shell(), self.setup.borrow().owner());
+        if let Some(user) = user.filter(|_| client.is_connected()) {
+            let write = client.remember_user(&user);
+            self.spawn(async move {
+                if !write.await {
+                    client.schedule_recovery();
+                }
+            });
+        }
+    }
+
+    /// Reads the stored copy of a document that belongs to this client's user.
+    ///
+    /// If a guest copy cannot be adopted, its records are returned all the same, together with the failure.
+    pub async fn read_own_copy(&self, name: &DocumentName) -> Result<ReadCopy<S>, S::Error> {
+        let (shell, signed_in) = (self.shell(), self.setup.borrow().owner());
+        let Found {
+            own,
+            has_guest_copy,
+            last_user,
+        } = shell.find(name, signed_in.clone()).await?;
+        let (user, mut copy, has_guest_copy) = match (signed_in, last_user) {
+            (Some(user), _) => (user, own, has_guest_copy),
+            (None, Some(user)) => match shell.read(name, Some(user.clone())).await? {
+                copy if copy.exists => (user, copy, own.exists),
+                _ => return Ok((shell.read(name, None).await?, None)),
+            },
+            (None, None) => return Ok((own, None)),
+        };
+        if !has_guest_copy {
+            return Ok((copy, None));
+        }
+        if let Err(failure) = shell.adopt(name, user).await {
+            S::combine(&mut copy.records, shell.read(name, None).await?.records);
+            return Ok((copy, Some(failure)));
+        }
+        Ok((shell.read(name, copy.owner).await?, None))
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Makes sure that the document may exchange changes with a copy of `owner`: a guest copy is adopted, and another user's copy
+    /// is closed.
+    pub fn reconcile(&self, owner: Owner) {
+        let handover = Handover::of(self.owner.borrow().as_deref(), owner.as_deref());
+        if handover == Handover::Keep {
+            return;
+        }
+        let (content, client, is_stored) = (self.content(), &self.client, self.is_stored());
+        content.commit();
+        content.store_journal();
+        if is_stored {
+            client.commit_now();
+        }
+        let (Handover::Adopt, Some(user)) = (handover, owner) else {
+            if !is_stored || client.write_failure().is_some() {
+                self.keep_in_memory();
+            }
+            return self.evict(Error::AccountChanged);
+        };
+        self.owner.replace(Some(user.clone()));
+        if !is_stored {
+            return;
+        }
+        // If moving the guest copy fails, the next `open` moves it. The snapshot stores its content for the user either way.
+        drop(client.adopt(&self.name, user));
+        content.store(Write::Owner);
+        self.restart_ids();
+        self.store_snapshot();
+        self.mark_all_unsent();
+        self.announce();
+        self.merge_stored_soon();
+    }
+}

@@ -1,0 +1,297 @@
+//! Opens and closes documents.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use driftwood_sync::{DocumentName, Input, Level};
+
+use super::io::{Content as _, Event, Shell, StoredCopy, Write};
+use super::{Document, Driver, Error};
+use crate::identity::{salted, Identity, Opening, Trust};
+use crate::{Goal, LocalCopy};
+
+/// How long `close` waits for a stalled upload of a document that is not stored.
+const CLOSE_UPLOAD_TIME: Duration = Duration::from_secs(5);
+
+impl<S: Shell> Driver<S> {
+    /// Opens a document for the app, or without a handle for the client's own work. The app must not have it open.
+    pub async fn open(
+        &self,
+        name: DocumentName,
+        handle: Option<S::Handle>,
+    ) -> Result<Rc<S::Content>, S::Error> {
+        let (copy, failure) = self.find_copy(&name).await?;
+        match self.document(&name) {
+            Some(open) if open.is_background && handle.is_some() => open.close_background(),
+            Some(_) => return Err(Error::AlreadyOpen.into()),
+            None => {}
+        }
+        self.open_copy(name, copy, failure, handle)
+    }
+
+    /// Returns the current user's stored copy, and the failure that keeps the document in memory, if there is one.
+    async fn find_copy(
+        &self,
+        name: &DocumentName,
+    ) -> Result<(StoredCopy<S::Records>, Option<S::Error>), S::Error> {
+        let shell = self.shell();
+        loop {
+            let owner = self.setup.borrow().owner();
+            if !shell.is_connected() {
+                let copy = shell.read_memory(name);
+                return Ok((StoredCopy { owner, ..copy }, self.open_failure()));
+            }
+            let read = self.read_own_copy(name).await;
+            if owner == self.setup.borrow().owner() {
+                return match read {
+                    Err(cause) if self.options.outlives_storage => {
+                        let empty = StoredCopy {
+                            owner,
+                            ..StoredCopy::default()
+                        };
+                        Ok((empty, Some(Error::Unreadable(cause).into())))
+                    }
+                    read => read,
+                };
+            }
+            if owner.is_some() {
+                return Err(Error::AccountChanged.into());
+            }
+        }
+    }
+
+    fn open_copy(
+        &self,
+        name: DocumentName,
+        copy: StoredCopy<S::Records>,
+        failure: Option<S::Error>,
+        handle: Option<S::Handle>,
+    ) -> Result<Rc<S::Content>, S::Error> {
+        let (shell, lease) = (self.shell(), self.leased_id());
+        let persistent = shell.is_connected() && failure.is_none();
+        let has_metadata = copy.metadata.is_some();
+        let (acks, salt) =
+            (copy.metadata).unwrap_or_else(|| (crate::Acks::default(), shell.random()));
+        let replica = lease.map_or_else(|| self.random_id(), |it| salted(it, salt));
+        let decoded = shell.decode(replica, copy.records)?;
+
+        let setup = self.setup.borrow();
+        let previous = self.process.take_ids(&setup, copy.owner.as_deref(), &name);
+        // A copy without metadata gets a new salt, so its salted replica ID cannot have been used before.
+        let is_unique =
+            !has_metadata || self.current_lease().as_ref().is_none_or(|it| it.is_unique);
+        let is_trusted = is_unique || setup.relays.is_empty();
+        drop(setup);
+        let opening = Opening {
+            lease,
+            trust: if is_trusted {
+                Trust::Always
+            } else {
+                shell.trust()
+            },
+            salt,
+            version: &decoded.version,
+            is_volatile: !persistent,
+            is_damaged: decoded.is_damaged,
+        };
+        let remembers_ids = handle.is_some() || previous.is_some();
+        let ids = Identity::open(&opening, &previous.unwrap_or_default(), &|| {
+            self.random_id()
+        });
+        let replica = ids.current();
+
+        let document = self.create_document(name, ids, decoded.content, handle);
+        document.set_replica(replica);
+        document.persistent.set(persistent);
+        document.remembers_ids.set(remembers_ids);
+        document.has_metadata.set(has_metadata);
+        document.owner.replace(copy.owner);
+        let local = LocalCopy {
+            version: decoded.version,
+            acks,
+            is_volatile: !persistent,
+        };
+        document.attach(&local);
+        if persistent {
+            document.store(Write::Owner);
+            document.inherit_outbox(copy.outbox, &local.version);
+            document.origin.replace(copy.origin);
+        }
+        self.follow_if_selected(&document.name, &local);
+        document.declare_owner();
+        self.pump();
+        document.restore_retained();
+        if let Some(failure) = failure {
+            document.emit(Event::Storage(failure));
+            self.schedule_recovery();
+        }
+        if let Some(refusal) = self.refusal() {
+            document.emit(Event::Error(refusal));
+        }
+        document.on_opened();
+        Ok(document)
+    }
+
+    fn create_document(
+        &self,
+        name: DocumentName,
+        ids: Identity,
+        decoded: S::Decoded,
+        handle: Option<S::Handle>,
+    ) -> Rc<S::Content> {
+        Rc::new_cyclic(|me| {
+            let document = Document::new(self.shell(), me.clone(), name, ids, handle.is_none());
+            self.shell().create(me, document, decoded, handle)
+        })
+    }
+
+    /// Returns an open document, and whether this call has opened it. The caller must hold it in the core.
+    pub(super) async fn find_or_open(
+        &self,
+        name: &DocumentName,
+    ) -> Result<(Rc<S::Content>, bool), S::Error> {
+        if let Some(document) = self.document(name) {
+            return Ok((document, false));
+        }
+        match self.open(name.clone(), None).await {
+            Ok(document) => Ok((document, true)),
+            // Other code may have opened the document during the read.
+            Err(error) => self.document(name).map(|it| (it, false)).ok_or(error),
+        }
+    }
+
+    /// Opens a document that any number of the app's handles share with background sync. The caller must call [`Self::unshare`]
+    /// later, even after an error.
+    pub async fn share(&self, name: &DocumentName) -> Result<Rc<S::Content>, S::Error> {
+        self.update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
+        let (document, is_new) = self.find_or_open(name).await?;
+        if !is_new {
+            document.announce();
+            self.follow_if_selected(name, &LocalCopy::default());
+        }
+        Ok(document)
+    }
+
+    /// Undoes one [`Self::share`]. The core closes the document once it is neither held nor followed.
+    pub fn unshare(&self, name: &DocumentName) {
+        self.update(|core| core.release(name));
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Starts syncing the document with the next pump.
+    pub(super) fn attach(&self, copy: &LocalCopy) {
+        self.register();
+        self.open_in_core(copy);
+        if !self.is_background {
+            self.client.core_mut().acquire(&self.name, Goal::Upload);
+        }
+    }
+
+    fn register(&self) {
+        self.is_open.set(true);
+        let mut documents = self.client.documents.borrow_mut();
+        documents.insert(self.name.clone(), self.content());
+    }
+
+    /// Stores the pending changes of a document that the app has opened, closes it, and [releases](Driver::release) the client.
+    pub async fn close(&self) -> Result<(), S::Error> {
+        let (client, content) = (&self.client, self.content());
+        content.commit();
+        client.update(|core| core.release_deferred(&self.name));
+        if self.unsaved(Level::Local) > 0 {
+            // Closing is the last chance to store the document. An event has already reported why that may fail.
+            let _ = self.attach_storage().await;
+        }
+        let (is_stored, mut result) = (self.is_stored(), Ok(()));
+        if is_stored {
+            result = self.wait_until_stored().await;
+        }
+        let is_unstored = !is_stored || result.is_err();
+        if is_unstored {
+            self.wait_for_upload().await;
+        }
+        if self.is_open() {
+            self.store_acks();
+            self.remember_ids();
+            content.on_closing();
+            if is_unstored {
+                self.keep_in_memory();
+            }
+            if is_unstored || !self.continue_in_background() {
+                self.detach();
+            }
+        }
+        client.release();
+        result
+    }
+
+    /// Leaves the upload of a stored document that the app is closing to a background document, if the core agrees.
+    ///
+    /// This instance keeps its own content, because the app can still read a closed document, which must not change.
+    fn continue_in_background(&self) -> bool {
+        let (client, name, content) = (&self.client, &self.name, self.content());
+        let continues = client.core_mut().continue_upload(name);
+        let Some(decoded) = continues.then(|| content.copy_for_upload()).flatten() else {
+            return false;
+        };
+        content.on_detached();
+        let progress = self.progress().clone();
+        self.last_progress.replace(progress);
+        self.is_open.set(false);
+        let next = client.create_document(name.clone(), self.ids.borrow().clone(), decoded, None);
+        next.owner.replace(self.owner.borrow().clone());
+        next.has_metadata.set(self.has_metadata.get());
+        next.outbox.swap(&self.outbox);
+        next.origin.swap(&self.origin);
+        next.register();
+        client.update(|core| {
+            core.handle(Input::Presence {
+                document: name.clone(),
+                state: None,
+            });
+            core.release(name);
+        });
+        true
+    }
+
+    /// Waits until the document is uploaded or refused, the connection is lost, or the upload stalls.
+    pub(super) async fn wait_for_upload(&self) {
+        let client = &self.client;
+        let (mut last, mut deadline) = (None, client.now() + CLOSE_UPLOAD_TIME);
+        while client.may_reach_relay()
+            && self.is_open()
+            && self.has_unsent()
+            && self.refusal().is_none()
+        {
+            let progress = client.node().sending(&self.name);
+            if progress != last {
+                (last, deadline) = (progress, client.now() + CLOSE_UPLOAD_TIME);
+            }
+            if client.now() >= deadline {
+                return;
+            }
+            client.next_event_until(deadline).await;
+        }
+    }
+
+    /// Stops syncing the document, if it is still open.
+    pub fn detach(&self) {
+        let (client, content) = (&self.client, self.content());
+        content.on_detached();
+        if !self.is_open.take() {
+            return;
+        }
+        client.documents.borrow_mut().remove(&self.name);
+        client.update(|core| {
+            if let Some(last) = self.ids.borrow_mut().take_loan() {
+                core.return_replica_id(&self.name, last);
+            }
+            self.last_progress
+                .replace(core.close(&self.name).unwrap_or_default());
+            if !self.is_background {
+                core.release(&self.name);
+            }
+        });
+    }
+}

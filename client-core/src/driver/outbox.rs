@@ -1,0 +1,175 @@
+//! Stores a document's acknowledgements, its origin and its outbox entry.
+//!
+//! An outbox entry marks a copy with changes that no relay has acknowledged, and is written in the same transaction as the change.
+//! Entries have random keys and are never updated. A client deletes only entries whose changes it holds, so it cannot clear the
+//! entry of another tab's unsent edit.
+
+use std::rc::Rc;
+
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{ErrorCode, Level};
+
+use super::io::{Content as _, Event, Shell, Write};
+use super::{Document, Driver};
+use crate::account::Destination;
+use crate::Fault;
+
+impl<S: Shell> Driver<S> {
+    /// Stores what relays have acknowledged of the open documents.
+    pub fn store_acks(&self) {
+        for document in self.documents() {
+            document.store_acks();
+        }
+        self.shell().commit();
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Queues a delta or a snapshot. A copy's first record is written together with its metadata.
+    pub(super) fn store_record(&self, record: Write<'_>) {
+        self.content().store(record);
+        if !self.has_metadata.get() {
+            self.store_metadata();
+        }
+    }
+
+    /// Queues the whole document, because the storage may have lost its records.
+    pub fn store_snapshot(&self) {
+        let content = self.content();
+        content.commit();
+        self.has_metadata.set(false);
+        self.origin.take();
+        if !content.version().is_empty() {
+            self.store_record(Write::Snapshot);
+        }
+    }
+
+    /// Queues the acknowledgements and the salt.
+    pub fn store_metadata(&self) {
+        self.acks_due.set(false);
+        self.content().store(Write::Metadata {
+            is_first: !self.has_metadata.replace(true),
+            is_withdrawal: self.has_withdrawal.take(),
+        });
+        self.store_origin();
+    }
+
+    /// Queues the new acknowledgements, and the deletion of the outbox entries if they cover all changes.
+    pub(super) fn store_acks(&self) {
+        if !self.is_stored() {
+            return;
+        }
+        if self.acks_due.get() {
+            self.store_metadata();
+        }
+        if self.has_outbox_entry() && !self.has_unsent() && !self.content().has_unmerged_changes() {
+            self.delete_outbox_entries();
+        }
+    }
+
+    pub(super) fn on_acks_changed(&self) {
+        let (client, delay) = (&self.client, self.client.options.acks_delay);
+        if self.persistent.get() && !self.acks_due.replace(true) {
+            if delay.is_zero() {
+                self.store_acks();
+            } else {
+                client.set_deadline(&client.timers.acks, delay);
+            }
+        }
+        self.content().emit(Event::Status);
+        client.wake_workspaces();
+    }
+
+    /// Marks the document as unsent. Its remaining acknowledgements are stored with the next batch, when the relay has usually
+    /// renewed them.
+    pub(super) fn on_acks_withdrawn(&self) {
+        if self.has_unsent() && !self.has_outbox_entry() {
+            self.store_outbox_entry();
+        }
+        self.has_withdrawal.set(true);
+        self.on_acks_changed();
+    }
+
+    pub(super) fn has_outbox_entry(&self) -> bool {
+        !self.outbox.borrow().is_empty()
+    }
+
+    fn delete_outbox_entries(&self) {
+        for key in self.outbox.take() {
+            self.content().store(Write::Outbox(&key, None));
+        }
+    }
+
+    /// Queues an outbox entry. Call it before the storage commits the changes that it stands for.
+    pub(super) fn store_outbox_entry(&self) {
+        let (client, content) = (&self.client, self.content());
+        let is_queued =
+            || (self.outbox.borrow().last()).is_some_and(|it| content.is_entry_queued(it));
+        if !client.options.has_outbox() || !self.is_stored() || is_queued() {
+            return;
+        }
+        // Another tab may have read the older entries, and deletes them after uploading only the older changes.
+        self.delete_outbox_entries();
+        let key = client.random().to_string().into();
+        let destination = client.setup.borrow().destination();
+        content.store(Write::Outbox(&key, Some(&destination)));
+        self.outbox.borrow_mut().push(key);
+    }
+
+    /// Records that everything in the document needs uploading, unless a relay has acknowledged it.
+    pub(super) fn mark_all_unsent(&self) {
+        let content = self.content();
+        let is_unsent = (self.client.core_mut()).mark_unsent(&self.name, &content.version());
+        if is_unsent {
+            self.store_outbox_entry();
+        }
+    }
+
+    /// Takes responsibility for the outbox entries that were read with a stored copy at `version`, so that this client deletes them
+    /// after the upload.
+    pub(super) fn inherit_outbox(
+        &self,
+        entries: Vec<(Rc<str>, Destination)>,
+        version: &VersionVector,
+    ) {
+        for (key, entry) in entries {
+            let connection = self.client.setup.borrow().destination();
+            let mut keys = self.outbox.borrow_mut();
+            if entry.shares_relay_with(&connection) && !keys.contains(&key) {
+                keys.insert(0, key);
+            }
+        }
+        let is_unsent = self.client.core_mut().mark_unsent(&self.name, version);
+        if is_unsent && !self.has_outbox_entry() {
+            // The changes were stored without a relay, or by a release that had no outbox.
+            self.store_outbox_entry();
+        }
+    }
+
+    /// Queues the relays that the copy belongs to, if they have changed. A purged copy belongs to none, so that it is not uploaded
+    /// to a relay that has lost its purge record.
+    pub(super) fn store_origin(&self) {
+        let (client, name) = (&self.client, &self.name);
+        let has_origin = client.options.has_outbox() && client.options.settings.has_relay;
+        if !(has_origin && self.is_stored() && self.has_metadata.get()) {
+            return;
+        }
+        let node = client.node();
+        let origin = match self.progress().fault {
+            Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged => {
+                Destination::default()
+            }
+            _ if node.is_synced(name) || !node.saved(name, Level::Relay).is_empty() => {
+                Destination {
+                    grants: String::new(),
+                    ..client.setup.borrow().destination()
+                }
+            }
+            _ => return,
+        };
+        if self.origin.borrow().as_ref() != Some(&origin) {
+            self.content().store(Write::Origin(&origin));
+            self.origin.replace(Some(origin));
+        }
+    }
+}

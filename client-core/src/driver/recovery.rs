@@ -1,0 +1,114 @@
+//! Opens the storage, and retries in the background if it is slow or fails.
+//!
+//! Until it answers, documents work in memory under replica IDs of their own. Then the stored copy and the copy in memory
+//! are merged.
+
+use std::time::Duration;
+
+use super::io::{Content as _, Event, Shell, Write};
+use super::{Document, Driver};
+use crate::{Acks, Core, LocalCopy};
+
+const RETRY_MIN: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+
+/// The extra time that a background attempt waits for the storage. It blocks nothing, so it can wait longer than `open` does.
+const EXTRA_PATIENCE: Duration = Duration::from_secs(11);
+
+impl<S: Shell> Driver<S> {
+    /// Returns why the storage could not be opened.
+    pub fn open_failure(&self) -> Option<S::Error> {
+        self.storage.open_failure.borrow().clone()
+    }
+
+    pub(super) async fn connect_storage(&self, extra: Duration) -> Result<(), S::Error> {
+        self.shell().open_storage(extra).await?;
+        self.storage.open_failure.take();
+        Ok(())
+    }
+
+    /// Schedules another attempt to reach storage, unless one is pending.
+    pub(super) fn schedule_recovery(&self) {
+        let (delay, is_pending) = self.storage.recovery.get();
+        if self.shell().may_connect() && !self.has_ended() && !is_pending {
+            let delay = (delay * 2).clamp(RETRY_MIN, RETRY_MAX);
+            self.storage.recovery.set((delay, true));
+            self.set_deadline(&self.timers.recovery, delay);
+        }
+    }
+
+    /// Tries to reach storage, and to store the documents that have worked in memory so far.
+    pub(super) fn recover(&self) {
+        let client = self.shell();
+        self.spawn(async move {
+            let (delay, _) = client.storage.recovery.get();
+            let mut result = client.connect_storage(EXTRA_PATIENCE + delay).await;
+            for document in client.documents() {
+                if result.is_ok() {
+                    result = document.attach_storage().await;
+                }
+            }
+            client.storage.recovery.set((delay, false));
+            match result {
+                Err(error) if S::is_permanent(&error) => client.emit_all(&Event::Error(error)),
+                Ok(()) if !client.documents().iter().any(|it| it.awaits_storage()) => {
+                    client.store_user();
+                    client.forget_memory(false);
+                    client.rescan_workspaces();
+                    client.update(Core::upload);
+                }
+                _ => client.schedule_recovery(),
+            }
+        });
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Returns whether the document should be stored, and is not yet.
+    pub(super) fn awaits_storage(&self) -> bool {
+        !self.persistent.get() && !self.client.setup.borrow().memory && self.client.may_connect()
+    }
+
+    /// Merges the stored copy into a document that has worked in memory so far, and stores the result.
+    pub async fn attach_storage(&self) -> Result<(), S::Error> {
+        let (client, content) = (&self.client, self.content());
+        let is_due = || self.is_open() && self.awaits_storage();
+        if !is_due() {
+            return Ok(());
+        }
+        let user = client.setup.borrow().owner();
+        client.connect_storage(Duration::ZERO).await?;
+        let (mut copy, failure) = client.read_own_copy(&self.name).await?;
+        failure.map_or(Ok(()), Err)?;
+        client.read_journal(&self.name, &mut copy).await?;
+        if !is_due() || user != client.setup.borrow().owner() {
+            return Ok(());
+        }
+        self.reconcile(copy.owner.clone());
+        if !self.is_open() {
+            return Ok(());
+        }
+        let replica = self.ids.borrow().current();
+        let decoded = client.decode(replica, copy.records)?;
+        content.merge_decoded(decoded.content)?;
+        let (acks, salt) = (copy.metadata).unwrap_or_else(|| (Acks::default(), client.random()));
+        let local = LocalCopy {
+            version: decoded.version,
+            acks,
+            is_volatile: false,
+        };
+        self.open_in_core(&local);
+        self.ids.borrow_mut().set_salt(salt);
+        self.persistent.set(true);
+        content.store(Write::Owner);
+        self.store_snapshot();
+        self.inherit_outbox(copy.outbox, &local.version);
+        self.mark_all_unsent();
+        content.store_journal();
+        content.declare_owner();
+        client.flushed(&self.name, &local.version);
+        content.emit(Event::StorageRecovered(true));
+        content.on_opened();
+        Ok(())
+    }
+}

@@ -1,0 +1,129 @@
+//! Closes or resets the open documents and workspaces whose local copies were removed, by this client or another.
+
+use std::rc::Rc;
+
+use driftwood_sync::DocumentName;
+
+use super::io::{Content as _, Event, Shell, Write};
+use super::{Document, Driver, Error, State};
+use crate::{Goal, LocalCopy};
+
+/// What a [`Removal`] does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RemovalKind {
+    /// It removes one document from the device.
+    Destroy,
+    /// It removes all documents, and closes the workspaces.
+    Wipe,
+    /// It removes one document's unsent changes. The open document restarts from the relay's state.
+    DiscardUnsent,
+}
+
+/// The removal of some local copies.
+pub trait Removal {
+    /// Returns what it does.
+    fn kind(&self) -> RemovalKind;
+
+    /// Returns whether it removes an owner's copy of a document.
+    fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool;
+}
+
+impl<S: Shell> Driver<S> {
+    /// Handles the announcement of a removal. It is applied directly only to documents in memory. Stored documents follow
+    /// [`StorageEvent::Removed`](super::StorageEvent::Removed), which is ordered with their writes.
+    pub fn on_removal_announced(&self, removal: &dyn Removal) {
+        self.process.remove(&self.setup.borrow().database, removal);
+        self.apply_removal(removal, false);
+        if !self.documents_under(removal).is_empty() || !self.workspaces.borrow().is_empty() {
+            self.shell().rejoin_tabs();
+        }
+    }
+
+    /// Applies a removal to the stored documents, or to those that exist only in memory.
+    pub(super) fn apply_removal(&self, removal: &dyn Removal, persistent: bool) {
+        self.remove_from_workspaces(removal.kind(), persistent);
+        let mut documents = self.documents_under(removal);
+        documents.retain(|document| document.persistent.get() == persistent);
+        if !documents.is_empty() {
+            self.shell().rejoin_tabs();
+        }
+        for document in documents {
+            match removal.kind() {
+                RemovalKind::DiscardUnsent => document.reset(),
+                RemovalKind::Destroy | RemovalKind::Wipe => document.evict(Error::Destroyed),
+            }
+        }
+    }
+
+    fn documents_under(&self, removal: &dyn Removal) -> Vec<Rc<S::Content>> {
+        let mut covered = self.documents();
+        covered.retain(|it| removal.covers(&it.name, it.owner.borrow().as_deref()));
+        covered
+    }
+
+    /// Downloads the relay's state of a document, with an [isolated](super::Setup::isolated) client that has no storage. Returns
+    /// `None` if no relay can be reached.
+    pub async fn download(&self, name: DocumentName) -> Result<Option<Vec<u8>>, S::Error> {
+        let copy = self.open(name, None).await?;
+        let state = loop {
+            if copy.progress().is_loaded {
+                break Ok(Some(copy.encode_whole()));
+            }
+            match (copy.refusal(), self.connectivity().0) {
+                (Some(refusal), _) => break Err(refusal),
+                (None, State::Connecting | State::Online) => self.next_event().await,
+                (None, _) => break self.refusal().map_or(Ok(None), Err),
+            }
+        };
+        copy.detach();
+        state
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Closes the document although the app may still hold it, and reports why.
+    pub(super) fn evict(&self, reason: Error<S::Error>) {
+        let content = self.content();
+        self.detach();
+        self.persistent.set(false);
+        content.commit();
+        content.emit(Event::Evicted(reason.into()));
+    }
+
+    /// Sets the relay's state, which the document takes with the next [`RemovalKind::DiscardUnsent`].
+    pub fn set_replacement(&self, state: Vec<u8>) {
+        self.replacement.set(Some(state));
+    }
+
+    /// Empties the document in place and syncs it again.
+    fn reset(&self) {
+        let (client, content) = (&self.client, self.content());
+        // The core forgets a closed document that nothing holds, and would then never close a background document again.
+        client.core_mut().acquire(&self.name, Goal::Upload);
+        self.detach();
+        content.commit();
+        content.emit(Event::Resetting);
+        // Another copy may have seen the discarded dots, so their replica IDs must not write again.
+        self.restart_ids();
+        self.has_metadata.set(false);
+        self.origin.take();
+        self.outbox.take();
+        let mut copy = LocalCopy {
+            is_volatile: true,
+            ..LocalCopy::default()
+        };
+        if content.replace(self.replacement.take().as_deref()) {
+            copy.version = content.version().clone();
+            copy.acks.relay = copy.version.clone();
+        }
+        self.attach(&copy);
+        if self.is_stored() {
+            // The relay's state is in memory, and the storage has nothing yet.
+            self.open_in_core(&LocalCopy::default());
+            content.store(Write::Owner);
+            self.store_snapshot();
+        }
+        client.update(|core| core.release(&self.name));
+        content.emit(Event::Status);
+    }
+}

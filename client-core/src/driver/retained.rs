@@ -1,0 +1,200 @@
+//! What a process remembers of the documents that it has closed: their replica IDs, and the content of those that are not stored.
+//!
+//! Content is kept while it has unsent changes; this is the outbox of a client without storage. It is also kept, within a budget,
+//! if the process reopens the document and writes before it has synced. A replica ID can only continue from a state with all its
+//! earlier changes, so each such open would otherwise add an ID to the document.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::Dot;
+use driftwood_sync::{DocumentName, Level};
+
+use super::io::{Content as _, Event, Shell};
+use super::{fingerprint, Document, Owner, Removal, Setup};
+use crate::account::Destination;
+use crate::identity::PreviousIds;
+
+/// The total size of the kept documents that have no unsent changes. The oldest are dropped first.
+const CACHE_BYTES: usize = 32 << 20;
+
+struct Retained {
+    setup: Setup,
+    name: DocumentName,
+    owner: Owner,
+    /// The whole document, as a delta.
+    state: Rc<[u8]>,
+    is_unsent: bool,
+    is_cached: bool,
+}
+
+impl Retained {
+    fn is_for(&self, setup: &Setup) -> bool {
+        let is_local = self.setup.relays.is_empty() && setup.relays.is_empty();
+        self.setup.database == setup.database
+            && self.setup.memory == setup.memory
+            && self.setup.scope == setup.scope
+            && (setup.uploads(&self.entry()) || is_local && self.owner == setup.owner())
+    }
+
+    fn entry(&self) -> Destination {
+        let mut entry = self.setup.destination();
+        if let Some(owner) = &self.owner {
+            entry.user = owner.to_string();
+        }
+        entry
+    }
+}
+
+/// The memory that all clients of a process or page share.
+#[derive(Default)]
+pub struct Process {
+    previous_ids: RefCell<BTreeMap<String, PreviousIds>>,
+    retained: RefCell<Vec<Retained>>,
+}
+
+fn key(setup: &Setup, owner: Option<&str>, name: &DocumentName) -> String {
+    let storage = if setup.memory { "memory" } else { "stored" };
+    let owner = owner.unwrap_or_default();
+    fingerprint(&[&setup.database, storage, owner, name.as_str()])
+}
+
+impl Process {
+    /// Removes and returns the replica IDs that this process used when it last had a document open.
+    pub fn take_ids(
+        &self,
+        setup: &Setup,
+        owner: Option<&str>,
+        name: &DocumentName,
+    ) -> Option<PreviousIds> {
+        self.previous_ids
+            .borrow_mut()
+            .remove(&key(setup, owner, name))
+    }
+
+    pub(super) fn remember_ids(
+        &self,
+        setup: &Setup,
+        owner: Option<&str>,
+        name: &DocumentName,
+        ids: PreviousIds,
+    ) {
+        self.previous_ids
+            .borrow_mut()
+            .insert(key(setup, owner, name), ids);
+    }
+
+    /// See [`PreviousIds::surrender`].
+    pub(super) fn surrender_id(&self, setup: &Setup, name: &DocumentName) -> Option<Dot> {
+        let key = key(setup, setup.owner().as_deref(), name);
+        self.previous_ids.borrow_mut().get_mut(&key)?.surrender()
+    }
+
+    fn unsent_where(&self, wanted: &dyn Fn(&Retained) -> bool) -> Vec<(DocumentName, Destination)> {
+        let all = self.retained.borrow();
+        let unsent = all.iter().filter(|it| it.is_unsent && wanted(it));
+        unsent.map(|it| (it.name.clone(), it.entry())).collect()
+    }
+
+    /// Returns the kept documents that a client should upload.
+    pub fn unsent_for(&self, setup: &Setup) -> Vec<(DocumentName, Destination)> {
+        self.unsent_where(&|it| it.is_for(setup))
+    }
+
+    /// Returns the kept documents of a database that have unsent changes. `is_visible` filters them by owner.
+    pub fn unsent_in(
+        &self,
+        database: &str,
+        is_visible: &dyn Fn(Option<&str>) -> bool,
+    ) -> Vec<(DocumentName, Destination)> {
+        self.unsent_where(&|it| it.setup.database == database && is_visible(it.owner.as_deref()))
+    }
+
+    fn drop_where(&self, is_dropped: &dyn Fn(&Retained) -> bool) {
+        self.retained.borrow_mut().retain(|it| !is_dropped(it));
+    }
+
+    /// Drops the documents of a client that has a scope of its own, because no later client can open them.
+    pub(super) fn end_scope(&self, setup: &Setup) {
+        if setup.scope.is_some() && !setup.isolated {
+            self.drop_where(&|it| it.setup.scope == setup.scope);
+        }
+    }
+
+    /// Drops the kept content of removed copies.
+    pub fn remove(&self, database: &str, removal: &dyn Removal) {
+        self.drop_where(&|it| {
+            it.setup.database == database && removal.covers(&it.name, it.owner.as_deref())
+        });
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Keeps a closing document in memory if it has unsent changes, or if reopening it would otherwise add a replica ID.
+    pub(super) fn keep_in_memory(&self) {
+        let (content, setup) = (self.content(), self.client.setup.borrow().clone());
+        content.on_closing_unstored();
+        let (is_unsent, is_cached) = if setup.relays.is_empty() {
+            // The storage has not answered yet. The next `open` stores these changes.
+            (
+                self.awaits_storage() && self.unsaved(Level::Local) > 0,
+                false,
+            )
+        } else {
+            (self.has_unsent(), self.ids.borrow().writes_before_sync)
+        };
+        if !(is_unsent || is_cached) || !self.client.options.outlives_storage {
+            return;
+        }
+        let all = &mut *self.client.process.retained.borrow_mut();
+        all.push(Retained {
+            setup,
+            name: self.name.clone(),
+            owner: self.owner.borrow().clone(),
+            state: content.encode_whole().into(),
+            is_unsent,
+            is_cached,
+        });
+        let sent = all.iter().filter(|it| !it.is_unsent);
+        let mut total: usize = sent.map(|it| it.state.len()).sum();
+        all.retain(|it| {
+            let is_dropped = !it.is_unsent && total > CACHE_BYTES;
+            if is_dropped {
+                total -= it.state.len();
+            }
+            !is_dropped
+        });
+    }
+
+    /// Merges the kept state into a document that was just opened. For a background document it stays kept until
+    /// [`Self::forget_retained`].
+    pub(super) fn restore_retained(&self) {
+        let (content, retained) = (self.content(), &self.client.process.retained);
+        if retained.borrow().is_empty() {
+            return;
+        }
+        let (mut all, setup) = (retained.take(), self.client.setup.borrow().clone());
+        all.retain(|it| {
+            if it.name != self.name || !it.is_for(&setup) || setup.isolated {
+                return true;
+            }
+            if let Err(error) = content.merge_retained(&it.state) {
+                content.emit(Event::Error(error));
+                return true;
+            }
+            content.commit();
+            self.ids.borrow_mut().writes_before_sync = it.is_cached;
+            self.is_background
+        });
+        // The commits can have closed other documents.
+        all.append(&mut retained.take());
+        retained.replace(all);
+    }
+
+    /// Drops the kept state, which this background document has merged.
+    pub(super) fn forget_retained(&self) {
+        let setup = self.client.setup.borrow();
+        (self.client.process).drop_where(&|it| it.name == self.name && it.is_for(&setup));
+    }
+}

@@ -1,0 +1,116 @@
+//! Where a client stores its documents, which relays it syncs with, and as whom.
+
+use std::rc::Rc;
+
+use driftwood_sync::Time;
+
+use crate::account::Destination;
+
+/// The user that a stored copy belongs to: the `sub` of a token, or `None` for a guest.
+pub type Owner = Option<Rc<str>>;
+
+/// A token and its unverified claims.
+#[derive(Clone, Debug)]
+pub struct Login {
+    /// The token.
+    pub token: String,
+    /// Its user.
+    pub user: Option<String>,
+    /// A fingerprint of the token, which is equal for tokens that can replace each other on one connection.
+    pub identity: String,
+    /// When it expires.
+    pub expires: Option<Time>,
+}
+
+impl Login {
+    /// Wraps a token whose claims are not read.
+    pub fn opaque(token: String) -> Self {
+        Self {
+            identity: token.clone(),
+            token,
+            user: None,
+            expires: None,
+        }
+    }
+}
+
+/// A client's storage location, relays and login.
+#[derive(Clone, Debug, Default)]
+#[allow(clippy::struct_excessive_bools, reason = "they are independent")]
+pub struct Setup {
+    /// The name of the storage. Clients with the same name share their stored copies.
+    pub database: String,
+    /// The app's name for a database that belongs to one account. Its copies have no owner.
+    pub namespace: Option<String>,
+    /// The addresses of the relays, sorted.
+    pub relays: Vec<String>,
+    /// The current login.
+    pub login: Option<Login>,
+    /// Whether a token function will name the namespace's user.
+    pub expects_login: bool,
+    /// Whether the first call of that function is still running. The client does not connect meanwhile.
+    pub awaits_login: bool,
+    /// Whether documents are kept only in memory, and never stored.
+    pub memory: bool,
+    /// Only clients with the same scope share the documents that are kept in memory.
+    pub scope: Option<String>,
+    /// Whether the client is private to one caller, and does no background work.
+    pub isolated: bool,
+}
+
+impl Setup {
+    /// Returns the token's user.
+    pub fn user(&self) -> Option<&str> {
+        self.login.as_ref()?.user.as_deref()
+    }
+
+    /// Returns the owner of the copies that this client writes.
+    pub fn owner(&self) -> Owner {
+        self.user()
+            .filter(|_| self.namespace.is_none())
+            .map(Rc::from)
+    }
+
+    /// Returns the [`Login::identity`], which is empty without a login.
+    pub fn identity(&self) -> &str {
+        self.login.as_ref().map_or("", |login| &login.identity)
+    }
+
+    /// Returns whether the client has a namespace and a token function, but no token yet.
+    pub fn lacks_login(&self) -> bool {
+        self.login.is_none() && self.expects_login
+    }
+
+    /// Returns the relays to which this client sends changes, and the user and grants under which it sends them.
+    pub fn destination(&self) -> Destination {
+        Destination {
+            relays: self.relays.join(" "),
+            user: self.user().unwrap_or_default().to_owned(),
+            grants: fingerprint(&[self.identity()]),
+        }
+    }
+
+    /// Returns whether unsent changes are this client's to upload. A namespace belongs to one account, so its changes count
+    /// before the first token names that account.
+    pub(super) fn uploads(&self, changes: &Destination) -> bool {
+        let connection = self.destination();
+        changes.is_for(&connection) || self.lacks_login() && changes.shares_relay_with(&connection)
+    }
+
+    /// Returns whether changes were made under other grants. Version 0.1.1 recorded only the first line of the identity.
+    pub(super) fn has_other_grants(&self, changes: &Destination) -> bool {
+        let first_line = self.identity().lines().next().unwrap_or_default();
+        changes.has_other_grants(&self.destination())
+            && changes.grants != fingerprint(&[first_line])
+    }
+}
+
+/// Returns the 64-bit FNV-1a hash of some strings. It is stored, so it must not change.
+pub fn fingerprint(parts: &[&str]) -> String {
+    // 0xff separates the strings, because it does not occur in UTF-8.
+    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0xff]));
+    let hash = bytes.fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {
+        (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+    });
+    hash.to_string()
+}

@@ -1,0 +1,86 @@
+//! Lets futures wait for the driver's next event, and runs them in a shell that has no executor.
+
+use std::cell::{Cell, RefCell};
+use std::future::{poll_fn, Future};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
+
+/// The futures that wait for the next storage or protocol event.
+#[derive(Default)]
+pub(super) struct Activity {
+    events: Cell<u32>,
+    waiting: RefCell<Vec<Waker>>,
+}
+
+impl Activity {
+    pub(super) fn next(&self) -> impl Future<Output = ()> + '_ {
+        let seen = self.events.get();
+        poll_fn(move |context| {
+            if self.events.get() != seen {
+                return Poll::Ready(());
+            }
+            self.waiting.borrow_mut().push(context.waker().clone());
+            Poll::Pending
+        })
+    }
+
+    pub(super) fn wake(&self) {
+        self.events.set(self.events.get().wrapping_add(1));
+        for waker in self.waiting.take() {
+            waker.wake();
+        }
+    }
+}
+
+struct IsDue(AtomicBool);
+
+impl Wake for IsDue {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+type Task = (Arc<IsDue>, Pin<Box<dyn Future<Output = ()>>>);
+
+/// An executor that polls its futures in the order in which they were spawned. Only this thread may wake them.
+#[derive(Default)]
+pub struct Tasks(RefCell<Vec<Task>>);
+
+impl Tasks {
+    /// Adds a future, which the next [`Self::run`] polls.
+    pub fn spawn(&self, future: Pin<Box<dyn Future<Output = ()>>>) {
+        let is_due = Arc::new(IsDue(AtomicBool::new(true)));
+        self.0.borrow_mut().push((is_due, future));
+    }
+
+    /// Polls each future that is new or has been woken, once. Returns whether any has ended or has spawned another.
+    pub fn run(&self) -> bool {
+        let mut tasks = self.0.take();
+        let count = tasks.len();
+        tasks.retain_mut(|(is_due, future)| {
+            !is_due.0.swap(false, Ordering::Relaxed) || {
+                let waker = Waker::from(Arc::clone(is_due));
+                let mut context = Context::from_waker(&waker);
+                future.as_mut().poll(&mut context).is_pending()
+            }
+        });
+        let mut spawned = self.0.take();
+        let has_progressed = tasks.len() < count || !spawned.is_empty();
+        tasks.append(&mut spawned);
+        self.0.replace(tasks);
+        has_progressed
+    }
+
+    /// Returns whether the next [`Self::run`] has anything to poll.
+    pub fn has_due(&self) -> bool {
+        let tasks = self.0.borrow();
+        tasks.iter().any(|(it, _)| it.0.load(Ordering::Relaxed))
+    }
+
+    /// Drops all futures, which may hold the last references to their shell.
+    pub fn clear(&self) {
+        drop(self.0.take());
+    }
+}

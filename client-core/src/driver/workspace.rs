@@ -1,0 +1,263 @@
+//! Connects the core's workspaces to the shell, which keeps the index of the local copies.
+//!
+//! Every client subscribes to the listing itself. Of several clients on one storage only the leading one downloads, and the others
+//! learn of the stored documents through [`Driver::on_copy_written`].
+
+mod actions;
+mod downloads;
+mod status;
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+
+use driftwood_crdt::ordered::BTreeMap;
+use driftwood_crdt::VersionVector;
+use driftwood_sync::{DocumentName, Keep, WorkspaceEntry};
+
+pub use self::actions::Task;
+pub use self::downloads::{Download, DownloadResult};
+pub use self::status::{Backlog, SyncState};
+use super::io::{Event, Listener as _, Shell};
+use super::{Driver, Error, Owner, RemovalKind};
+
+/// The app's subscription to the documents under a prefix. Those of one client with the same prefix share one listing.
+pub struct Workspace<S: Shell> {
+    /// The client.
+    pub client: Rc<S>,
+    /// The prefix.
+    pub prefix: String,
+    /// The receiver of the events.
+    pub listener: S::Listener,
+    /// The user whose stored copies the workspace lists, in addition to the guest copies.
+    pub user: RefCell<Owner>,
+    persistent: Cell<bool>,
+    has_ended: Cell<bool>,
+    /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
+    staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
+    /// Which documents this client downloads, if it leads.
+    leads: Cell<Option<Keep>>,
+}
+
+impl<S: Shell> Workspace<S> {
+    /// Registers a workspace. It takes over one [hold](Driver::retain) on the client.
+    pub fn new(client: Rc<S>, prefix: String, listener: S::Listener) -> Rc<Self> {
+        let user = RefCell::new(client.setup.borrow().owner());
+        let workspace = Rc::new(Self {
+            client,
+            prefix,
+            listener,
+            user,
+            persistent: Cell::new(false),
+            has_ended: Cell::new(false),
+            staged: RefCell::new(Some(BTreeMap::new())),
+            leads: Cell::new(None),
+        });
+        let open = &workspace.client.workspaces;
+        open.borrow_mut().push(workspace.clone());
+        workspace
+    }
+
+    /// Returns whether a name has the prefix.
+    pub fn covers(&self, name: &DocumentName) -> bool {
+        name.as_str().starts_with(&self.prefix)
+    }
+
+    /// Returns whether the workspace has been connected to storage.
+    pub fn is_persistent(&self) -> bool {
+        self.persistent.get()
+    }
+
+    /// Returns whether the workspace may read and write the storage.
+    pub fn is_stored(&self) -> bool {
+        self.persistent.get() && !self.has_ended.get() && self.client.is_connected()
+    }
+
+    /// Connects to the storage if there is one. Returns whether a listing from an earlier session was loaded. After a failure, the
+    /// client tries to reach the storage in the background.
+    pub async fn attach(&self) -> Result<bool, S::Error> {
+        let result = self.read_listing().await;
+        result.inspect_err(|_| self.client.schedule_recovery())
+    }
+
+    async fn read_listing(&self) -> Result<bool, S::Error> {
+        let client = &self.client;
+        if !client.is_connected() {
+            return client.open_failure().map_or(Ok(false), Err);
+        }
+        // The first read applies all earlier removals, which must not close the workspace.
+        let last_user = client.read_last_user().await?;
+        self.persistent.set(true);
+        let user = client.setup.borrow().owner().or(last_user);
+        self.user.replace(user.clone());
+        let stored = client.read_listing(&self.prefix, user).await?;
+        let (Some(entries), Some(staged)) = (stored, &mut *self.staged.borrow_mut()) else {
+            return Ok(false);
+        };
+        staged.clear();
+        for mut entry in entries {
+            // The copy may have been removed since.
+            entry.set_stored(&VersionVector::new());
+            staged.insert(entry.name().clone(), entry);
+        }
+        Ok(true)
+    }
+
+    /// Records the version of a local copy, which is empty if there is none.
+    pub fn set_stored(&self, name: &DocumentName, version: &VersionVector) {
+        if let Some(staged) = &mut *self.staged.borrow_mut() {
+            let entry = staged.entry(name.clone());
+            return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
+                .set_stored(version);
+        }
+        self.client.update(|core| core.set_stored(name, version));
+    }
+
+    /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
+    pub fn start(&self) {
+        let staged = self.staged.take().unwrap_or_default();
+        self.configure(staged.into_values().collect());
+    }
+
+    /// Starts or stops downloading documents in this client.
+    pub fn set_leading(&self, keep: Option<Keep>) {
+        self.leads.set(keep);
+        self.configure(Vec::new());
+    }
+
+    /// Passes every entry of the listing to the listener.
+    pub fn emit_entries(&self) {
+        for entry in self.client.node().workspace_entries(&self.prefix) {
+            self.listener.entry(entry, None);
+        }
+    }
+
+    /// Passes the changed entries to all workspaces that share the listing.
+    pub fn emit_changes(&self) {
+        let changes = self.client.core_mut().take_workspace_changes(&self.prefix);
+        for workspace in self.sharing_listing() {
+            for change in &changes {
+                workspace.listener.entry(&change.entry, change.kind);
+            }
+        }
+        if !changes.is_empty() {
+            // A deletion may have made room for a refused upload, which the core retries when it next advances.
+            self.client.advance();
+        }
+    }
+
+    fn sharing_listing(&self) -> Vec<Rc<Self>> {
+        let mut all = self.client.workspaces();
+        all.retain(|it| it.prefix == self.prefix && it.staged.borrow().is_none());
+        all
+    }
+
+    /// Opens, updates or closes the protocol's subscription to this prefix, to suit all workspaces that share it.
+    fn configure(&self, entries: Vec<WorkspaceEntry>) {
+        let sharing = self.sharing_listing();
+        let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
+        let keep = if keeps_all { Keep::All } else { Keep::Opened };
+        let is_leading = sharing.iter().any(|it| it.leads.get().is_some());
+        self.client.update(|core| {
+            if sharing.is_empty() {
+                core.close_workspace(&self.prefix);
+            } else {
+                core.open_workspace(&self.prefix, keep, is_leading, entries);
+            }
+        });
+    }
+
+    fn evict(&self, reason: Error<S::Error>) {
+        self.has_ended.set(true);
+        self.listener.error(reason.into(), true);
+    }
+
+    /// Unsubscribes, and releases the client. Call it once.
+    pub fn close(&self) {
+        let open = &self.client.workspaces;
+        open.borrow_mut()
+            .retain(|it| !std::ptr::eq(&raw const **it, self));
+        self.has_ended.set(true);
+        self.configure(Vec::new());
+        self.client.release();
+    }
+}
+
+impl<S: Shell> Driver<S> {
+    /// Returns the open workspaces.
+    pub fn workspaces(&self) -> Vec<Rc<Workspace<S>>> {
+        self.workspaces.borrow().clone()
+    }
+
+    /// Returns a workspace whose prefix covers a document, preferably one for which this client downloads.
+    pub fn workspace_for(&self, name: &DocumentName) -> Option<Rc<Workspace<S>>> {
+        let all = self.workspaces.borrow();
+        let covering = all.iter().filter(|it| it.covers(name));
+        let rank =
+            |it: &&Rc<Workspace<S>>| (it.leads.get().is_some(), it.staged.borrow().is_none());
+        covering.max_by_key(rank).cloned()
+    }
+
+    pub(super) fn wake_workspaces(&self) {
+        for workspace in &*self.workspaces.borrow() {
+            workspace.listener.wake();
+        }
+    }
+
+    pub(super) fn rescan_workspaces(&self) {
+        for workspace in self.workspaces() {
+            workspace.listener.rescan();
+        }
+    }
+
+    pub(super) fn emit_on_workspaces(&self, event: &Event<S::Error>) {
+        if let Event::Error(error) | Event::Storage(error) = event {
+            for workspace in self.workspaces() {
+                workspace.listener.error(error.clone(), false);
+            }
+        }
+        self.wake_workspaces();
+    }
+
+    pub(super) fn download_failed(&self, name: &DocumentName, cause: S::Error) {
+        if let Some(workspace) = self.workspace_for(name) {
+            let error = Error::DownloadFailed(name.clone(), cause);
+            workspace.listener.error(error.into(), false);
+        }
+    }
+
+    /// Tells this client's workspaces that a local copy has changed.
+    pub fn on_copy_written(&self, name: &str) {
+        for workspace in &*self.workspaces.borrow() {
+            if name.starts_with(&workspace.prefix) {
+                workspace.listener.written(name);
+            }
+        }
+    }
+
+    /// As [`Self::on_copy_written`], for a change by this client, which other clients must hear of too.
+    pub fn note_written(&self, name: &DocumentName) {
+        self.on_copy_written(name.as_str());
+        self.shell().on_written(name);
+    }
+
+    pub(super) fn remove_from_workspaces(&self, kind: RemovalKind, persistent: bool) {
+        for workspace in self.workspaces() {
+            match kind {
+                _ if workspace.persistent.get() != persistent => {}
+                RemovalKind::Wipe => workspace.evict(Error::Wiped),
+                RemovalKind::Destroy | RemovalKind::DiscardUnsent => workspace.listener.rescan(),
+            }
+        }
+    }
+
+    /// A guest's workspace passes to the user who signs in. Another user's workspace is closed.
+    pub(super) fn change_workspaces_user(&self, owner: &Owner) {
+        for workspace in self.workspaces() {
+            let previous = workspace.user.replace(owner.clone());
+            if previous.is_some() && previous != *owner {
+                self.shell().forget_memory(true);
+                workspace.evict(Error::AccountChanged);
+            }
+        }
+    }
+}

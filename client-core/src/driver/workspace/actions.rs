@@ -1,0 +1,198 @@
+//! Deletes, restores, recovers or stores a workspace's document, which is opened in the background if necessary.
+
+use driftwood_crdt::Doc;
+use driftwood_sync::deletion::Content as Kept;
+use driftwood_sync::{expiry, DocumentName, ErrorCode};
+
+use super::Workspace;
+use crate::driver::io::{Content as _, Shell};
+use crate::driver::{Document, Error, State};
+use crate::{Action, Deletion, Goal, Purpose, Readiness};
+
+/// A task of [`Workspace::run`].
+#[derive(Clone, Copy, Debug)]
+pub enum Task {
+    /// Stores a document that was closed before storage became available.
+    Store,
+    /// Stores the relay's copy if the use needs it. Fails if the use must not proceed.
+    Prepare(Purpose),
+    /// Deletes or restores the document.
+    Mark(Action, Kept),
+    /// Brings back the content from before an expiry.
+    Recover,
+}
+
+impl<S: Shell> Workspace<S> {
+    /// Runs a task, and waits until the document is stored. Returns whether the task has changed it.
+    pub async fn run(&self, name: &DocumentName, task: Task) -> Result<bool, S::Error> {
+        let Task::Prepare(purpose) = task else {
+            return self.run_on_document(name, task).await;
+        };
+        if self.wait_before(name, purpose).is_some() {
+            self.run_on_document(name, task).await?;
+        }
+        let refusal = self.client.core().edit_refusal(&self.prefix, name);
+        match refusal.filter(|_| purpose == Purpose::Edit) {
+            Some(error) if error.code == ErrorCode::Forbidden => {
+                Err(Error::Forbidden(name.clone()).into())
+            }
+            Some(error) => Err(error.into()),
+            None => Ok(false),
+        }
+    }
+
+    fn wait_before(&self, name: &DocumentName, purpose: Purpose) -> Option<Deletion> {
+        let is_volatile = !self.is_stored();
+        (self.client.core()).wait_before((&self.prefix, name), purpose, is_volatile)
+    }
+
+    async fn run_on_document(&self, name: &DocumentName, task: Task) -> Result<bool, S::Error> {
+        let client = self.client.retain();
+        client.core_mut().acquire(name, Goal::Upload);
+        let result = loop {
+            if let Some(result) = self.attempt(name, task).await.transpose() {
+                break result;
+            }
+        };
+        client.note_written(name);
+        client.update(|core| core.release(name));
+        client.release();
+        result
+    }
+
+    /// Tries the task once. Returns `None` if other code has closed the document meanwhile, so that the caller retries.
+    async fn attempt(&self, name: &DocumentName, task: Task) -> Result<Option<bool>, S::Error> {
+        self.check_open()?;
+        let (document, is_ours) = self.client.find_or_open(name).await?;
+        let result = self.apply(&document, task).await;
+        if matches!(result, Ok(Some(true))) && document.is_background() && !self.is_stored() {
+            // The process may end as soon as the call returns.
+            document.wait_for_upload().await;
+        }
+        if is_ours && self.client.options.has_outbox() {
+            document.close_background();
+        }
+        result
+    }
+
+    fn check_open(&self) -> Result<(), S::Error> {
+        if self.has_ended.get() {
+            return Err(Error::WorkspaceClosed.into());
+        }
+        Ok(())
+    }
+
+    async fn apply(&self, document: &S::Content, task: Task) -> Result<Option<bool>, S::Error> {
+        self.check_open()?;
+        let name = &document.name;
+        let wait = match task {
+            Task::Store => None,
+            Task::Mark(action, _) => Some(Deletion::new(name.clone(), action, &document.version())),
+            Task::Prepare(purpose) => self.wait_before(name, purpose),
+            Task::Recover => Some(Deletion::after_sync(name.clone())),
+        };
+        let mut has_changed = false;
+        if let Some(wait) = wait {
+            self.wait_until_ready(document, &wait).await?;
+            let mut copy = None;
+            if matches!(task, Task::Recover) && document.is_open() {
+                copy = document.read_expired().await?;
+            }
+            if !document.is_open() {
+                return Ok(None);
+            }
+            if !matches!(task, Task::Prepare(_)) {
+                if self.client.core().is_read_only(&self.prefix, name) {
+                    return Err(Error::Forbidden(name.clone()).into());
+                }
+                has_changed = document.edit(task, copy)?;
+            }
+        }
+        if matches!(task, Task::Recover) {
+            document.settle_recoveries().await?;
+        }
+        if self.is_stored() {
+            document.finish_storing().await?;
+        }
+        Ok(Some(has_changed))
+    }
+
+    /// Waits until an action can be applied to the document, or the document is closed.
+    async fn wait_until_ready(
+        &self,
+        document: &S::Content,
+        wait: &Deletion,
+    ) -> Result<(), S::Error> {
+        let client = &self.client;
+        let patience = (client.options.token_patience).filter(|_| client.has_token_source());
+        let mut deadline = patience.map(|it| client.now() + it);
+        loop {
+            self.check_open()?;
+            if !document.is_open() {
+                return Ok(());
+            }
+            deadline.take_if(|it| *it <= client.now());
+            let is_ready_offline = client.core().readiness(wait, false) == Readiness::Ready;
+            let state = client.connectivity().0;
+            let is_late = patience.is_some() && deadline.is_none() && state == State::Connecting;
+            let may_connect = client.may_reach_relay() && !(is_late && is_ready_offline);
+            let readiness = client.core().readiness(wait, may_connect);
+            match (readiness, deadline) {
+                (Readiness::Ready, _) => return Ok(()),
+                (Readiness::Waiting, Some(deadline)) => client.next_event_until(deadline).await,
+                (Readiness::Waiting, None) => client.next_event().await,
+                (Readiness::Failed(error), _) => return Err(error.into()),
+                (Readiness::Offline, _) => {
+                    return Err(Error::NotDownloaded(document.name.clone()).into())
+                }
+            }
+        }
+    }
+}
+
+impl<S: Shell> Document<S> {
+    /// Returns whether there was anything to do. `copy` is the state to recover from.
+    fn edit(&self, task: Task, mut copy: Option<Doc>) -> Result<bool, S::Error> {
+        let (content, client) = (self.content(), &self.client);
+        content.commit();
+        if copy.is_some() || matches!(task, Task::Mark(_, Kept::Discarded)) {
+            self.remembers_ids.set(true);
+            self.choose_id(&content);
+        }
+        let now_ms = client.system_time().as_millis();
+        let may_count = client.node().may_count_deletions();
+        let offline_ms = (!client.node().is_synced(&self.name)).then_some(now_ms);
+        content.change(&mut |doc| match (task, copy.take()) {
+            (Task::Mark(action, kept), _) => action.delta(doc, kept, may_count, now_ms),
+            (_, Some(copy)) => expiry::recover_with(doc, copy, offline_ms),
+            _ => Ok(None),
+        })
+    }
+
+    /// Deletes duplicate recoveries, and removes a copy from before the expiry that has nothing left to recover.
+    async fn settle_recoveries(&self) -> Result<(), S::Error> {
+        let (content, workspace) = (self.content(), self.client.workspace_for(&self.name));
+        let prefix = workspace.as_ref().map_or("", |it| &it.prefix);
+        if !self.client.core().is_read_only(prefix, &self.name) {
+            content.commit();
+            content.change(&mut |doc| Ok(expiry::remove_duplicates(doc)))?;
+        }
+        content.read_expired().await.map(drop)
+    }
+
+    /// Reports that the document is merging another device's recovery.
+    pub fn on_recovery(&self) {
+        let (client, name) = (self.client.retain(), self.name.clone());
+        client.core_mut().acquire(&name, Goal::Upload);
+        self.client.spawn(async move {
+            // Storage reports its own failures, and `Task::Recover` repeats this work.
+            if let Ok((document, _)) = client.find_or_open(&name).await {
+                if document.settle_recoveries().await.is_ok() {
+                    let _ = document.finish_storing().await;
+                }
+            }
+            client.update(|core| core.release(&name));
+            client.release();
+        });
+    }
+}

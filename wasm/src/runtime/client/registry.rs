@@ -1,0 +1,195 @@
+//! Creates clients, and shares them between the documents of a page or process.
+
+use std::cell::{OnceCell, RefCell};
+use std::rc::{Rc, Weak};
+
+use driftwood_client_core::driver::{Driver, Options, Process};
+use driftwood_client_core::Core;
+use driftwood_sync::{Config, DocumentName, NodeId, Role};
+use js_sys::WeakSet;
+use wasm_bindgen::{JsCast, JsValue};
+use wasm_bindgen_futures::JsFuture;
+
+use crate::net::socket::Socket;
+use crate::platform::error::Failure;
+use crate::platform::host::{self, Clock, Timer};
+use crate::runtime::client::guards::Guards;
+use crate::runtime::client::inbox::Inbox;
+use crate::runtime::client::links::Links;
+use crate::runtime::client::{connections, page_lifecycle, siblings, stashing, tokens, Client};
+use crate::setup::{has_adapter, Selection, Setup};
+use crate::storage::layout;
+
+thread_local! {
+    static CLIENTS: RefCell<Vec<Rc<Client>>> = const { RefCell::new(Vec::new()) };
+    static PROCESS: Rc<Process> = Rc::default();
+}
+
+/// What this page or process remembers of its closed documents.
+pub(crate) fn process() -> Rc<Process> {
+    PROCESS.with(Rc::clone)
+}
+
+fn create(setup: &Setup) -> Rc<Client> {
+    let mut config = Config::new(Role::Client, NodeId(host::random_u64()));
+    config.agent = String::from(concat!("driftwood-sync/", env!("CARGO_PKG_VERSION")));
+    // Only this app's other tabs can open documents on this client.
+    config.limits.documents = usize::MAX;
+    let options = Options {
+        needs_storage_to_start: has_adapter(setup),
+        ..Options::BROWSER
+    };
+    Rc::new_cyclic(|me: &Weak<Client>| {
+        let timer = |run: fn(&Client)| {
+            let me = me.clone();
+            Timer::new(move || me.upgrade().iter().for_each(|client| run(client)))
+        };
+        let sockets = setup.relays.iter().enumerate().map(|(index, url)| {
+            let me = me.clone();
+            let database = (!setup.isolated).then(|| setup.database.clone());
+            Socket::new(url, database, move |event| {
+                if let Some(client) = me.upgrade() {
+                    connections::on_socket_event(&client, index, event);
+                }
+            })
+        });
+        let receiver = me.clone();
+        let deliver = move |from: &_, message| {
+            if let Some(client) = receiver.upgrade() {
+                connections::received(&client, from, message);
+            }
+        };
+        Client {
+            driver: Driver::new(me.clone(), config, setup.clone(), options, process()),
+            clock: Clock::default(),
+            timer: timer(|client| client.on_timer()),
+            store: RefCell::default(),
+            stashed: RefCell::default(),
+            memory_copies: RefCell::default(),
+            expired: RefCell::default(),
+            links: Links::new(sockets.collect()),
+            inbox: Inbox::new(timer(|client| client.inbox.turn()), Box::new(deliver)),
+            tabs: RefCell::default(),
+            guards: Guards::default(),
+            written: (RefCell::default(), timer(siblings::announce_written)),
+            token_source: RefCell::default(),
+            known_providers: WeakSet::new(),
+            ready: RefCell::default(),
+            listeners: RefCell::default(),
+            js_handle: OnceCell::new(),
+        }
+    })
+}
+
+/// Finds the running client for some options. Tokens with the same identity share a client. Without a token, a token function gets
+/// the client that it was last used with, because another function may return other grants.
+fn select(
+    clients: &[Rc<Client>],
+    Selection {
+        setup, provider, ..
+    }: &Selection,
+) -> Option<Rc<Client>> {
+    let mut selected = None;
+    for client in clients.iter().rev() {
+        let own = client.setup.borrow();
+        let shares_route = own.database == setup.database
+            && own.namespace == setup.namespace
+            && own.relays == setup.relays
+            && own.memory == setup.memory
+            && own.scope == setup.scope;
+        if !shares_route || setup.isolated {
+            continue;
+        }
+        let lacks_login = own.lacks_login() || setup.lacks_login();
+        let has_identity = !lacks_login && own.identity() == setup.identity();
+        if client.known_providers.has(provider.unchecked_ref()) && (lacks_login || has_identity) {
+            return Some(client.clone());
+        }
+        if has_identity {
+            selected = Some(client);
+        }
+    }
+    selected.cloned()
+}
+
+/// Finds or starts the client for some options. The caller must [release](Driver::release) it.
+pub(crate) async fn find_or_start(selection: Selection) -> Result<Rc<Client>, Failure> {
+    let shared = CLIENTS.with_borrow(|clients| select(clients, &selection));
+    let client = shared.unwrap_or_else(|| {
+        let client = create(&selection.setup);
+        if !selection.setup.isolated {
+            CLIENTS.with_borrow_mut(|clients| clients.push(client.clone()));
+        }
+        client
+    });
+    if !selection.provider.is_undefined() {
+        client
+            .known_providers
+            .add(selection.provider.unchecked_ref());
+    }
+    tokens::adopt_login(&client, selection);
+    let starting = client.retain();
+    let mut ready = client.ready.borrow_mut();
+    let promise = ready
+        .get_or_insert_with(|| host::promise(start(starting)))
+        .clone();
+    drop(ready);
+    match JsFuture::from(promise).await {
+        Ok(_) => Ok(client),
+        Err(error) => Err(Failure::from_js(&error)),
+    }
+}
+
+async fn start(client: Rc<Client>) -> Result<JsValue, Failure> {
+    client.start().await?;
+    client
+        .listeners
+        .replace(page_lifecycle::watch_page(&client));
+    siblings::join(&client);
+    // Another tab may have stashed changes since the store connected, before the listeners existed.
+    stashing::take_over(&client, Vec::new());
+    host::spawn(finish_erasures(client));
+    Ok(JsValue::UNDEFINED)
+}
+
+/// Compacts the closed documents whose tab ended before it had rewritten their records. After a failure the marker stays for the
+/// next client.
+async fn finish_erasures(client: Rc<Client>) {
+    let (Some(store), owner) = (client.store(), client.setup.borrow().owner()) else {
+        return;
+    };
+    let names = layout::erased(&store.database(), owner.as_deref()).await;
+    drop(store);
+    for name in names.iter().flatten().flat_map(|it| DocumentName::new(it)) {
+        if !client.has_ended() && client.document(&name).is_none() {
+            client.maintain(&name, &|it| it.note_erasure()).await;
+        }
+    }
+}
+
+/// Forgets a client that has shut down.
+pub(crate) fn remove(client: &Client) {
+    CLIENTS.with_borrow_mut(|all| all.retain(|it| !std::ptr::eq(Rc::as_ptr(it), client)));
+    client.listeners.borrow_mut().clear();
+    siblings::leave(client);
+    if let Some((name, _)) = process().unsent_for(&client.setup.borrow()).first() {
+        // All documents are closed, so this warning cannot be an event and goes to the console.
+        host::warn(&format!(
+            "driftwood-sync: \"{name}\" was closed with unsent changes that exist only in memory; open it again and wait until it is saved"
+        ));
+    }
+}
+
+/// The clients that work on a database.
+pub(crate) fn clients_of(database: &str) -> Vec<Rc<Client>> {
+    let mut clients = CLIENTS.with_borrow(Clone::clone);
+    clients.retain(|client| client.setup.borrow().database == database);
+    clients
+}
+
+/// Makes every client check its connections.
+pub(crate) fn check_links() {
+    for client in CLIENTS.with_borrow(Clone::clone) {
+        client.update(Core::check_links);
+    }
+}

@@ -1,0 +1,71 @@
+//! Removes a document's unsent changes, and tells all clients of a database about removed copies.
+
+use driftwood_client_core::driver::State;
+
+use crate::net::tabs::{self, Notice};
+use crate::platform::error::Failure;
+use crate::runtime::client::{registry, siblings};
+use crate::runtime::document::Document;
+use crate::setup::Setup;
+use crate::storage::removal::Removal;
+use crate::storage::stash;
+
+/// Downloads the relay's state of a document over a connection of its own.
+async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
+    let (client, mut state) = (&document.client, None);
+    if client.connectivity().0 == State::Local {
+        return Err(Failure::new(
+            "NO_RELAY",
+            "this document was opened without a relay",
+        ));
+    }
+    if !client.is_switched_off() {
+        let setup = Setup {
+            memory: true,
+            isolated: true,
+            awaits_login: false,
+            ..client.setup.borrow().clone()
+        };
+        let client = registry::find_or_start(setup.into()).await?;
+        let result = client.download(document.name.clone()).await;
+        client.release();
+        state = result?;
+    }
+    let message = "discardUnsent() needs a relay connection; nothing was discarded";
+    state.ok_or_else(|| Failure::new("OFFLINE", message))
+}
+
+/// Replaces a document with the relay's state, here and in all other tabs.
+pub(crate) async fn discard_unsent(document: &Document) -> Result<(), Failure> {
+    let state = download(document).await?;
+    document.attach_storage().await?;
+    if !document.is_open() {
+        return Err(Failure::new(
+            "CLOSED",
+            "the document was closed; nothing was discarded",
+        ));
+    }
+    let owner = document.owner.borrow().clone();
+    let removal = Removal::of(&document.name, owner.as_deref(), true);
+    document.set_replacement(state);
+    let store = document.own_store();
+    if let Some(store) = &store {
+        let copy = Some((&document.name, owner.as_deref()));
+        removal.execute(&store.database(), copy).await?;
+    }
+    announce(&document.client.database(), &removal);
+    match store {
+        Some(store) => store.read_rows(Vec::new()).await.map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Tells every client of a database, in this tab and in others, that stored copies were deleted.
+pub(crate) fn announce(database: &str, removal: &Removal) {
+    registry::process().remove(database, removal);
+    stash::remove(database, removal);
+    tabs::broadcast(database, &Notice::Removed(removal.clone()));
+    for client in registry::clients_of(database) {
+        siblings::on_removal(&client, removal);
+    }
+}

@@ -1,0 +1,256 @@
+//! What the driver asks of an open document.
+
+use std::cell::Ref;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Write};
+use driftwood_client_core::MergeRefusal;
+use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
+
+use crate::net::tabs::Notice;
+use crate::platform::error::Failure;
+use crate::runtime::client::{stashing, Client};
+use crate::runtime::document::sink::Event;
+use crate::runtime::document::{Decoded, Document};
+use crate::runtime::workspace::copies;
+use crate::storage::layout::Key;
+use crate::storage::loading::{corrupt, Backups, Loaded};
+use crate::storage::{outbox_entry, record};
+
+/// A larger document is closed and loaded again for its upload, because hundreds of continued uploads can be in memory.
+const CONTINUED_UPLOAD_BYTES_MAX: usize = 32 << 10;
+
+impl Content<Client> for Document {
+    #[inline]
+    fn version(&self) -> Ref<'_, VersionVector> {
+        Ref::map(self.doc.borrow(), Doc::version)
+    }
+
+    fn commit(&self) {
+        self.commit_edits();
+    }
+
+    fn set_replica(&self, replica: ReplicaId) {
+        if replica != self.replica() {
+            let rest = self.doc.borrow_mut().set_replica(replica);
+            debug_assert!(rest.is_empty(), "everything was committed");
+        }
+    }
+
+    fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal> {
+        if !self.merge_keystroke(delta) {
+            self.merge_bytes(delta)?;
+        }
+        Ok(())
+    }
+
+    fn merge_decoded(&self, decoded: Box<Decoded>) -> Result<(), Failure> {
+        let damaged = decoded.loaded.damaged.clone();
+        if !self.merge_loaded(decoded.loaded) {
+            let message = "the stored copy cannot be merged with the copy in memory";
+            return Err(Failure::new("STORE_CORRUPT", message));
+        }
+        if !self.persistent.get() {
+            self.stored.borrow_mut().damaged = damaged;
+        }
+        match decoded.journal.filter(|_| self.journal.borrow().is_some()) {
+            Some((journal, records)) => self.start_journal(Some(&journal), &records),
+            None => Ok(()),
+        }
+    }
+
+    fn merge_retained(&self, state: &[u8]) -> Result<(), Failure> {
+        Ok(self.import(state)?)
+    }
+
+    fn change(&self, make: MakeChange<'_, Failure>) -> Result<bool, Failure> {
+        let Some(delta) = make(&self.doc.borrow())? else {
+            return Ok(false);
+        };
+        // Merging the delta yields the change events.
+        self.prepare_for_expiry(delta.to());
+        let changes = self.doc.borrow_mut().merge(&delta)?;
+        self.emit_changes(&changes);
+        self.submit(&delta);
+        Ok(true)
+    }
+
+    fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>) {
+        let doc = self.doc.borrow();
+        let missing = doc.delta_with_anchors(since, anchors);
+        let deltas = Vec::from_iter((!missing.is_empty()).then(|| missing.encode().into()));
+        (doc.version().clone(), deltas)
+    }
+
+    fn encode_whole(&self) -> Vec<u8> {
+        self.doc.borrow().encode_whole()
+    }
+
+    fn replace(&self, state: Option<&[u8]>) -> bool {
+        self.undo.borrow_mut().clear();
+        self.doc.replace(Doc::new(self.replica()));
+        self.stored.take();
+        self.reported.take();
+        let had_journal = self.journal.take().is_some();
+        let is_merged = state.is_some_and(|it| self.merge_bytes(it).is_ok());
+        if had_journal {
+            self.journal.replace(Some(Journal::new(&self.doc.borrow())));
+        }
+        is_merged
+    }
+
+    fn copy_for_upload(&self) -> Option<Box<Decoded>> {
+        let mut stored = self.stored.borrow().clone();
+        let bytes: usize = stored.records.values().sum();
+        if bytes > CONTINUED_UPLOAD_BYTES_MAX || self.compacting.get() {
+            return None;
+        }
+        let loaded = Loaded {
+            doc: self.doc.borrow().clone(),
+            merged: std::mem::take(&mut stored.records),
+            damaged: std::mem::take(&mut stored.damaged),
+            has_erased: stored.has_erased,
+            backups: Backups {
+                keys: self.collector.backups.take(),
+                are_needed: false,
+            },
+        };
+        let verified_ms = Some(self.collector.verified_ms.get());
+        Some(Box::new(Decoded {
+            loaded,
+            stored,
+            verified_ms,
+            journal: None,
+        }))
+    }
+
+    fn store(&self, write: Write<'_>) {
+        let (Some(store), name) = (self.client.store(), self.name.clone()) else {
+            return;
+        };
+        match write {
+            Write::Delta { delta, from, to } => {
+                self.put(&store, record::Kind::Delta, (from, to), delta)
+            }
+            Write::Snapshot => self.put_snapshot(&store),
+            Write::Metadata { is_first, .. } => {
+                if is_first {
+                    store.note_whole(&name);
+                }
+                store.put(Key::Document(name), self.metadata());
+            }
+            Write::Outbox(key, Some(entry)) => {
+                store.put(Key::Outbox(name, key.clone()), outbox_entry::encode(entry))
+            }
+            Write::Outbox(key, None) => store.delete(Key::Outbox(name, key.clone())),
+            Write::Origin(origin) => store.put(Key::Origin(name), outbox_entry::encode(origin)),
+            Write::Owner => store.set_owner(&name, self.owner.borrow().clone()),
+        }
+    }
+
+    fn store_journal(&self) -> u64 {
+        self.put_journal();
+        let store = self.own_store().filter(|_| self.journal.borrow().is_some());
+        store.map_or(0, |it| it.queued())
+    }
+
+    fn is_entry_queued(&self, key: &Rc<str>) -> bool {
+        let key = Key::Outbox(self.name.clone(), key.clone());
+        self.own_store().is_some_and(|store| store.is_queued(key))
+    }
+
+    fn has_unmerged_changes(&self) -> bool {
+        let stored = self.stored.borrow();
+        stored
+            .damaged
+            .iter()
+            .any(|key| key.starts_with(record::AWAITS_RELAY))
+    }
+
+    async fn tidy(&self) {
+        self.finish_collection().await;
+        // A background document closes before its compaction timer fires.
+        let is_due = self.is_background() && self.is_open() && self.needs_compaction();
+        if is_due || self.stored.borrow().has_erased {
+            self.replace_records().await;
+        }
+    }
+
+    async fn read_expired(&self) -> Result<Option<Doc>, Failure> {
+        self.expired_copy().await
+    }
+
+    fn emit(&self, event: DriverEvent<Failure>) {
+        self.tell(match event {
+            DriverEvent::Status => Event::Status,
+            DriverEvent::Storage(failure) => Event::Storage(failure),
+            DriverEvent::StorageRecovered(was_in_memory) => {
+                let message = if was_in_memory {
+                    "storage is available; the stored copy was merged"
+                } else {
+                    "storage works again, and all pending changes are stored"
+                };
+                Event::Storage(Failure::new("STORAGE_RECOVERED", message))
+            }
+            DriverEvent::Error(failure) => Event::Error(failure),
+            DriverEvent::Evicted(failure) => Event::Evicted(failure),
+            DriverEvent::Resetting => Event::Resetting,
+            DriverEvent::Identity(identity) => Event::Identity(identity),
+        });
+    }
+
+    /// Tabs without a token are all linked, but may hold copies of different users, which must not merge. If the copy was not read
+    /// from storage, this asks the other tabs for its owner instead.
+    fn declare_owner(&self) {
+        let setup = self.client.setup.borrow();
+        let tabs = self.client.tabs();
+        let Some(tabs) = tabs.filter(|_| setup.namespace.is_none() && setup.user().is_none())
+        else {
+            return;
+        };
+        let name = self.name.as_str().to_owned();
+        let owner = self.owner.borrow().as_deref().map(str::to_owned);
+        tabs.notify(&if owner.is_some() || self.persistent.get() {
+            Notice::Owner(name, owner)
+        } else {
+            Notice::AskOwner(name)
+        });
+    }
+
+    fn on_opened(&self) {
+        stashing::restore(self);
+        let damage = corrupt(&self.stored.borrow().damaged);
+        if let Some(failure) = damage {
+            self.tell(Event::Storage(failure));
+        }
+        if std::mem::take(&mut self.stored.borrow_mut().has_erased) {
+            self.note_erasure();
+        }
+        self.schedule_compaction();
+    }
+
+    fn on_stored(&self) {
+        self.schedule_compaction();
+    }
+
+    fn on_synced(&self) {
+        self.content().repair();
+    }
+
+    fn on_closing(&self) {
+        // A client that opens the document next must read the remote changes and acknowledgements that arrived meanwhile.
+        if !self.is_background() && self.own_store().is_some_and(|it| it.has_queued(&self.name)) {
+            self.client.commit_unless_failing();
+        }
+        copies::on_closing(self);
+    }
+
+    fn on_closing_unstored(&self) {
+        stashing::on_closing(self);
+    }
+
+    fn on_detached(&self) {
+        self.compaction.cancel();
+    }
+}

@@ -1,0 +1,316 @@
+//! The driver's storage, on IndexedDB or a storage adapter.
+
+use std::future::Future;
+use std::rc::Rc;
+use std::time::Duration;
+
+use driftwood_client_core::account::Destination;
+use driftwood_client_core::driver::io::{self, Found, Storage};
+use driftwood_client_core::driver::StorageEvent;
+use driftwood_client_core::identity::Trust;
+use driftwood_client_core::ComparisonState;
+use driftwood_crdt::ReplicaId;
+use driftwood_sync::{DocumentName, WorkspaceEntry};
+
+use crate::platform::error::Failure;
+use crate::platform::local_storage;
+use crate::platform::locks::Lock;
+use crate::runtime::client::{stashing, Client};
+use crate::runtime::document::{Decoded, Records, Stored};
+use crate::setup::Owner;
+use crate::storage::database::{has_backend, Database};
+use crate::storage::layout::{self, Key, StoredCopy};
+use crate::storage::loading::{self, Metadata};
+use crate::storage::replica_pool::{self, Lease};
+use crate::storage::store::{Store, StoreEvent};
+use crate::storage::{comparison, copy_reads, listing, outbox_entry, stash};
+
+type Copy = io::StoredCopy<Records>;
+
+fn for_driver(copy: StoredCopy) -> Copy {
+    Copy {
+        exists: copy.exists(),
+        metadata: Metadata::decode(copy.metadata.as_deref()),
+        owner: copy.owner,
+        outbox: copy.outbox,
+        origin: copy.origin,
+        records: Records {
+            records: copy.records,
+            revision: copy.revision,
+            journal: None,
+        },
+    }
+}
+
+fn on_store_event(client: &Client, event: StoreEvent) {
+    if matches!(event, StoreEvent::Recovered | StoreEvent::Emptied) {
+        // This also subscribes WebKit to `storage` events again, after it has lost its storage process.
+        stashing::take_over(client, Vec::new());
+    }
+    let removal;
+    client.on_storage_event(match event {
+        StoreEvent::Flushed(versions) => StorageEvent::Flushed(versions.into_iter().collect()),
+        StoreEvent::Failed(failure) => StorageEvent::Failed(failure),
+        StoreEvent::Recovered => StorageEvent::Recovered,
+        StoreEvent::Disconnected => StorageEvent::Disconnected,
+        StoreEvent::Cleared(failure) => StorageEvent::Cleared(failure),
+        StoreEvent::Emptied => StorageEvent::Emptied,
+        StoreEvent::Removed(it) => {
+            removal = it;
+            StorageEvent::Removed(&removal)
+        }
+    });
+}
+
+impl Client {
+    /// The store, for an operation that needs one.
+    pub(crate) fn connected_store(&self) -> Result<Rc<Store>, Failure> {
+        let unavailable = || Failure::new("STORAGE_UNAVAILABLE", "storage is not connected");
+        self.store().ok_or_else(unavailable)
+    }
+
+    fn connected_database(&self) -> Result<Rc<Database>, Failure> {
+        Ok(self.connected_store()?.database())
+    }
+}
+
+impl Storage for Client {
+    type Records = Records;
+    type Decoded = Box<Decoded>;
+    type Lock = Lock;
+
+    fn is_connected(&self) -> bool {
+        self.store.borrow().is_some()
+    }
+
+    fn may_connect(&self) -> bool {
+        has_backend(&self.setup.borrow())
+    }
+
+    async fn open_storage(&self, extra: Duration) -> Result<(), Failure> {
+        if self.is_connected() {
+            return Ok(());
+        }
+        let database =
+            Database::open_with_extra_time(&self.database(), extra.as_millis() as f64).await?;
+        let weak = self.weak();
+        let store = Store::new(database, move |event| {
+            if let Some(client) = weak.upgrade() {
+                on_store_event(&client, event);
+            }
+        });
+        self.store.borrow_mut().get_or_insert(store);
+        stashing::take_over(self, Vec::new());
+        Ok(())
+    }
+
+    fn close_storage(&self) {
+        self.store.take();
+    }
+
+    fn is_permanent(failure: &Failure) -> bool {
+        failure.code == "FORMAT_TOO_NEW"
+    }
+
+    fn commit(&self) {
+        self.store().iter().for_each(Store::commit);
+    }
+
+    fn commit_now(&self) {
+        self.store().iter().for_each(Store::commit_now);
+    }
+
+    fn write_failure(&self) -> Option<Failure> {
+        self.store.borrow().as_ref()?.failure()
+    }
+
+    fn is_idle(&self) -> bool {
+        self.store().is_none_or(|it| it.is_idle())
+    }
+
+    fn is_intact(&self) -> bool {
+        self.store().is_none_or(|it| it.is_intact())
+    }
+
+    fn has_written(&self, mark: u64) -> bool {
+        self.store().is_none_or(|it| it.has_written(mark))
+    }
+
+    async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<Records>, Failure> {
+        let mut ranges = StoredCopy::ranges(owner.as_deref(), name)?;
+        if owner.is_some() {
+            ranges.extend(StoredCopy::content_ranges(None, name)?);
+        }
+        let rows = copy_reads::read(&self.connected_store()?, name, ranges).await?;
+        Ok(Found {
+            has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
+            last_user: layout::last_user(&rows, &self.setup.borrow().relays),
+            own: for_driver(StoredCopy::from_rows(owner, &rows)),
+        })
+    }
+
+    async fn read(&self, name: &DocumentName, owner: Owner) -> Result<Copy, Failure> {
+        Ok(for_driver(
+            self.connected_store()?.read_copy(name, owner).await?,
+        ))
+    }
+
+    fn read_memory(&self, name: &DocumentName) -> Copy {
+        let copy = self.memory_copies.borrow().get(name).cloned();
+        for_driver(*copy.unwrap_or_default())
+    }
+
+    fn forget_memory(&self, is_new_user: bool) {
+        self.memory_copies.take();
+        if is_new_user {
+            self.expired.take();
+        }
+    }
+
+    async fn read_journal(&self, name: &DocumentName, copy: &mut Copy) -> Result<(), Failure> {
+        let (store, key) = (self.connected_store()?, Key::Journal(name.clone()));
+        copy.records.journal = store.get_of(&key, copy.owner.as_deref()).await?;
+        Ok(())
+    }
+
+    async fn complete_copies(&self) -> bool {
+        match self.connected_database() {
+            Ok(database) => stash::replay(&database, &self.database()).await.is_ok(),
+            Err(_) => false,
+        }
+    }
+
+    fn combine(records: &mut Records, other: Records) {
+        records.records.extend(other.records);
+    }
+
+    fn decode(
+        &self,
+        replica: ReplicaId,
+        copy: Records,
+    ) -> Result<io::Decoded<Box<Decoded>>, Failure> {
+        let loaded = loading::load(replica, &copy.records)?;
+        Ok(io::Decoded {
+            version: loaded.doc.version().clone(),
+            is_damaged: !loaded.damaged.is_empty(),
+            content: Box::new(Decoded {
+                loaded,
+                stored: Stored {
+                    revision: copy.revision,
+                    ..Stored::default()
+                },
+                verified_ms: None,
+                journal: copy.journal.map(|it| (it, copy.records)),
+            }),
+        })
+    }
+
+    fn adopt(
+        &self,
+        name: &DocumentName,
+        user: Rc<str>,
+    ) -> impl Future<Output = Result<(), Failure>> + 'static {
+        let queued = (self.connected_database()).and_then(|it| layout::adopt(&it, name, user));
+        async { queued?.complete().await.map(drop) }
+    }
+
+    fn remember_user(&self, user: &str) -> impl Future<Output = bool> + 'static {
+        let writes = layout::set_last_user(user, &self.setup.borrow().relays);
+        let queued = writes.and_then(|it| self.connected_database()?.write(&it, &[]));
+        async {
+            match queued {
+                Ok(queued) => queued.complete().await.is_ok(),
+                Err(_) => false,
+            }
+        }
+    }
+
+    async fn read_outbox(&self, user: Owner) -> Result<Vec<(DocumentName, Destination)>, Failure> {
+        layout::outbox(&*self.connected_database()?, user.as_deref()).await
+    }
+
+    fn unstored_outbox(&self, user: Option<&str>) -> Vec<(DocumentName, Destination)> {
+        let stashed = stashing::visible(self, user).into_iter();
+        let entry = |it: stash::Changes| Some((it.name, outbox_entry::from_bytes(&it.outbox)?));
+        stashed.filter_map(entry).collect()
+    }
+
+    async fn read_comparison(&self) -> Result<Option<ComparisonState>, Failure> {
+        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
+        comparison::read(&database, setup.owner().as_deref(), &setup.destination()).await
+    }
+
+    fn store_comparison(&self, state: ComparisonState) {
+        if let (Some(store), setup) = (self.store(), self.setup.borrow()) {
+            comparison::put(&store, setup.owner(), &setup.destination(), &state);
+        }
+    }
+
+    async fn list_copies(
+        &self,
+        _: &ComparisonState,
+        is_first: bool,
+    ) -> Result<Vec<DocumentName>, Failure> {
+        let (setup, database) = (self.setup.borrow().clone(), self.connected_database()?);
+        comparison::copies(
+            &database,
+            setup.owner().as_deref(),
+            &setup.destination(),
+            is_first,
+        )
+        .await
+    }
+
+    async fn read_last_user(&self) -> Result<Owner, Failure> {
+        let rows = self
+            .connected_store()?
+            .read_rows(vec![layout::users_range()?])
+            .await?;
+        Ok(layout::last_user(&rows, &self.setup.borrow().relays))
+    }
+
+    async fn read_listing(
+        &self,
+        prefix: &str,
+        user: Owner,
+    ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
+        let key = layout::listing_key(user.as_deref(), prefix, &self.setup.borrow().relays);
+        listing::read(&*self.connected_store()?, &key).await
+    }
+
+    async fn lease(&self, wanted: Option<ReplicaId>) -> Lease {
+        match self.connected_database() {
+            Ok(database) => replica_pool::lease(&database, wanted).await,
+            Err(_) => Lease::for_session(replica_pool::random_id()),
+        }
+    }
+
+    fn trust(&self) -> Trust {
+        // A worker cannot mark an ID as retired while IndexedDB hangs.
+        if local_storage::exists() {
+            Trust::WithManyIds
+        } else {
+            Trust::Never
+        }
+    }
+
+    async fn retire(&self, replica: ReplicaId) -> bool {
+        match self.connected_database() {
+            Ok(database) => replica_pool::retire(&database, replica).await.is_ok(),
+            Err(_) => false,
+        }
+    }
+
+    fn retire_without_storage(&self, replica: ReplicaId, failure: &Failure) -> bool {
+        failure.code != "STORAGE_FULL"
+            && replica_pool::retire_without_database(&self.setup.borrow(), replica)
+    }
+
+    fn guarded_ids(&self) -> Vec<ReplicaId> {
+        self.guards.needed_ids(self.store().as_deref())
+    }
+
+    fn on_guarded_id_retired(&self, replica: ReplicaId) {
+        self.guards.retire(replica);
+    }
+}
