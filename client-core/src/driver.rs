@@ -73,6 +73,8 @@ pub struct Driver<S: Shell> {
     process: Rc<Process>,
     core: RefCell<Core>,
     is_pumping: Cell<bool>,
+    /// Whether commands have been executed since the core last advanced.
+    is_behind: Cell<bool>,
     /// The documents that are open, for the app or for background sync.
     documents: RefCell<BTreeMap<DocumentName, Rc<S::Content>>>,
     workspaces: RefCell<Vec<Rc<Workspace<S>>>>,
@@ -102,6 +104,7 @@ impl<S: Shell> Driver<S> {
             options,
             process,
             is_pumping: Cell::new(false),
+            is_behind: Cell::new(false),
             documents: RefCell::default(),
             workspaces: RefCell::default(),
             storage: StorageState::default(),
@@ -174,6 +177,24 @@ impl<S: Shell> Driver<S> {
         self.run(true);
     }
 
+    /// Advances the core and runs the tasks until both are idle. A shell that [works in turns](Options::works_in_turns) calls this
+    /// after each batch of events.
+    pub fn settle(&self, tasks: &Tasks) {
+        loop {
+            self.advance();
+            tasks.run();
+            if !self.is_behind.get() && !tasks.has_due() {
+                return;
+            }
+        }
+    }
+
+    /// Drops the documents and workspaces without closing them, because the process ends. They refer to the shell, which could
+    /// otherwise never be dropped.
+    pub fn abandon(&self) {
+        drop((self.documents.take(), self.workspaces.take()));
+    }
+
     /// Returns whether a command of the core is being executed.
     pub fn is_pumping(&self) -> bool {
         self.is_pumping.get()
@@ -190,6 +211,7 @@ impl<S: Shell> Driver<S> {
             while let Some(command) = self.poll(&shell, now) {
                 self.execute(&shell, command);
             }
+            self.is_behind.set(!advances);
             if !advances {
                 return self.is_pumping.set(false);
             }

@@ -51,6 +51,7 @@
 //! ```
 
 mod client;
+pub(crate) mod connections;
 
 use std::sync::Arc;
 
@@ -113,7 +114,7 @@ pub trait Host {
     /// Called before control returns to the program. The host can close files here.
     fn rest(&mut self) {}
 
-    /// Receives the commands that concern neither a connection nor the log. Only a [`Repo`](crate::Repo) needs them all.
+    /// Receives the commands that concern neither a connection nor the log.
     #[doc(hidden)]
     fn command(&mut self, command: Command) {
         let Command::Notify(notice) = command else {

@@ -1,45 +1,47 @@
-//! Connects the client core to a data folder and a relay. It runs on the worker thread, one batch of work (a *turn*) at a time.
+//! Runs the [driver](driftwood_client_core::driver) on a data folder and a relay. It works on the worker thread, one batch of work
+//! (a *turn*) at a time.
 //!
-//! A turn merges the writes of other processes, flushes all new deltas with one fsync, executes the core's
-//! commands and publishes the results. The data folder is unlocked between turns.
+//! A turn merges the writes of other processes, flushes all new deltas with one fsync, advances the driver and publishes the
+//! results. The data folder is unlocked between turns.
 
 mod attachments;
 mod cache;
-mod commands;
-mod comparison;
+mod connection;
 mod documents;
 mod journals;
 mod queries;
-mod recovery;
 mod references;
+mod reports;
+mod shell;
 mod uplink;
 pub(crate) mod worker;
 mod workspaces;
 
+use std::future::Future;
 use std::mem::take;
+use std::rc::Rc;
 use std::sync::Arc;
 
-use driftwood_client_core::identity::Identity;
-use driftwood_client_core::{Goal, LocalCopy};
-use driftwood_crdt::{ReplicaId, VersionVector};
-use driftwood_net::clock::now;
+use driftwood_client_core::driver::io::{Content as _, Storage as _};
+use driftwood_client_core::LocalCopy;
+use driftwood_crdt::ReplicaId;
 use driftwood_net::connection::TokenSource;
-use driftwood_net::random;
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, FetchedDocument, Input, Keep, Level, NodeId, Role};
+use driftwood_sync::{DocumentName, Input, Level};
+use futures_util::FutureExt as _;
 
 use self::attachments::Attachments;
-use self::cache::{Cache, External};
+use self::cache::External;
 use self::documents::{Documents, Tracked};
 use self::journals::Journals;
-use self::uplink::Uplink;
+use self::shell::{Pool, Shell};
 use self::workspaces::Workspaces;
-use crate::driver::Client;
+use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers};
 use crate::replica::SharedReplica;
 use crate::status::Connection;
-use crate::storage::{Lease, Storage};
+use crate::storage::Storage;
 
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
@@ -53,18 +55,11 @@ pub(crate) struct Settings {
 }
 
 pub(crate) struct Engine {
-    client: Client<Cache>,
+    shell: Rc<Shell>,
     documents: Documents,
     journals: Journals,
-    uplink: Uplink,
-    pub(crate) workspaces: Workspaces,
+    workspaces: Workspaces,
     pub(crate) attachments: Attachments,
-    /// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool
-    /// of IDs detects a copied folder.
-    identity: Identity,
-    /// `None` if the replica ID does not come from the folder's pool.
-    lease: Option<Lease>,
-    selective: bool,
     pub(crate) events: Subscribers<Event>,
     /// The last connection state and storage failure that subscribers received.
     reported_connection: Connection,
@@ -72,69 +67,57 @@ pub(crate) struct Engine {
     refresh_failure: Option<Error>,
 }
 
+/// Completes an operation of the driver that waits only for storage.
+fn ready<T>(operation: impl Future<Output = T>) -> T {
+    operation
+        .now_or_never()
+        .expect("a data folder answers at once")
+}
+
+impl Drop for Engine {
+    fn drop(&mut self) {
+        self.shell.tasks.clear();
+        self.shell.abandon();
+    }
+}
+
 impl Engine {
-    pub(crate) fn new(storage: Storage, settings: Settings) -> Result<Self> {
-        let (replica, lease) = if let Some(replica) = settings.replica {
-            (replica, None)
-        } else {
-            let lease = storage.transaction()?.lease()?;
-            (lease.replica(), Some(lease))
-        };
-        let mut config = Config::new(Role::Client, NodeId(random()));
-        config.agent = settings.agent.unwrap_or(config.agent);
-        config.token = settings.token.map(String::into_bytes);
+    fn new(storage: Storage, settings: Settings, pool: Pool) -> (Self, Incoming) {
         let attachments = Attachments::new(&storage, settings.trust.clone());
-        let mut client = Client::new(config, Cache::new(storage));
-        let uplink = Uplink::new(settings.token_source.is_some());
-        client.tokens = settings.token_source;
-        if let Some(trust) = settings.trust {
-            client.set_trust(trust);
-        }
-        Ok(Self {
-            client,
+        let (shell, incoming) = Shell::new(storage, settings, pool);
+        ready(shell.retain().start()).expect("the data folder is open");
+        let engine = Self {
+            shell,
             documents: Documents::default(),
             journals: Journals::new(),
-            identity: Identity::trusted(replica),
-            uplink,
             workspaces: Workspaces::default(),
             attachments,
-            lease,
-            selective: settings.selective,
             events: Subscribers::default(),
             reported_connection: Connection::Local,
             reported_failure: None,
             refresh_failure: None,
-        })
-    }
-
-    pub(crate) fn connect(&mut self, url: &str) -> Result<()> {
-        self.uplink.connect(&mut self.client, url)
-    }
-
-    pub(crate) fn disconnect(&mut self) {
-        self.uplink.disconnect(&mut self.client);
-    }
-
-    pub(crate) fn set_token(&mut self, token: String) {
-        self.uplink.set_token(&mut self.client, token);
+        };
+        (engine, incoming)
     }
 
     /// Keeps a document in sync in the background.
     pub(crate) fn track(&mut self, name: &DocumentName, level: Level) {
-        self.with_copy(name, |core, copy| core.follow(name, level, copy));
+        self.with_copy(name, |shell, copy| {
+            shell.update(|core| core.follow(name, level, copy))
+        });
     }
 
-    /// Calls `method` with the core and a description of a stored document. If the document cannot be read, it is described as
-    /// empty and the error is reported.
-    fn with_copy(
-        &mut self,
-        name: &DocumentName,
-        method: impl FnOnce(&mut driftwood_client_core::Core, &LocalCopy),
-    ) {
+    /// Calls `method` with a description of a stored document. If the document cannot be read, it is described as empty and the
+    /// error is reported.
+    fn with_copy(&mut self, name: &DocumentName, method: impl FnOnce(&Shell, &LocalCopy)) {
         self.tracked(name);
-        let copy = self.client.host_mut().entry(name).map(|entry| entry.copy());
-        self.client
-            .update(|core| method(core, copy.as_ref().unwrap_or(&LocalCopy::default())));
+        let copy = self
+            .shell
+            .cache
+            .borrow_mut()
+            .entry(name)
+            .map(|it| it.copy());
+        method(&self.shell, copy.as_ref().unwrap_or(&LocalCopy::default()));
         if let Err(error) = copy {
             self.fail(name.clone(), error);
         }
@@ -147,24 +130,19 @@ impl Engine {
     /// Loads a document for a new handle. The caller must call [`Self::release`] later, even after an error.
     pub(crate) fn acquire(&mut self, name: &DocumentName) -> Result<SharedReplica> {
         self.documents.touch(name);
-        self.client
-            .update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
+        self.shell.hold(name);
         // Under the folder's lock, nothing can change between the refresh and the load.
-        self.client.host_mut().disk.open()?;
+        self.transaction()?;
         self.refresh()?;
-        let replica = self.client.host_mut().replica(name)?;
-        self.open(name)?;
-        self.assign_replica_id(name);
+        let replica = self.shell.cache.borrow_mut().replica(name)?;
+        ready(self.shell.share(name))?;
         self.attachments.open(name);
-        if !self.selective || self.workspaces.contains(name) {
-            self.track(name, Level::Relay);
-        }
         Ok(replica)
     }
 
     pub(crate) fn release(&mut self, name: &DocumentName) {
-        self.client.update(|core| core.release(name));
-        if !self.client.core().is_held(name) {
+        self.shell.update(|core| core.release(name));
+        if !self.shell.core().is_held(name) {
             self.set_presence(name, None);
             if let Err(error) = self.close_journal(name) {
                 self.report_journal_failure(name.clone(), error);
@@ -174,96 +152,79 @@ impl Engine {
         }
     }
 
-    /// Opens a document in the core, or updates its durable version and replica ID there.
-    fn open(&mut self, name: &DocumentName) -> Result<()> {
-        let copy = self.client.host_mut().entry(name)?.copy();
-        self.client
-            .update(|core| core.open(name, &copy, Some(self.identity.current())));
-        Ok(())
-    }
-
-    pub(crate) fn acquire_workspace(&mut self, prefix: &Arc<str>, keep: Keep) -> Result<()> {
-        self.attachments.rescan();
-        self.workspaces.acquire(&mut self.client, prefix, keep)
-    }
-
-    pub(crate) fn release_workspace(&mut self, prefix: &str) {
-        self.workspaces
-            .release(&mut self.client, prefix, &mut self.events);
-    }
-
     pub(crate) fn set_presence(&mut self, name: &DocumentName, state: Option<Arc<[u8]>>) {
-        self.client.handle(Input::Presence {
-            document: name.clone(),
-            state,
-        });
+        let document = name.clone();
+        self.shell.input(Input::Presence { document, state });
     }
 
     pub(crate) fn request_ack(&mut self, name: &DocumentName) {
-        self.client.update(|core| core.request_ack(name));
+        self.shell.update(|core| core.request_ack(name));
     }
 
     /// Passes a document's local commits to the protocol.
     pub(crate) fn collect_commits(&mut self, name: &DocumentName) {
-        let Some(replica) = self.loaded(name) else {
-            return;
-        };
-        let mut replica = replica.lock();
-        let deltas = take(&mut replica.outbox);
-        self.documents
-            .touch(name)
-            .unreported
-            .append(&mut replica.changes);
-        drop(replica);
-        for delta in deltas {
-            self.attachments.note_local(name, &delta);
-            self.client.handle(Input::Local {
-                document: name.clone(),
-                delta,
-            });
+        if let Some(document) = self.shell.document(name) {
+            document.commit();
+        }
+        self.note_commits();
+    }
+
+    fn note_commits(&mut self) {
+        for (name, deltas, mut changes) in self.shell.commits.take() {
+            self.documents.touch(&name).unreported.append(&mut changes);
+            for delta in &deltas {
+                self.attachments.note_local(&name, delta);
+            }
         }
     }
 
     fn loaded(&self, name: &DocumentName) -> Option<SharedReplica> {
-        self.client.host().entries.get(name)?.replica.clone()
+        self.shell.cache.borrow().entries.get(name)?.replica.clone()
     }
 
     fn check_storage(&self) -> Result<()> {
         let failure = self
-            .client
-            .host()
-            .failure
-            .as_ref()
-            .or(self.refresh_failure.as_ref());
-        failure.cloned().map_or(Ok(()), Err)
+            .shell
+            .write_failure()
+            .or_else(|| self.refresh_failure.clone());
+        failure.map_or(Ok(()), Err)
     }
 
-    /// Runs one batch of work: merges other processes' writes, flushes, executes the core's commands and notifies the app.
-    /// Returns whether it locked the data folder.
+    /// Returns whether deltas wait for a flush, and no failed one waits for its retry.
+    fn is_flush_due(&self) -> bool {
+        !self.shell.is_idle() && self.shell.write_failure().is_none()
+    }
+
+    /// Runs one batch of work: merges other processes' writes, flushes, advances the driver and notifies the app. Returns whether
+    /// it locked the data folder.
     fn turn(&mut self) -> bool {
         if self.refresh_failure.is_none() {
             self.refresh_failure = self.refresh().err();
         }
         self.store_due_journals();
         loop {
-            self.client.flush_unless_waiting();
-            self.report_connection();
-            for report in take(&mut self.client.host_mut().reports) {
-                self.on_report(report);
-                self.report_connection();
+            if self.is_flush_due() {
+                self.shell.commit_now();
             }
-            self.store_fetched();
-            self.documents.unload(&mut self.client);
-            let has_more = self.client.update(|core| core.advance(now()));
-            if !has_more && self.client.host().reports.is_empty() {
+            self.report_connection();
+            self.note_commits();
+            let reports = take(&mut self.shell.cache.borrow_mut().reports);
+            reports.into_iter().for_each(|it| self.on_report(it));
+            self.store_downloads();
+            self.shell.settle(&self.shell.tasks);
+            self.workspaces.publish();
+            // A published deletion can start uploads.
+            self.shell.settle(&self.shell.tasks);
+            let has_reports = !self.shell.cache.borrow().reports.is_empty();
+            if !(has_reports || self.is_flush_due()) {
                 break;
             }
         }
+        self.report_connection();
+        self.note_commits();
         self.advance_attachments();
-        self.documents
-            .publish(&mut self.client, &self.attachments, &mut self.events);
+        (self.documents).publish(&self.shell, &self.attachments, &mut self.events);
         self.attachments.publish(&mut self.events);
-        self.workspaces.publish(&mut self.client);
         self.report_failed_rewrites();
         let failure = self.check_storage().err();
         let message = failure.as_ref().map(Error::to_string);
@@ -274,18 +235,21 @@ impl Engine {
             });
         }
         self.reported_failure = message;
-        self.client.host_mut().disk.close()
+        self.shell.cache.borrow_mut().disk.close()
     }
 
     fn advance_attachments(&mut self) {
         for name in self.attachments.to_review() {
             self.review_attachments(&name);
         }
-        let (core, attachments) = (self.client.core(), &mut self.attachments);
-        attachments.follow(&self.uplink, self.client.token.as_ref());
-        attachments.advance(core, &self.uplink, |name| {
-            !self.selective || core.is_tracked(name) || self.workspaces.contains(name)
+        let (shell, attachments) = (&self.shell, &mut self.attachments);
+        let (core, uplink) = (shell.core(), shell.uplink.borrow());
+        let token = (shell.setup.borrow().login.as_ref()).map(|it| it.token.clone().into_bytes());
+        attachments.follow(&uplink, token.as_ref());
+        attachments.advance(&core, &uplink, |name| {
+            shell.follows(name) || core.is_tracked(name)
         });
+        drop((core, uplink));
         for name in take(&mut attachments.touched) {
             self.documents.touch(&name);
         }
@@ -296,83 +260,63 @@ impl Engine {
     /// `turn` reports any failure.
     fn tick(&mut self) {
         self.refresh_failure = None;
-        let _ = self.client.host_mut().write_back();
-        self.workspaces
-            .store_listings(&self.client, &mut self.events);
-        self.documents.evict(&mut self.client);
+        self.shell.commit_unless_failing();
+        self.store_listings();
+        self.documents.evict(&self.shell);
         self.attachments.tick();
     }
 
     /// Picks up the documents that other processes created, edited or removed.
     fn refresh(&mut self) -> Result<()> {
-        let disk = &mut self.client.host_mut().disk;
+        let mut cache = self.shell.cache.borrow_mut();
+        let disk = &mut cache.disk;
         if !disk.is_stale() {
             return Ok(());
         }
         let stored = disk.open()?.documents()?;
         disk.seen = Some(disk.storage.revision());
+        drop(cache);
         for name in self.documents.all.keys().cloned().collect::<Vec<_>>() {
-            match self.client.host_mut().refresh(&name) {
-                Ok(External::Unchanged) => {}
-                Ok(External::Edited) => {
-                    if self.client.core().progress(&name).is_some() {
-                        self.open(&name)?;
-                    }
-                    self.with_copy(&name, |core, copy| core.copy_changed(&name, copy));
-                    self.on_stored(name);
-                }
-                Ok(External::Removed) => self.with_copy(&name, |core, copy| {
-                    core.close(&name);
-                    core.set_stored(&name, &VersionVector::new());
-                    core.copy_changed(&name, copy);
-                }),
+            let change = self.shell.cache.borrow_mut().refresh(&name);
+            match change {
+                Ok(change) => self.on_external_change(name, &change),
                 Err(error) => self.fail(name, error),
             }
         }
-        if self.lease.as_ref().is_some_and(Lease::is_retired) {
-            self.change_replica_id(None);
+        if self.shell.pool.borrow().is_retired() {
+            self.shell.replace_lease(None);
+            // A document that is opened next must not get the retired ID.
+            self.shell.settle(&self.shell.tasks);
         }
-        for document in stored {
-            if !self.selective || self.workspaces.contains(&document.name) {
-                self.client
-                    .update(|core| core.set_stored(&document.name, &document.version));
-                self.track(&document.name, Level::Relay);
+        for name in stored.iter().map(|it| &it.name) {
+            if self.shell.follows(name) {
+                self.with_copy(name, |shell, copy| shell.found_copy(name, copy));
             }
         }
         Ok(())
     }
 
-    fn report_connection(&mut self) {
-        if self.reported_connection == self.uplink.state {
-            return;
-        }
-        self.reported_connection = self.uplink.state.clone();
-        self.events
-            .send(&Event::Connection(self.uplink.state.clone()));
-        let is_online = self.is_online();
-        self.client.update(|core| {
-            core.set_reachable(is_online);
-            if is_online {
-                core.retry_all();
+    fn on_external_change(&mut self, name: DocumentName, change: &External) {
+        match change {
+            External::Unchanged => {}
+            External::Edited => {
+                self.with_copy(&name, |shell, copy| {
+                    if let Some(document) = shell.document(&name) {
+                        document.include(&copy.version);
+                    }
+                    shell.copy_changed(&name, copy);
+                });
+                self.on_stored(name);
             }
-        });
-    }
-
-    fn store_fetched(&mut self) {
-        for FetchedDocument { name, version, .. } in workspaces::store_fetched(&mut self.client) {
-            self.with_copy(&name, |core, copy| {
-                core.set_stored(&name, &version);
-                core.follow(&name, Level::Relay, copy);
-                core.copy_changed(&name, copy);
-                core.fetch_done(&name, true);
-            });
-            self.on_stored(name);
+            External::Removed => {
+                self.with_copy(&name, |shell, copy| shell.copy_removed(&name, copy))
+            }
         }
     }
 
     /// Records that a document's copy cannot be read or written.
     fn fail(&mut self, name: DocumentName, error: Error) {
-        self.client.update(|core| core.fail(&name));
+        self.shell.update(|core| core.fail(&name));
         self.report_fault(name, error);
     }
 
@@ -392,44 +336,6 @@ impl Engine {
         }
     }
 
-    /// Replaces the replica ID in all documents at once. Otherwise each document that still used an ID which the relay has bound
-    /// to another user would cause a disconnect.
-    fn change_replica_id(&mut self, forked: Option<DocumentName>) {
-        let retired = self.lease.take().map_or(Ok(()), Lease::retire);
-        match retired.and_then(|()| self.client.host_mut().disk.open()?.lease()) {
-            Ok(lease) => self.lease = Some(lease),
-            Err(error) => self.events.send(&Event::Error {
-                document: None,
-                error,
-            }),
-        }
-        match &self.lease {
-            Some(lease) => self.identity.use_lease(lease.replica()),
-            None => self.identity.use_private(&|| ReplicaId::new(random())),
-        }
-        // The last holder of the ID may have stored changes that the loaded documents lack.
-        self.refresh_failure = self.refresh().err();
-        for name in self.client.node().documents().cloned().collect::<Vec<_>>() {
-            self.assign_replica_id(&name);
-            if let Err(error) = self.open(&name) {
-                self.fail(name, error);
-            }
-        }
-        self.events.send(&Event::ReplicaChanged {
-            replica: self.identity.current(),
-            forked,
-        });
-    }
-
-    fn assign_replica_id(&mut self, name: &DocumentName) {
-        if let Some(replica) = self.loaded(name) {
-            let mut replica = replica.lock();
-            let uncommitted = replica.doc.set_replica(self.identity.current());
-            replica.queue(&uncommitted);
-        }
-        self.collect_commits(name);
-    }
-
     /// Refuses further edits, and stores the earlier ones.
     fn finish(&mut self) -> Result<()> {
         for name in self.documents.all.keys().cloned().collect::<Vec<_>>() {
@@ -438,12 +344,9 @@ impl Engine {
                 self.collect_commits(&name);
             }
         }
-        let result = self.client.host_mut().write_back();
-        self.client.flush();
-        let result = result.and(self.close_journals());
+        let result = self.shell.write_back().and(self.close_journals());
         self.turn();
-        self.workspaces
-            .store_listings(&self.client, &mut self.events);
+        self.store_listings();
         result
     }
 }

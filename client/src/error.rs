@@ -7,10 +7,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use driftwood_client_core::driver;
 use driftwood_crdt::{EditError, JournalError, MergeError};
 use driftwood_net::dialer::DialError;
 use driftwood_store::StoreError;
-use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError};
+use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError, Reporter};
 
 pub use self::attachment::AttachmentError;
 pub use self::history::HistoryError;
@@ -173,6 +174,38 @@ impl Error {
             action,
             path: path.to_owned(),
             cause: Arc::new(cause),
+        }
+    }
+}
+
+impl From<ProtocolError> for Error {
+    fn from(error: ProtocolError) -> Self {
+        Self::Protocol(error)
+    }
+}
+
+#[doc(hidden)]
+impl From<driver::Error<Self>> for Error {
+    fn from(error: driver::Error<Self>) -> Self {
+        use driver::Error as E;
+        match error {
+            E::NotDownloaded(name) => Self::NotFound(name),
+            E::Forbidden(_) => Self::Protocol(ProtocolError {
+                code: ErrorCode::Forbidden,
+                value: 0,
+                reporter: Reporter::Here,
+            }),
+            E::Unreadable(cause)
+            | E::OutboxUnreadable(cause)
+            | E::UploadFailed(_, cause)
+            | E::DownloadFailed(_, cause) => cause,
+            // A repo has one user, and no other client removes its open documents.
+            E::WorkspaceClosed
+            | E::AlreadyOpen
+            | E::AccountChanged
+            | E::OtherUsersToken
+            | E::Destroyed
+            | E::Wiped => Self::Closed,
         }
     }
 }

@@ -23,7 +23,7 @@ pub use self::buffers::{BufferBudget, BufferLimit, Charge};
 pub use self::outbox::{Close, Outbox, Transport, GOING_AWAY};
 pub use self::outboxes::Outboxes;
 use self::redial::RedialState;
-pub use self::token::TokenSource;
+pub use self::token::{expiry as token_expiry, TokenSource};
 
 /// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;

@@ -162,14 +162,14 @@ impl<S: Shell> Driver<S> {
         self.update(|core| core.copy_changed(name, copy));
     }
 
-    /// Reports that another process has removed a stored copy whose content is not in memory.
-    pub fn copy_removed(&self, name: &DocumentName) {
+    /// Reports that another process has removed a stored copy whose content is not in memory. `copy` is what is stored now.
+    pub fn copy_removed(&self, name: &DocumentName, copy: &LocalCopy) {
         if let Some(document) = self.document(name) {
             document.detach();
         }
         self.update(|core| {
             core.set_stored(name, &VersionVector::new());
-            core.copy_changed(name, &LocalCopy::default());
+            core.copy_changed(name, copy);
         });
     }
 }

@@ -160,21 +160,19 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    /// Opens a document that any number of the app's handles share with background sync. The caller must call [`Self::unshare`]
-    /// later, even after an error.
-    pub async fn share(&self, name: &DocumentName) -> Result<Rc<S::Content>, S::Error> {
+    /// Keeps a document open for one of the app's handles, until [`Core::release`](crate::Core::release).
+    pub fn hold(&self, name: &DocumentName) {
         self.update(|core| core.acquire(name, Goal::Confirm(Level::Relay)));
+    }
+
+    /// Opens a [held](Self::hold) document, which any number of the app's handles share with background sync.
+    pub async fn share(&self, name: &DocumentName) -> Result<Rc<S::Content>, S::Error> {
         let (document, is_new) = self.find_or_open(name).await?;
         if !is_new {
             document.announce();
             self.follow_if_selected(name, &LocalCopy::default());
         }
         Ok(document)
-    }
-
-    /// Undoes one [`Self::share`]. The core closes the document once it is neither held nor followed.
-    pub fn unshare(&self, name: &DocumentName) {
-        self.update(|core| core.release(name));
     }
 }
 

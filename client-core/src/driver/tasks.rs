@@ -55,10 +55,10 @@ impl Tasks {
         self.0.borrow_mut().push((is_due, future));
     }
 
-    /// Polls each future that is new or has been woken, once. Returns whether any has ended or has spawned another.
-    pub fn run(&self) -> bool {
+    /// Polls each future that is new or has been woken, once.
+    pub fn run(&self) {
         let mut tasks = self.0.take();
-        let count = tasks.len();
+
         tasks.retain_mut(|(is_due, future)| {
             !is_due.0.swap(false, Ordering::Relaxed) || {
                 let waker = Waker::from(Arc::clone(is_due));
@@ -66,11 +66,8 @@ impl Tasks {
                 future.as_mut().poll(&mut context).is_pending()
             }
         });
-        let mut spawned = self.0.take();
-        let has_progressed = tasks.len() < count || !spawned.is_empty();
-        tasks.append(&mut spawned);
+        tasks.append(&mut self.0.take());
         self.0.replace(tasks);
-        has_progressed
     }
 
     /// Returns whether the next [`Self::run`] has anything to poll.

@@ -121,7 +121,9 @@ impl<S: Shell> Workspace<S> {
     /// Starts or stops downloading documents in this client.
     pub fn set_leading(&self, keep: Option<Keep>) {
         self.leads.set(keep);
-        self.configure(Vec::new());
+        if self.staged.borrow().is_none() {
+            self.configure(Vec::new());
+        }
     }
 
     /// Passes every entry of the listing to the listener.

@@ -52,9 +52,7 @@ impl Repo {
     /// # Errors
     /// If the folder cannot be read or written.
     pub fn with_storage(storage: Storage, options: Options) -> Result<Self> {
-        let engine = Engine::new(storage.clone(), options.0)?;
-        let worker = Worker::spawn(engine)
-            .map_err(Error::io("start the sync thread for", storage.path()))?;
+        let worker = Worker::spawn(&storage, options.0)?;
         Ok(Self {
             worker: Arc::new(worker),
             storage,

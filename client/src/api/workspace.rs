@@ -4,15 +4,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use driftwood_client_core::{Action, Deletion, Purpose};
-use driftwood_crdt::{Delta, Doc};
-use driftwood_net::clock;
+use driftwood_client_core::driver::Task;
+use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
-use driftwood_sync::{expiry, DocumentName, DocumentState, Keep, Level};
+use driftwood_sync::{DocumentName, DocumentState, Keep};
 
 use super::Document;
 use crate::engine::worker::Worker;
-use crate::engine::Engine;
 use crate::error::{Error, Result};
 use crate::event::{Subscribers, Subscription, WorkspaceChange};
 use crate::status::WorkspaceStatus;
@@ -67,8 +65,8 @@ impl Workspace {
     pub async fn names(&self) -> Result<Vec<DocumentName>> {
         let prefix = Arc::clone(&self.0.prefix);
         let names = self.0.worker.poll(move |engine| {
-            let live = engine
-                .node()
+            let node = engine.node();
+            let live = node
                 .workspace_entries(&prefix)
                 .filter(|it| it.state() == DocumentState::Live);
             Ok(Some(live.map(|it| it.name().clone()).collect()))
@@ -89,38 +87,31 @@ impl Workspace {
                 prefix: self.prefix().to_owned(),
             });
         }
-        let download = self.wait_before(document.clone(), Purpose::Open).await?;
         let document = Document::open(&self.0.worker, document).await?;
-        if let Some(download) = download {
-            let (name, started) = (document.name().clone(), Instant::now());
-            // If the download fails, the document's status tells why.
-            let has_ended = move |engine: &Engine| {
-                let is_ready = engine.has_waited(&name, &download, started.elapsed());
-                Ok(is_ready.unwrap_or(true) || started.elapsed() >= DOWNLOAD_WAIT)
-            };
-            self.0.worker.wait_until(has_ended).await?;
-        }
+        // If the download fails, the document's status tells why.
+        let _ = self.run(&document, Task::Prepare(Purpose::Open)).await;
         Ok(document)
     }
 
     /// Opens a document with its content, or fails if it cannot be edited.
     pub(super) async fn open_for_edit(&self, name: &str) -> Result<Document> {
         let document = self.open(name).await?;
-        let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let wait = self.wait_before(name.clone(), Purpose::Edit).await?;
-        let started = Instant::now();
-        let may_edit = move |engine: &Engine| {
-            engine.may_edit(&prefix, &name, wait.as_ref(), started.elapsed())
-        };
-        self.0.worker.wait_until(may_edit).await?;
+        self.run(&document, Task::Prepare(Purpose::Edit)).await?;
         Ok(document)
     }
 
-    async fn wait_before(&self, name: DocumentName, purpose: Purpose) -> Result<Option<Deletion>> {
-        let prefix = Arc::clone(&self.0.prefix);
-        self.0
-            .worker
-            .poll(move |engine| Ok(Some(engine.wait_before(&prefix, &name, purpose))))
+    /// Runs a task of the driver. Returns whether it has changed the document.
+    async fn run(&self, document: &Document, task: Task) -> Result<bool> {
+        let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
+        let (worker, started) = (&self.0.worker, Instant::now());
+        let running = worker
+            .call(move |engine| engine.start_task(&prefix, name, task))
+            .await?;
+        let is_late = move || {
+            matches!(task, Task::Prepare(Purpose::Open)) && started.elapsed() >= DOWNLOAD_WAIT
+        };
+        worker
+            .poll(move |_| Ok(running.take().transpose()?.or(is_late().then_some(false))))
             .await
     }
 
@@ -170,79 +161,38 @@ impl Workspace {
     /// If the document is read-only, or the copy is damaged.
     pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
         let document = self.open(name).await?;
-        if self.expired_copy(&document).await?.is_none() {
-            return Ok(false);
-        }
-        self.wait(&document, Deletion::after_sync(document.name().clone()))
-            .await?;
-        // The sync may have replaced or removed the copy.
-        let Some(copy) = self.expired_copy(&document).await? else {
-            return Ok(false);
-        };
-        let (name, worker) = (document.name().clone(), &self.0.worker);
-        let is_synced = worker
-            .poll(move |engine| Ok(Some(engine.node().is_synced(&name))))
-            .await?;
-        let offline_ms = (!is_synced).then(|| clock::system().as_millis());
-        let recover = |doc: &Doc| expiry::recover_with(doc, copy, offline_ms);
-        let is_recovered = commit(&document, recover).await?;
-        self.remove_expired_copy(&document).await?;
-        Ok(is_recovered)
-    }
-
-    async fn expired_copy(&self, document: &Document) -> Result<Option<Doc>> {
-        let (name, worker) = (document.name().clone(), &self.0.worker);
-        worker
-            .call(move |engine| engine.transaction()?.read_expired(&name))
-            .await
-    }
-
-    async fn remove_expired_copy(&self, document: &Document) -> Result<()> {
-        let (name, worker) = (document.name().clone(), &self.0.worker);
-        worker
-            .call(move |engine| engine.transaction()?.remove_expired(&name))
-            .await
+        let name = document.name().clone();
+        let copy = (self.0.worker).call(move |engine| engine.transaction()?.read_expired(&name));
+        Ok(copy.await?.is_some() && self.run(&document, Task::Recover).await?)
     }
 
     async fn apply(&self, name: impl AsRef<str>, action: Action, content: Content) -> Result<()> {
         let document = self.open(name).await?;
-        let name = document.name().clone();
-        let deletion = document.read(|doc| Deletion::new(name, action, doc.version()));
-        self.wait(&document, deletion).await?;
-        let worker = &self.0.worker;
-        let may_count = worker
-            .poll(|engine| Ok(Some(engine.node().may_count_deletions())))
-            .await?;
-        let now_ms = clock::system().as_millis();
-        commit(&document, |doc| {
-            action.delta(doc, content, may_count, now_ms)
-        })
-        .await?;
-        if content == Content::Discarded {
-            self.remove_expired_copy(&document).await?;
+        let (result, name) = (
+            self.run(&document, Task::Mark(action, content)).await,
+            document.name().clone(),
+        );
+        let is_empty = document.read(|doc| doc.version().is_empty());
+        match result {
+            Ok(_) | Err(Error::NotFound(_)) if is_empty => Err(Error::NotFound(name)),
+            Ok(_) if content == Content::Discarded => {
+                (self.0.worker)
+                    .call(move |engine| engine.transaction()?.remove_expired(&name))
+                    .await
+            }
+            // Offline, there is nothing to restore in a copy that is not deleted.
+            Ok(_) | Err(Error::NotFound(_)) => Ok(()),
+            Err(error) => Err(error),
         }
-        Ok(())
-    }
-
-    /// Waits until enough of a document is downloaded to edit, delete, restore or recover it.
-    async fn wait(&self, document: &Document, deletion: Deletion) -> Result<()> {
-        let (prefix, name) = (Arc::clone(&self.0.prefix), document.name().clone());
-        let started = Instant::now();
-        self.0
-            .worker
-            .wait_until(move |engine| engine.is_ready(&prefix, &name, &deletion, started.elapsed()))
-            .await
     }
 
     /// Subscribes to created, changed, deleted and restored documents. Rapid changes to one document are coalesced.
     pub fn changes(&self) -> Subscription<WorkspaceChange> {
         let (prefix, (subscriber, subscription)) =
             (Arc::clone(&self.0.prefix), Subscribers::channel());
-        self.0.worker.send(move |engine| {
-            if let Some(workspace) = engine.workspaces.open.get_mut(&prefix) {
-                workspace.subscribers.extend(subscriber);
-            }
-        });
+        self.0
+            .worker
+            .send(move |engine| engine.subscribe_to_workspace(&prefix, subscriber));
         subscription
     }
 
@@ -283,24 +233,6 @@ impl Workspace {
             .wait_until(move |engine| engine.is_synced(&prefix))
             .await
     }
-}
-
-/// Applies the delta that `make` returns for the document's current state, and stores it. Returns whether there was one.
-async fn commit(
-    document: &Document,
-    make: impl FnOnce(&Doc) -> Result<Option<Delta>>,
-) -> Result<bool> {
-    let mut has_changed = false;
-    document.commit_in(|replica| {
-        replica.commit_abandoned();
-        let Some(delta) = make(&replica.doc)? else {
-            return Ok(None);
-        };
-        let changes = replica.doc.merge(&delta)?;
-        has_changed = true;
-        Ok(Some((delta, changes)))
-    })?;
-    document.saved(Level::Local).await.map(|()| has_changed)
 }
 
 impl fmt::Debug for Workspace {

@@ -6,43 +6,23 @@ use std::time::Duration;
 
 use driftwood_client_core::{Command, Core, MergeRefusal, Settings};
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{Close, Event, Links, Outboxes, TokenSource};
-use driftwood_net::dialer::{keep_connected, Address, DialOptions, QUIC_RETRY_INTERVAL};
+use driftwood_net::connection::{Event, TokenSource};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, Input, LinkKind, Node};
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinHandle;
-use tokio::time::{sleep_until, timeout, Instant};
+use driftwood_sync::{Config, DocumentName, Input, Node};
+use tokio::time::Instant;
 
-use super::{DialError, Host, LinkState, Notice, Refusal};
-
-/// The longest time that [`Client::close`] waits for connections to end.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
+use super::connections::{at, Connections, Incoming};
+use super::{DialError, Host, Notice, Refusal};
 
 /// The delay before a failed append or flush is retried.
 const STORE_RETRY: Duration = Duration::from_secs(2);
-
-/// The close frame of a normal shutdown.
-const DONE: Close = Close {
-    code: 1000,
-    reason: "DONE",
-};
 
 /// A protocol state machine with its relay connections. It makes progress only while its owner calls [`step`](Self::step).
 pub struct Client<H> {
     core: Core,
     host: H,
-    links: Links,
-    outboxes: Outboxes,
-    events: mpsc::Receiver<Event>,
-    states: mpsc::UnboundedReceiver<(String, LinkState)>,
-    report: mpsc::UnboundedSender<(String, LinkState)>,
-    dials: BTreeMap<String, Dial>,
-    trust: Option<Trust>,
-    pub(crate) tokens: Option<TokenSource>,
-    /// The latest token, whether the program or the callback supplied it.
-    pub(crate) token: Option<Vec<u8>>,
-    quic_pause: Duration,
+    connections: Connections,
+    incoming: Incoming,
     /// Each document's changes that were appended to the host's log, but not flushed yet.
     unflushed: BTreeMap<DocumentName, VersionVector>,
     /// Deltas that wait for a failed append to be retried, in order.
@@ -56,29 +36,15 @@ struct Unstored {
     to: VersionVector,
 }
 
-struct Dial {
-    stop: watch::Sender<Option<Close>>,
-    task: JoinHandle<()>,
-}
-
 impl<H: Host> Client<H> {
     /// Creates a client without documents or connections.
     pub fn new(config: Config, host: H) -> Self {
-        let (links, events) = Links::new(config.limits.clone());
-        let (report, states) = mpsc::unbounded_channel();
+        let (connections, incoming) = Connections::new(config.limits.clone());
         Self {
-            token: config.token.clone(),
             core: Core::new(config, Settings::NATIVE),
             host,
-            links,
-            outboxes: Outboxes::default(),
-            events,
-            states,
-            report,
-            dials: BTreeMap::new(),
-            trust: None,
-            tokens: None,
-            quic_pause: QUIC_RETRY_INTERVAL,
+            connections,
+            incoming,
             unflushed: BTreeMap::new(),
             unstored: VecDeque::new(),
             retry_at: None,
@@ -87,7 +53,7 @@ impl<H: Host> Client<H> {
 
     /// Trusts these certificate authorities instead of the public roots, for later calls of [`dial`](Self::dial).
     pub fn set_trust(&mut self, trust: Trust) {
-        self.trust = Some(trust);
+        self.connections.trust = Some(trust);
     }
 
     /// Sets a callback that supplies the token for relays [dialled](Self::dial) from now on. It is called
@@ -99,13 +65,13 @@ impl<H: Host> Client<H> {
         F: std::future::Future<Output = Result<String, E>> + Send + 'static,
         E: std::fmt::Display,
     {
-        self.tokens = Some(TokenSource::new(callback));
+        self.connections.tokens = Some(TokenSource::new(callback));
     }
 
     /// Sets the delay before QUIC is retried after a fallback, for later calls of [`dial`](Self::dial). The default is
     /// five minutes.
     pub fn set_quic_pause(&mut self, pause: Duration) {
-        self.quic_pause = pause;
+        self.connections.quic_pause = pause;
     }
 
     /// Connects to a relay, and reconnects with exponential backoff. Dialling a URL twice has no effect.
@@ -118,35 +84,12 @@ impl<H: Host> Client<H> {
     /// # Panics
     /// Outside a Tokio runtime.
     pub fn dial(&mut self, url: &str) -> Result<(), DialError> {
-        let address = Address::parse(url)?;
-        if self.dials.contains_key(url) {
-            return Ok(());
-        }
-        let (stop, stopped) = watch::channel(None);
-        let (links, report) = (
-            self.links.for_relay(self.tokens.clone()),
-            self.report.clone(),
-        );
-        let options = DialOptions {
-            kind: LinkKind::Up,
-            trust: self.trust.clone(),
-            quic_pause: self.quic_pause,
-        };
-        let name = url.to_owned();
-        let task = tokio::spawn(async move {
-            // The receiver is gone once the client is dropped.
-            let report = |state| drop(report.send((name.clone(), state)));
-            keep_connected(address, options, links, stopped, report).await;
-        });
-        self.dials.insert(url.to_owned(), Dial { stop, task });
-        Ok(())
+        self.connections.dial(url)
     }
 
     /// Sends the queued messages, closes the connection and stops reconnecting.
     pub fn hang_up(&mut self, url: &str) {
-        if let Some(dial) = self.dials.remove(url) {
-            let _ = dial.stop.send(Some(DONE));
-        }
+        self.connections.hang_up(url);
     }
 
     /// Passes an input such as [`Input::Open`] or [`Input::Local`] to the node, and carries out its outputs.
@@ -157,23 +100,16 @@ impl<H: Host> Client<H> {
     }
 
     fn react(&mut self, input: Input) {
-        if let Input::Token { token } = &input {
-            self.token = Some(token.0.clone());
-        }
         self.update(|core| core.handle(input));
     }
 
     /// Calls a method of the core, and executes all commands that follow.
-    pub(crate) fn update<R>(&mut self, method: impl FnOnce(&mut Core) -> R) -> R {
+    fn update<R>(&mut self, method: impl FnOnce(&mut Core) -> R) -> R {
         let result = method(&mut self.core);
         while let Some(command) = self.core.poll(driftwood_net::clock::now()) {
             self.execute(command);
         }
         result
-    }
-
-    pub(crate) fn core(&self) -> &Core {
-        &self.core
     }
 
     /// Flushes appended deltas, or else handles the next network or timer event. This method is cancel safe.
@@ -193,12 +129,12 @@ impl<H: Host> Client<H> {
             .map(|at| Instant::now() + (at - driftwood_net::clock::now()));
         let retry_at = self.retry_at;
         tokio::select! {
-            Some(event) = self.events.recv() => {
+            Some(event) = self.incoming.events.recv() => {
                 self.happened(event);
                 // Handle all queued events now, so that their deltas share one fsync.
                 self.catch_up();
             }
-            Some((url, state)) = self.states.recv() => {
+            Some((url, state)) = self.incoming.states.recv() => {
                 self.host.notice(Notice::Link { url, state });
             }
             () = at(deadline) => {
@@ -228,30 +164,13 @@ impl<H: Host> Client<H> {
     /// Sends the queued messages for up to three seconds, closes all connections and returns the host.
     pub async fn close(mut self) -> H {
         self.flush();
-        for dial in self.dials.values() {
-            let _ = dial.stop.send(Some(DONE));
-        }
-        let mut events = self.events;
-        let ended = async {
-            for dial in std::mem::take(&mut self.dials).into_values() {
-                // Keep reading events while the connection closes, or it could block on the full event channel.
-                let mut task = dial.task;
-                loop {
-                    tokio::select! {
-                        _ = &mut task => break,
-                        Some(_) = events.recv() => {}
-                    }
-                }
-            }
-        };
-        // Unsent changes are uploaded when the document is next opened.
-        let _ = timeout(CLOSE_TIME_MAX, ended).await;
+        self.incoming.drain(self.connections.close()).await;
         self.host
     }
 
     /// Handles all queued connection events.
     fn catch_up(&mut self) {
-        while let Ok(event) = self.events.try_recv() {
+        while let Ok(event) = self.incoming.events.try_recv() {
             self.happened(event);
         }
     }
@@ -259,23 +178,16 @@ impl<H: Host> Client<H> {
     fn happened(&mut self, event: Event) {
         if matches!(event, Event::Up { .. }) {
             // Link states use a separate channel, and must be reported before the link's messages.
-            while let Ok((url, state)) = self.states.try_recv() {
+            while let Ok((url, state)) = self.incoming.states.try_recv() {
                 self.host.notice(Notice::Link { url, state });
             }
         }
-        let (input, permit) = self.outboxes.apply(event);
+        let (input, permit) = self.connections.outboxes.apply(event);
         self.react(input);
         drop(permit);
     }
 
-    /// Flushes now, unless a failed flush is waiting for its retry.
-    pub(crate) fn flush_unless_waiting(&mut self) {
-        if self.retry_at.is_none() {
-            self.flush();
-        }
-    }
-
-    pub(crate) fn flush(&mut self) {
+    fn flush(&mut self) {
         self.flush_host();
         self.update(|_| ());
     }
@@ -350,11 +262,13 @@ impl<H: Host> Client<H> {
                 channel,
                 frame,
             } => {
-                if let Some(input) = self.outboxes.send(link, channel, frame) {
+                if let Some(input) = self.connections.outboxes.send(link, channel, frame) {
                     self.core.handle(input);
                 }
             }
-            Command::Disconnect { link, code, reason } => self.outboxes.close(link, code, reason),
+            Command::Disconnect { link, code, reason } => {
+                self.connections.outboxes.close(link, code, reason)
+            }
             Command::Merge {
                 document,
                 delta,
@@ -410,12 +324,5 @@ impl<H: Host> Client<H> {
             }
             command => self.host.command(command),
         }
-    }
-}
-
-async fn at(instant: Option<Instant>) {
-    match instant {
-        Some(instant) => sleep_until(instant).await,
-        None => std::future::pending().await,
     }
 }

@@ -1,4 +1,4 @@
-//! A write-back cache of documents between the protocol driver and storage.
+//! A write-back cache of documents between the driver and the data folder.
 //!
 //! Two invariants hold. A remote delta is merged before it is stored, so the log can always be loaded. Only durable
 //! changes are sent, so a crash never causes a dot to be reused.
@@ -7,13 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_client_core::{
-    self as core, Acks, Command, ComparisonState, LocalCopy, MergeRefusal,
-};
+use driftwood_client_core::driver::Download;
+use driftwood_client_core::{Acks, ComparisonState, LocalCopy, MergeRefusal, Notice};
 use driftwood_crdt::{Delta, Doc, Dot, VersionVector};
-use driftwood_sync::{deletion, expiry, DocumentName, ErrorCode, Level, LinkId};
+use driftwood_sync::{deletion, expiry, DocumentName, ErrorCode};
 
-use crate::driver::{Host, LinkState, Notice, Refusal};
 use crate::error::{Error, Result};
 use crate::event::{authors, Change, Origin};
 use crate::replica::SharedReplica;
@@ -150,10 +148,15 @@ pub(super) enum External {
     Removed,
 }
 
-/// A message from the cache to the engine.
+/// A message to the engine.
 pub(super) enum Report {
-    Command(Command),
-    Link(String, LinkState),
+    Notice(Notice),
+    /// The driver retries its uploads.
+    UploadRound,
+    /// All documents have moved to another replica ID, because of a fork in this document or for another reason.
+    ReplicaChanged(Option<DocumentName>),
+    External(DocumentName, External),
+    Error(Error),
     Failed(DocumentName, Error),
     Expired(DocumentName),
     /// The document has merged another device's recovery.
@@ -172,6 +175,12 @@ pub(super) struct Cache {
     pub(super) reports: Vec<Report>,
     /// The error of the last failed write, until a write succeeds.
     pub(super) failure: Option<Error>,
+    /// Whether a write has failed since the driver was last told.
+    pub(super) has_new_failure: bool,
+    /// Whether any deltas are unwritten.
+    pub(super) has_pending: bool,
+    /// The versions that have become durable since the driver was last told.
+    pub(super) flushed: Vec<(DocumentName, VersionVector)>,
 }
 
 impl Cache {
@@ -188,6 +197,9 @@ impl Cache {
             comparison: None,
             reports: Vec::new(),
             failure: None,
+            has_new_failure: false,
+            has_pending: false,
+            flushed: Vec::new(),
         }
     }
 
@@ -232,6 +244,14 @@ impl Cache {
     pub(super) fn replace_acks(&mut self, name: &DocumentName, acks: Acks) {
         if let Some(entry) = self.entries.get_mut(name) {
             (entry.acknowledged, entry.replaces_acks) = (acks, true);
+            self.dirty.insert(name.clone());
+        }
+    }
+
+    pub(super) fn add_acks(&mut self, name: &DocumentName, acks: &Acks) {
+        if let Some(entry) = self.entries.get_mut(name) {
+            entry.acknowledged.relay.merge(&acks.relay);
+            entry.acknowledged.replicated.merge(&acks.replicated);
             self.dirty.insert(name.clone());
         }
     }
@@ -284,6 +304,7 @@ impl Cache {
         }
         let result = self.write_dirty();
         self.failure = result.clone().err();
+        self.has_new_failure |= result.is_err();
         result
     }
 
@@ -313,10 +334,12 @@ impl Cache {
             transaction.sync_state.set_comparison(state);
         }
         self.disk.flush()?;
-        (self.reached, self.comparison) = (None, None);
+        (self.reached, self.comparison, self.has_pending) = (None, None, false);
         for name in take(&mut self.dirty) {
             if let Some(entry) = self.entries.get_mut(&name) {
-                entry.pending.clear();
+                if !take(&mut entry.pending).is_empty() {
+                    self.flushed.push((name, entry.version.clone()));
+                }
                 entry.stored.merge(&entry.version);
                 entry.restores_tombstones &= !take(&mut entry.has_remote);
                 (entry.replaces_acks, entry.has_first_download) = (false, false);
@@ -325,56 +348,52 @@ impl Cache {
         Ok(())
     }
 
-    fn export(
+    /// Encodes the changes that a peer lacks, and returns them with the version that must be durable first.
+    pub(super) fn export(
         &mut self,
         name: &DocumentName,
         since: &VersionVector,
         anchors: &[Dot],
-    ) -> Result<Vec<Arc<[u8]>>> {
+    ) -> Result<(VersionVector, Vec<Arc<[u8]>>)> {
         let encode = |doc: &Doc| {
             let delta = doc.delta_with_anchors(since, anchors);
             Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()))
         };
         let entry = self.entry(name)?;
-        entry.sent = entry.sent.max(entry.stored.ahead_of(since));
+        entry.sent = entry.sent.max(entry.version.ahead_of(since));
         if let Some(replica) = &entry.replica {
             let doc = &replica.lock().doc;
-            if entry.stored.includes(doc.version()) {
-                return Ok(encode(doc));
+            if !doc.has_uncommitted() {
+                return Ok((doc.version().clone(), encode(doc)));
             }
         }
         let transaction = self.disk.open()?;
-        let records = transaction.records_since(name, since)?;
-        if records.len() <= 1 && anchors.is_empty() {
-            return Ok(records);
+        let mut records = transaction.records_since(name, since)?;
+        if records.len() > 1 || !anchors.is_empty() {
+            // Combine the deltas into one. If they were sent separately, an insertion above the relay's size limit would block a
+            // later deletion of that content.
+            records = encode(&transaction.read(name)?);
         }
-        // Combine the deltas into one. If they were sent separately, an insertion above the relay's size limit would block a
-        // later deletion of that content.
-        Ok(encode(&transaction.read(name)?))
+        Ok((VersionVector::new(), records))
     }
 
-    fn failed(&mut self, name: &DocumentName, error: Error) -> ErrorCode {
+    pub(super) fn failed(&mut self, name: &DocumentName, error: Error) -> ErrorCode {
         let code = storage_code(&error);
         self.reports.push(Report::Failed(name.clone(), error));
         code
     }
-}
 
-fn storage_code(error: &Error) -> ErrorCode {
-    error.code().unwrap_or(ErrorCode::StorageFull)
-}
-
-impl Host for Cache {
-    fn merge(&mut self, name: &DocumentName, bytes: &Arc<[u8]>, _: LinkId) -> Result<(), Refusal> {
-        let replica = self.replica(name).map_err(|error| self.failed(name, error));
+    /// Merges a remote delta, which [`Self::append`] stores.
+    pub(super) fn merge(
+        &mut self,
+        name: &DocumentName,
+        bytes: &Arc<[u8]>,
+    ) -> Result<(), MergeRefusal> {
+        let replica = self
+            .replica(name)
+            .map_err(|error| self.failed(name, error))?;
         let entry = self.entries.entry(name.clone()).or_default();
-        let refusal = |code| Refusal {
-            code,
-            version: entry.version.clone(),
-            anchors: Vec::new(),
-        };
-        let replica = replica.map_err(refusal)?;
-        let delta = Delta::decode(bytes).map_err(|_| refusal(ErrorCode::BadFrame))?;
+        let delta = Delta::decode(bytes).map_err(|_| ErrorCode::BadFrame)?;
         // Open the folder first, because the replica's lock must not be held during that wait.
         let transaction = deletion::may_change_state(delta.to()).then(|| self.disk.open());
         let mut replica = replica.lock();
@@ -383,7 +402,7 @@ impl Host for Cache {
             Some(Err(error)) => {
                 let code = storage_code(&error);
                 self.reports.push(Report::Failed(name.clone(), error));
-                return Err(refusal(code));
+                return Err(code.into());
             }
             _ => {}
         }
@@ -393,12 +412,9 @@ impl Host for Cache {
         let is_first_download = replica.doc.version().is_empty();
         let authors = authors(replica.doc.version(), delta.to());
         let changes = replica.doc.merge(&delta).map_err(|error| {
-            let MergeRefusal { code, anchors } = error.into();
-            entry.restores_tombstones |= code == ErrorCode::NeedSkeleton;
-            Refusal {
-                anchors,
-                ..refusal(code)
-            }
+            let refusal = MergeRefusal::from(error);
+            entry.restores_tombstones |= refusal.code == ErrorCode::NeedSkeleton;
+            refusal
         })?;
         entry.has_remote = true;
         entry.has_first_download |= is_first_download;
@@ -416,60 +432,36 @@ impl Host for Cache {
         Ok(())
     }
 
-    fn append(
-        &mut self,
-        name: &DocumentName,
-        delta: &Arc<[u8]>,
-        to: &VersionVector,
-    ) -> Result<(), ErrorCode> {
-        let entry = self.entry(name).map_err(|error| storage_code(&error))?;
+    pub(super) fn append(&mut self, name: &DocumentName, delta: &Arc<[u8]>, to: &VersionVector) {
+        let entry = self.entries.entry(name.clone()).or_default();
         entry.pending.push((Arc::clone(delta), to.clone()));
         entry.version.merge(to);
         self.dirty.insert(name.clone());
-        Ok(())
+        self.has_pending = true;
     }
 
-    fn flush(&mut self) -> Result<(), ErrorCode> {
-        self.write_back().map_err(|error| storage_code(&error))
-    }
-
-    fn load(
-        &mut self,
-        name: &DocumentName,
-        since: &VersionVector,
-        anchors: &[Dot],
-    ) -> Result<Vec<Arc<[u8]>>, ErrorCode> {
-        self.export(name, since, anchors)
-            .map_err(|error| self.failed(name, error))
-    }
-
-    fn notice(&mut self, notice: Notice) {
-        if let Notice::Link { url, state } = notice {
-            self.reports.push(Report::Link(url, state));
+    /// Adds a downloaded document, unless a local copy has appeared meanwhile.
+    pub(super) fn add_download(&mut self, download: Download) -> Option<()> {
+        let Download {
+            name,
+            doc,
+            deltas,
+            acks,
+        } = download;
+        let ends = deltas.iter().map(|it| Some(Delta::span(it).ok()?.1));
+        let ends: Vec<_> = ends.collect::<Option<_>>()?;
+        let entry = self.entry(&name).ok().filter(|it| it.version.is_empty())?;
+        entry.received += doc.version().ahead_of(&entry.version);
+        (entry.has_remote, entry.has_first_download) = (true, true);
+        entry.replica = Some(SharedReplica::new(doc));
+        for (delta, to) in deltas.iter().zip(&ends) {
+            self.append(&name, delta, to);
         }
+        self.add_acks(&name, &acks);
+        Some(())
     }
+}
 
-    fn command(&mut self, command: Command) {
-        match &command {
-            Command::Notify(core::Notice::Saved {
-                document,
-                level,
-                version,
-            }) if *level > Level::Local => {
-                if let Some(entry) = self.entries.get_mut(document) {
-                    entry.acknowledged.add(*level, version);
-                    self.dirty.insert(document.clone());
-                }
-            }
-            Command::Notify(core::Notice::Problem {
-                document: Some(document),
-                error,
-                ..
-            }) if error.code == ErrorCode::Purged => {
-                self.replace_acks(document, Acks::default());
-            }
-            _ => {}
-        }
-        self.reports.push(Report::Command(command));
-    }
+fn storage_code(error: &Error) -> ErrorCode {
+    error.code().unwrap_or(ErrorCode::StorageFull)
 }

@@ -8,8 +8,8 @@ use driftwood_client_core::{Fault, Status};
 use driftwood_sync::{DocumentName, ErrorCode, PeerId};
 
 use super::attachments::Attachments;
-use super::cache::{Cache, Entry};
-use crate::driver::Client;
+use super::cache::Entry;
+use super::shell::Shell;
 use crate::error::Error;
 use crate::event::{Change, Event, Subscribers};
 use crate::status::DocumentStatus;
@@ -81,8 +81,6 @@ pub(super) struct Documents {
     pub(super) all: BTreeMap<DocumentName, Tracked>,
     /// The documents whose status must be published.
     touched: BTreeSet<DocumentName>,
-    /// The documents to close once their changes are flushed.
-    pub(super) unloading: Vec<DocumentName>,
     calls_since_eviction: usize,
 }
 
@@ -101,18 +99,18 @@ impl Documents {
     /// have no handle.
     pub(super) fn publish(
         &mut self,
-        client: &mut Client<Cache>,
+        shell: &Shell,
         attachments: &Attachments,
         events: &mut Subscribers<Event>,
     ) {
+        let (core, mut cache) = (shell.core(), shell.cache.borrow_mut());
         for name in take(&mut self.touched) {
-            let (Some(tracked), Some(status)) =
-                (self.all.get_mut(&name), client.core().status(&name))
+            let (Some(tracked), Some(status)) = (self.all.get_mut(&name), core.status(&name))
             else {
                 continue;
             };
-            let is_held = client.core().is_held(&name);
-            let entry = client.host_mut().entries.get_mut(&name);
+            let is_held = core.is_held(&name);
+            let entry = cache.entries.get_mut(&name);
             let mut is_news = tracked.update(&status, entry.as_deref());
             if let Some(entry) = entry {
                 is_news |= tracked.share(&name, entry, attachments);
@@ -126,35 +124,20 @@ impl Documents {
         }
     }
 
-    /// Closes the documents that the core wants closed, unless they have unflushed changes.
-    pub(super) fn unload(&mut self, client: &mut Client<Cache>) {
-        self.unloading.retain(|name| {
-            let is_due = client.core().is_unloading(name);
-            let is_flushed = client
-                .host()
-                .entries
-                .get(name)
-                .is_none_or(Entry::is_flushed);
-            if is_due && is_flushed {
-                client.update(|core| core.close(name));
-            }
-            is_due && !is_flushed
-        });
-    }
-
     /// Forgets the documents that the core no longer tracks. That takes a pass over all of them, so with many documents most calls
     /// do nothing, and the CPU use of an idle repo does not grow with their number.
-    pub(super) fn evict(&mut self, client: &mut Client<Cache>) {
+    pub(super) fn evict(&mut self, shell: &Shell) {
         self.calls_since_eviction += 1;
         if self.calls_since_eviction * EVICTION_CHECKS_PER_CALL < self.all.len() {
             return;
         }
         self.calls_since_eviction = 0;
-        client.update(driftwood_client_core::Core::evict);
+        shell.update(driftwood_client_core::Core::evict);
+        let (core, mut cache) = (shell.core(), shell.cache.borrow_mut());
         self.all.retain(|name, _| {
-            let is_needed = client.core().is_tracked(name) || client.host().is_dirty(name);
+            let is_needed = core.is_tracked(name) || cache.is_dirty(name);
             if !is_needed {
-                client.host_mut().entries.remove(name);
+                cache.entries.remove(name);
             }
             is_needed
         });

@@ -38,7 +38,8 @@ impl Engine {
         let mut locked = replica.lock();
         if locked.journal.is_none() {
             // The journal finds the earlier changes in the log, except those that are not written yet.
-            let entry = self.client.host().entries.get(name);
+            let cache = self.shell.cache.borrow();
+            let entry = cache.entries.get(name);
             let pending = entry.into_iter().flat_map(Entry::pending);
             let mut backlog = Backlog::default();
             for delta in pending.chain(&locked.outbox) {
@@ -74,7 +75,7 @@ impl Engine {
 
     fn current_journal(&mut self, name: &DocumentName) -> Result<Current> {
         // After a refresh under the folder's lock, the document has every change that another process could have recorded.
-        self.client.host_mut().disk.open()?;
+        self.transaction()?;
         self.refresh()?;
         let replica = self.loaded(name).ok_or(Error::Closed)?;
         // The journal is built from copies, so that edits do not wait for it.
@@ -85,7 +86,7 @@ impl Engine {
             (replica.doc.clone(), backlog.deltas().to_vec())
         };
         self.collect_commits(name);
-        let transaction = self.client.host_mut().disk.open()?;
+        let transaction = self.transaction()?;
         let stored = transaction.read_journal(name)?;
         let journal = match &stored {
             Some(stored) => transaction.load_journal(name, stored, &deltas, &doc)?,
@@ -103,15 +104,15 @@ impl Engine {
 
     /// Makes the document's changes durable, and only then its journal.
     fn store_journal(&mut self, name: &DocumentName, current: &Current) -> Result<()> {
-        let cache = self.client.host_mut();
-        cache.write_back()?;
-        let transaction = cache.disk.open()?;
+        self.shell.write_back()?;
+        let transaction = self.transaction()?;
         let durable = transaction.version(name)?;
         if !durable.includes(current.journal.version()) {
             // The stored document was removed while it was open.
             return Err(Error::NotFound(name.clone()));
         }
         transaction.write_journal(name, &current.journal, current.stored.as_deref())?;
+        drop(transaction);
         self.trim_backlog(name, current);
         Ok(())
     }
@@ -184,7 +185,8 @@ impl Engine {
 
     /// Reports the journals that a flush could not rewrite.
     pub(super) fn report_failed_rewrites(&mut self) {
-        for (name, error) in self.client.host_mut().disk.take_failed_rewrites() {
+        let failures = self.shell.cache.borrow_mut().disk.take_failed_rewrites();
+        for (name, error) in failures {
             self.report_journal_failure(name, error);
         }
     }

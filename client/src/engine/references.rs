@@ -37,7 +37,7 @@ impl Engine {
             return;
         };
         workspace.keeps_attachments = true;
-        for entry in self.client.node().workspace_entries(prefix) {
+        for entry in self.shell.node().workspace_entries(prefix) {
             self.attachments.prefetch(entry.name().clone());
         }
     }
@@ -59,7 +59,7 @@ impl Engine {
     fn references_in(&mut self, name: &DocumentName) -> Result<References> {
         Ok(match self.loaded(name) {
             Some(replica) => references(&replica.lock().doc),
-            None => references(&self.client.host_mut().disk.open()?.read(name)?),
+            None => references(&self.transaction()?.read(name)?),
         })
     }
 }

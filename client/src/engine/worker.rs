@@ -2,15 +2,16 @@
 //!
 //! The thread has its own Tokio runtime, so the public futures work on any executor.
 
-use std::io;
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
-use super::Engine;
+use super::{connection, Engine, Pool, Settings};
+use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
+use crate::storage::Storage;
 
 /// How often to check for writes by other processes, and to store acknowledgements.
 const TICK_PERIOD: Duration = Duration::from_millis(200);
@@ -32,20 +33,28 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    pub(crate) fn spawn(engine: Engine) -> io::Result<Self> {
+    pub(crate) fn spawn(storage: &Storage, settings: Settings) -> Result<Self> {
+        let pool = Pool::new(storage, settings.replica)?;
+        let (failed, storage) = (
+            Error::io("start the sync thread for", storage.path()),
+            storage.clone(),
+        );
         // Sockets get their own thread, because the engine blocks on the disk.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("driftwood-net")
             .enable_all()
-            .build()?;
+            .build()
+            .map_err(&failed)?;
         let (commands, receiver) = mpsc::unbounded_channel();
         let thread = thread::Builder::new()
             .name("driftwood".into())
             .spawn(move || {
-                runtime.block_on(run(engine, receiver));
+                let (engine, incoming) = Engine::new(storage, settings, pool);
+                runtime.block_on(run(engine, incoming, receiver));
                 runtime.shutdown_background();
-            })?;
+            })
+            .map_err(&failed)?;
         Ok(Self {
             commands,
             thread: Some(thread),
@@ -107,13 +116,17 @@ impl Drop for Worker {
     }
 }
 
-async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>) {
+async fn run(
+    mut engine: Engine,
+    mut incoming: Incoming,
+    mut commands: mpsc::UnboundedReceiver<Command>,
+) {
     let mut waiters: Vec<Waiter> = Vec::new();
     let mut ticked = Instant::now();
     let mut batch = Vec::new();
     let reply = 'running: loop {
         tokio::select! {
-            () = engine.client.step() => {}
+            () = connection::step(&engine.shell, &mut incoming) => {}
             () = engine.attachments.step() => {}
             Some(command) = commands.recv() => batch.push(command),
             () = sleep_until((ticked + TICK_PERIOD).into()) => {}
@@ -141,7 +154,8 @@ async fn run(mut engine: Engine, mut commands: mpsc::UnboundedReceiver<Command>)
     };
     let result = engine.finish();
     waiters.retain_mut(|waiter| !waiter(&engine));
-    engine.client.close().await;
-    drop(engine.lease);
+    let closing = engine.shell.connections.borrow_mut().close();
+    incoming.drain(closing).await;
+    drop(engine);
     let _ = reply.send(result);
 }

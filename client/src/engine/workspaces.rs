@@ -1,130 +1,146 @@
-//! Stores the listings and the downloaded documents of open workspaces.
+//! Counts the handles of open workspaces, and stores their listings and downloads.
 
 use std::collections::BTreeMap;
-use std::mem::take;
-use std::sync::Arc;
+use std::rc::Rc;
+use std::sync::{Arc, Mutex, PoisonError};
 
-use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{DocumentName, FetchedDocument, Keep, Level, LinkId, WorkspaceEntry};
+use driftwood_client_core::driver::{DownloadResult, Task, Workspace};
+use driftwood_sync::{DocumentName, Keep};
 
-use super::cache::Cache;
-use crate::driver::{Client, Host as _};
-use crate::error::Result;
+use super::shell::{Listener, Shell};
+use super::{ready, Engine};
+use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, WorkspaceChange};
 
-#[derive(Default)]
-pub(crate) struct OpenWorkspace {
+pub(super) struct OpenWorkspace {
+    driver: Rc<Workspace<Shell>>,
     handles: usize,
-    keeps_all: bool,
+    /// Which documents are downloaded. `None` until the workspace has started.
+    keep: Option<Keep>,
     pub(super) keeps_attachments: bool,
-    /// Whether the listing has changed since it was stored.
-    dirty: bool,
-    pub(crate) subscribers: Subscribers<WorkspaceChange>,
 }
 
 #[derive(Default)]
-pub(crate) struct Workspaces {
-    pub(crate) open: BTreeMap<Arc<str>, OpenWorkspace>,
+pub(super) struct Workspaces {
+    pub(super) open: BTreeMap<Arc<str>, OpenWorkspace>,
 }
 
 impl Workspaces {
-    /// Opens a workspace for a new handle. The caller must call [`Self::release`] later, even after an error.
-    pub(super) fn acquire(
-        &mut self,
-        client: &mut Client<Cache>,
-        prefix: &Arc<str>,
-        keep: Keep,
-    ) -> Result<()> {
-        let workspace = self.open.entry(Arc::clone(prefix)).or_default();
-        workspace.handles += 1;
-        workspace.keeps_all |= keep == Keep::All;
-        let keep = if workspace.keeps_all { Keep::All } else { keep };
-
-        let disk = &mut client.host_mut().disk;
-        let mut entries = BTreeMap::new();
-        let stored = disk
-            .open()?
-            .documents()?
-            .into_iter()
-            .filter(|it| it.name.as_str().starts_with(&**prefix));
-        let stored: BTreeMap<_, _> = stored.map(|it| (it.name, it.version)).collect();
-        entries.extend(
-            stored
-                .keys()
-                .map(|name| (name.clone(), WorkspaceEntry::new(name.clone()))),
-        );
-        entries.extend(
-            disk.storage
-                .read_index(prefix)
-                .into_iter()
-                .flatten()
-                .map(|it| (it.name().clone(), it)),
-        );
-        for (name, entry) in &mut entries {
-            entry.set_stored(stored.get(name).unwrap_or(&VersionVector::new()));
-        }
-        // Force the next refresh to reread the folder. It then starts syncing the workspace's stored documents, which uploads
-        // their unsent changes.
-        disk.seen = None;
-        client.update(|core| {
-            core.open_workspace(prefix, keep, true, entries.into_values().collect());
-        });
-        Ok(())
-    }
-
-    pub(super) fn release(
-        &mut self,
-        client: &mut Client<Cache>,
-        prefix: &str,
-        events: &mut Subscribers<Event>,
-    ) {
-        let Some(workspace) = self.open.get_mut(prefix) else {
-            return;
-        };
-        workspace.handles -= 1;
-        if workspace.handles == 0 {
-            self.store_listings(client, events);
-            self.open.remove(prefix);
-            client.update(|core| core.close_workspace(prefix));
-        }
-    }
-
-    pub(super) fn contains(&self, name: &DocumentName) -> bool {
-        self.open
-            .keys()
-            .any(|prefix| name.as_str().starts_with(&**prefix))
-    }
-
     pub(super) fn keeps_attachments_of(&self, name: &DocumentName) -> bool {
-        let mut open = self.open.iter();
-        open.any(|(prefix, it)| it.keeps_attachments && name.as_str().starts_with(&**prefix))
+        let mut open = self.open.values();
+        open.any(|it| it.keeps_attachments && it.driver.covers(name))
     }
 
     /// Reports the changes of each listing.
-    pub(super) fn publish(&mut self, client: &mut Client<Cache>) {
-        for (prefix, workspace) in &mut self.open {
-            for change in client.update(|core| core.take_workspace_changes(prefix)) {
-                workspace.dirty = true;
-                if let Some(kind) = change.kind {
-                    workspace.subscribers.send(&WorkspaceChange {
-                        document: change.entry.name().clone(),
-                        kind,
-                    });
-                }
+    pub(super) fn publish(&self) {
+        self.open.values().for_each(|it| it.driver.emit_changes());
+    }
+}
+
+/// The result of a workspace's task, once it has ended. Dropping this cancels the task.
+pub(crate) struct RunningTask(Arc<Mutex<Option<Result<bool>>>>);
+
+impl RunningTask {
+    pub(crate) fn take(&self) -> Option<Result<bool>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+impl Engine {
+    /// Opens a workspace for a new handle. The caller must call [`Self::release_workspace`] later, even after an error.
+    pub(crate) fn acquire_workspace(&mut self, prefix: &Arc<str>, keep: Keep) -> Result<()> {
+        self.attachments.rescan();
+        let shell = &self.shell;
+        let open = self.workspaces.open.entry(Arc::clone(prefix));
+        let open = open.or_insert_with(|| OpenWorkspace {
+            driver: Workspace::new(shell.retain(), prefix.to_string(), Listener::default()),
+            handles: 0,
+            keep: None,
+            keeps_attachments: false,
+        });
+        open.handles += 1;
+        let stored = shell.cache.borrow_mut().disk.open()?.documents()?;
+        // Force the next refresh to reread the folder. It then starts syncing the workspace's stored documents, which uploads
+        // their unsent changes.
+        shell.cache.borrow_mut().disk.seen = None;
+        let keep = if open.keep == Some(Keep::All) {
+            Keep::All
+        } else {
+            keep
+        };
+        open.driver.set_leading(Some(keep));
+        if open.keep.replace(keep).is_none() {
+            ready(open.driver.attach())?;
+            for copy in stored.iter().filter(|it| open.driver.covers(&it.name)) {
+                open.driver.set_stored(&copy.name, &copy.version);
             }
+            open.driver.start();
+        }
+        Ok(())
+    }
+
+    pub(crate) fn release_workspace(&mut self, prefix: &str) {
+        let Some(open) = self.workspaces.open.get_mut(prefix) else {
+            return;
+        };
+        open.handles -= 1;
+        if open.handles == 0 {
+            let driver = Rc::clone(&open.driver);
+            self.store_listings();
+            self.workspaces.open.remove(prefix);
+            driver.close();
         }
     }
 
-    pub(super) fn store_listings(
-        &mut self,
-        client: &Client<Cache>,
-        events: &mut Subscribers<Event>,
+    pub(crate) fn subscribe_to_workspace(
+        &self,
+        prefix: &str,
+        subscriber: Subscribers<WorkspaceChange>,
     ) {
-        for (prefix, workspace) in &mut self.open {
-            if take(&mut workspace.dirty) {
-                let entries: Vec<_> = client.node().workspace_entries(prefix).collect();
-                if let Err(error) = client.host().disk.storage.write_index(prefix, &entries) {
-                    events.send(&Event::Error {
+        if let Some(open) = self.workspaces.open.get(prefix) {
+            open.driver
+                .listener
+                .subscribers
+                .borrow_mut()
+                .extend(subscriber);
+        }
+    }
+
+    /// Starts a task on a document of a workspace.
+    pub(crate) fn start_task(
+        &self,
+        prefix: &str,
+        name: DocumentName,
+        task: Task,
+    ) -> Result<RunningTask> {
+        let workspace = Rc::clone(
+            &self
+                .workspaces
+                .open
+                .get(prefix)
+                .ok_or(Error::Closed)?
+                .driver,
+        );
+        let running = RunningTask(Arc::default());
+        let slot = Arc::downgrade(&running.0);
+        self.shell.tasks.spawn(Box::pin(async move {
+            let result = workspace
+                .run(&name, task, &|| slot.strong_count() == 0)
+                .await;
+            if let Some(slot) = slot.upgrade() {
+                *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
+            }
+        }));
+        Ok(running)
+    }
+
+    pub(super) fn store_listings(&mut self) {
+        for (prefix, open) in &self.workspaces.open {
+            if open.driver.listener.is_dirty.take() {
+                let (node, cache) = (self.shell.node(), self.shell.cache.borrow());
+                let entries: Vec<_> = node.workspace_entries(prefix).collect();
+                if let Err(error) = cache.disk.storage.write_index(prefix, &entries) {
+                    self.events.send(&Event::Error {
                         document: None,
                         error,
                     });
@@ -132,42 +148,31 @@ impl Workspaces {
             }
         }
     }
-}
 
-/// Stores the documents that were downloaded in bulk with one fsync, and returns them. A document that fails here is opened and
-/// synced individually instead.
-pub(super) fn store_fetched(client: &mut Client<Cache>) -> Vec<FetchedDocument> {
-    let mut merged = Vec::new();
-    while let Some(document) = client.update(|core| core.take_fetched("")) {
-        match merge(client.host_mut(), &document) {
-            Some(()) => merged.push(document),
-            None => client.update(|core| core.refresh(document.name)),
+    /// Stores the documents that were downloaded in bulk with one fsync. One that fails here is opened and synced instead.
+    pub(super) fn store_downloads(&mut self) {
+        let mut added = Vec::new();
+        for workspace in self.shell.workspaces() {
+            while let Some(download) = workspace.take_download() {
+                let (name, version) = (download.name.clone(), download.doc.version().clone());
+                let is_added = self
+                    .shell
+                    .cache
+                    .borrow_mut()
+                    .add_download(download)
+                    .is_some();
+                added.push((Rc::clone(&workspace), name, is_added.then_some(version)));
+            }
+        }
+        let is_stored = !added.is_empty() && self.shell.write_back().is_ok();
+        for (workspace, name, version) in added {
+            if let Some(version) = version.filter(|_| is_stored) {
+                workspace.download_ended(&name, DownloadResult::Stored(&version));
+                self.documents.touch(&name);
+                self.on_stored(name);
+            } else {
+                workspace.download_ended(&name, DownloadResult::Superseded);
+            }
         }
     }
-    if !merged.is_empty() && client.host_mut().write_back().is_err() {
-        for document in take(&mut merged) {
-            client.update(|core| core.refresh(document.name));
-        }
-    }
-    merged
-}
-
-/// Adds a fetched document to the cache, unless a local copy has appeared meanwhile.
-fn merge(cache: &mut Cache, document: &FetchedDocument) -> Option<()> {
-    let name = &document.name;
-    cache
-        .entry(name)
-        .ok()
-        .filter(|entry| entry.version.is_empty())?;
-    for delta in &document.deltas {
-        let (_, to) = Delta::span(delta).ok()?;
-        cache.merge(name, delta, LinkId(0)).ok()?;
-        cache.append(name, delta, &to).ok()?;
-    }
-    let entry = cache
-        .entry(name)
-        .ok()
-        .filter(|entry| entry.version == document.version)?;
-    entry.acknowledged.add(Level::Relay, &document.version);
-    Some(())
 }

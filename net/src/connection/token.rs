@@ -17,7 +17,11 @@ const CALLBACK_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// A callback that supplies access tokens.
 #[derive(Clone)]
-pub struct TokenSource(Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>);
+pub struct TokenSource {
+    callback: Arc<dyn Fn() -> BoxFuture<'static, Result<String, String>> + Send + Sync>,
+    /// Whether a connection renews its token before the expiry.
+    renews: bool,
+}
 
 impl TokenSource {
     /// Wraps an asynchronous callback. A call may take up to 30 seconds.
@@ -26,16 +30,37 @@ impl TokenSource {
         F: Future<Output = Result<String, E>> + Send + 'static,
         E: std::fmt::Display,
     {
-        Self(Arc::new(move || {
-            let token = callback();
-            Box::pin(async { token.await.map_err(|error| error.to_string()) })
-        }))
+        Self {
+            callback: Arc::new(move || {
+                let token = callback();
+                Box::pin(async { token.await.map_err(|error| error.to_string()) })
+            }),
+            renews: true,
+        }
+    }
+
+    /// Leaves it to the caller to [`renew`](Self::renew) the token of an open connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_renewal(self) -> Self {
+        Self {
+            renews: false,
+            ..self
+        }
+    }
+
+    /// Passes a new token to the sync `Node`, and returns its expiry time. Returns `None` after a failure, which it logs.
+    #[doc(hidden)]
+    pub async fn renew(&self, links: &Links) -> Option<Option<Time>> {
+        let result = self.refresh(links).await;
+        let warn = |error: &String| tracing::warn!(error, "token renewal failed; retrying");
+        result.inspect_err(warn).ok()
     }
 
     /// Fetches a token from the callback and passes it to the sync `Node`. Returns the expiry time if the token is
     /// a JWT with one.
     pub(crate) async fn refresh(&self, links: &Links) -> Result<Option<Time>, String> {
-        let token = timeout(CALLBACK_TIME_MAX, (self.0)())
+        let token = timeout(CALLBACK_TIME_MAX, (self.callback)())
             .await
             .map_err(|_| "the token callback timed out".to_owned())?
             .map_err(|error| format!("the token callback failed: {error}"))?;
@@ -48,23 +73,21 @@ impl TokenSource {
     /// Renews the token before each expiry. If that keeps failing, the relay closes the connection
     /// and the next connection attempt reports the callback's error.
     pub(crate) async fn keep_fresh(&self, links: &Links, mut expires: Option<Time>) {
-        while let Some(at) = expires {
+        while let Some(at) = expires.filter(|_| self.renews) {
             sleep(renewal_delay(
                 crate::util::clock::system(),
                 at,
                 &Settings::NATIVE,
             ))
             .await;
-            match self.refresh(links).await {
-                Ok(next) => expires = next,
-                Err(error) => tracing::warn!(error, "token renewal failed; retrying"),
-            }
+            expires = self.renew(links).await.unwrap_or(expires);
         }
     }
 }
 
 /// Reads `exp` without verifying the token: only the relay needs to trust it.
-fn expiry(token: &str) -> Option<Time> {
+#[doc(hidden)]
+pub fn expiry(token: &str) -> Option<Time> {
     let payload = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let claims: serde_json::Value = serde_json::from_slice(&payload).ok()?;
     Some(Time::default() + Duration::try_from_secs_f64(claims.get("exp")?.as_f64()?).ok()?)

@@ -191,7 +191,12 @@ impl RawWorkspace {
             _ => Task::Store,
         };
         let workspace = self.0.clone();
-        host::promise(async move { Ok(workspace.run(&document_name(&name)?, task).await?.into()) })
+        host::promise(async move {
+            Ok(workspace
+                .run(&document_name(&name)?, task, &|| false)
+                .await?
+                .into())
+        })
     }
 
     /// Resolves to the names of all documents that have a copy from before their expiry.

@@ -22,14 +22,23 @@ pub enum Task {
     Recover,
 }
 
+/// Tells whether the app has stopped waiting for a task.
+type IsCancelled<'a> = &'a dyn Fn() -> bool;
+
 impl<S: Shell> Workspace<S> {
-    /// Runs a task, and waits until the document is stored. Returns whether the task has changed it.
-    pub async fn run(&self, name: &DocumentName, task: Task) -> Result<bool, S::Error> {
+    /// Runs a task, and waits until the document is stored. Returns whether the task has changed it. Once
+    /// `is_cancelled` holds, it makes no change.
+    pub async fn run(
+        &self,
+        name: &DocumentName,
+        task: Task,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<bool, S::Error> {
         let Task::Prepare(purpose) = task else {
-            return self.run_on_document(name, task).await;
+            return self.run_on_document(name, task, is_cancelled).await;
         };
         if self.wait_before(name, purpose).is_some() {
-            self.run_on_document(name, task).await?;
+            self.run_on_document(name, task, is_cancelled).await?;
         }
         let refusal = self.client.core().edit_refusal(&self.prefix, name);
         match refusal.filter(|_| purpose == Purpose::Edit) {
@@ -46,11 +55,16 @@ impl<S: Shell> Workspace<S> {
         (self.client.core()).wait_before((&self.prefix, name), purpose, is_volatile)
     }
 
-    async fn run_on_document(&self, name: &DocumentName, task: Task) -> Result<bool, S::Error> {
+    async fn run_on_document(
+        &self,
+        name: &DocumentName,
+        task: Task,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<bool, S::Error> {
         let client = self.client.retain();
         client.core_mut().acquire(name, Goal::Upload);
         let result = loop {
-            if let Some(result) = self.attempt(name, task).await.transpose() {
+            if let Some(result) = self.attempt(name, task, is_cancelled).await.transpose() {
                 break result;
             }
         };
@@ -61,10 +75,15 @@ impl<S: Shell> Workspace<S> {
     }
 
     /// Tries the task once. Returns `None` if other code has closed the document meanwhile, so that the caller retries.
-    async fn attempt(&self, name: &DocumentName, task: Task) -> Result<Option<bool>, S::Error> {
-        self.check_open()?;
+    async fn attempt(
+        &self,
+        name: &DocumentName,
+        task: Task,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<Option<bool>, S::Error> {
+        self.check_open(is_cancelled)?;
         let (document, is_ours) = self.client.find_or_open(name).await?;
-        let result = self.apply(&document, task).await;
+        let result = self.apply(&document, task, is_cancelled).await;
         if matches!(result, Ok(Some(true))) && document.is_background() && !self.is_stored() {
             // The process may end as soon as the call returns.
             document.wait_for_upload().await;
@@ -75,15 +94,20 @@ impl<S: Shell> Workspace<S> {
         result
     }
 
-    fn check_open(&self) -> Result<(), S::Error> {
-        if self.has_ended.get() {
+    fn check_open(&self, is_cancelled: IsCancelled<'_>) -> Result<(), S::Error> {
+        if self.has_ended.get() || is_cancelled() {
             return Err(Error::WorkspaceClosed.into());
         }
         Ok(())
     }
 
-    async fn apply(&self, document: &S::Content, task: Task) -> Result<Option<bool>, S::Error> {
-        self.check_open()?;
+    async fn apply(
+        &self,
+        document: &S::Content,
+        task: Task,
+        is_cancelled: IsCancelled<'_>,
+    ) -> Result<Option<bool>, S::Error> {
+        self.check_open(is_cancelled)?;
         let name = &document.name;
         let wait = match task {
             Task::Store => None,
@@ -93,7 +117,7 @@ impl<S: Shell> Workspace<S> {
         };
         let mut has_changed = false;
         if let Some(wait) = wait {
-            self.wait_until_ready(document, &wait).await?;
+            self.wait_until_ready(document, &wait, is_cancelled).await?;
             let mut copy = None;
             if matches!(task, Task::Recover) && document.is_open() {
                 copy = document.read_expired().await?;
@@ -122,12 +146,13 @@ impl<S: Shell> Workspace<S> {
         &self,
         document: &S::Content,
         wait: &Deletion,
+        is_cancelled: IsCancelled<'_>,
     ) -> Result<(), S::Error> {
         let client = &self.client;
         let patience = (client.options.token_patience).filter(|_| client.has_token_source());
         let mut deadline = patience.map(|it| client.now() + it);
         loop {
-            self.check_open()?;
+            self.check_open(is_cancelled)?;
             if !document.is_open() {
                 return Ok(());
             }

@@ -1,0 +1,242 @@
+//! Implements the driver's traits on the data folder and Tokio.
+//!
+//! Storage blocks, so each of its futures is ready when it is first polled. The driver must not be called while the cache is borrowed.
+
+mod content;
+mod storage;
+
+use std::cell::{Cell, RefCell};
+use std::future::Future;
+use std::ops::Deref;
+use std::pin::Pin;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use driftwood_client_core::driver::{self, io, Driver, Follow, Login, Options, Setup, Tasks};
+use driftwood_client_core::Notice;
+use driftwood_crdt::VersionVector;
+use driftwood_net::connection::{token_expiry, TokenSource};
+use driftwood_net::{clock, random};
+use driftwood_sync::{
+    ChangeKind, Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Time,
+    WorkspaceEntry,
+};
+use tokio::task::JoinHandle;
+
+use self::content::Content;
+pub(super) use self::storage::Pool;
+use super::cache::{Cache, Report};
+use super::uplink::Uplink;
+use super::Settings;
+use crate::driver::connections::{Connections, Incoming};
+use crate::error::{Error, Result};
+use crate::event::{Change, Subscribers, WorkspaceChange};
+use crate::status::Connection;
+use crate::storage::Storage;
+
+/// A document's local deltas that have gone to the protocol, with its change events up to them.
+pub(super) type Commits = (DocumentName, Vec<Arc<[u8]>>, Vec<Change>);
+
+/// A repo's driver and its environment.
+pub(super) struct Shell {
+    driver: Driver<Self>,
+    pub(super) cache: RefCell<Cache>,
+    pub(super) connections: RefCell<Connections>,
+    pub(super) uplink: RefCell<Uplink>,
+    pub(super) pool: RefCell<Pool>,
+    pub(super) commits: RefCell<Vec<Commits>>,
+    pub(super) tasks: Tasks,
+    pub(super) timer: Cell<Option<Time>>,
+    /// The last call of the token callback for an open connection.
+    renewal: RefCell<Option<JoinHandle<()>>>,
+    /// Whether the driver has been told that a write has failed, and not yet that one has succeeded.
+    is_failing: Cell<bool>,
+}
+
+/// Wraps a token. Its user is not read, because a data folder has only one.
+pub(super) fn login(token: String) -> Login {
+    Login {
+        expires: token_expiry(&token),
+        ..Login::opaque(token)
+    }
+}
+
+impl Shell {
+    pub(super) fn new(storage: Storage, settings: Settings, pool: Pool) -> (Rc<Self>, Incoming) {
+        let mut config = Config::new(Role::Client, NodeId(random()));
+        config.agent = settings.agent.unwrap_or(config.agent);
+        let (mut connections, incoming) = Connections::new(config.limits.clone());
+        connections.tokens = settings.token_source.map(TokenSource::without_renewal);
+        connections.trust = settings.trust;
+        let setup = Setup {
+            // The uplink has the address, which can change.
+            relays: vec![String::new()],
+            login: settings.token.map(login),
+            ..Setup::default()
+        };
+        let options = Options {
+            follow: if settings.selective {
+                Follow::Selected
+            } else {
+                Follow::All
+            },
+            ..Options::NATIVE
+        };
+        let shell = Rc::new_cyclic(|me| Self {
+            driver: Driver::new(me.clone(), config, setup, options, Rc::default()),
+            cache: RefCell::new(Cache::new(storage)),
+            connections: RefCell::new(connections),
+            uplink: RefCell::default(),
+            pool: RefCell::new(pool),
+            commits: RefCell::default(),
+            tasks: Tasks::default(),
+            timer: Cell::new(None),
+            renewal: RefCell::default(),
+            is_failing: Cell::new(false),
+        });
+        (shell, incoming)
+    }
+
+    fn report(&self, report: Report) {
+        self.cache.borrow_mut().reports.push(report);
+    }
+}
+
+impl Deref for Shell {
+    type Target = Driver<Self>;
+
+    fn deref(&self) -> &Driver<Self> {
+        &self.driver
+    }
+}
+
+/// The receiver of a workspace's changes.
+#[derive(Default)]
+pub(super) struct Listener {
+    /// Whether the listing has changed since it was stored.
+    pub(super) is_dirty: Cell<bool>,
+    pub(super) subscribers: RefCell<Subscribers<WorkspaceChange>>,
+}
+
+impl io::Listener<Error> for Listener {
+    fn entry(&self, entry: &WorkspaceEntry, change: Option<ChangeKind>) {
+        self.is_dirty.set(true);
+        if let Some(kind) = change {
+            let document = entry.name().clone();
+            (self.subscribers.borrow_mut()).send(&WorkspaceChange { document, kind });
+        }
+    }
+}
+
+impl io::Shell for Shell {
+    type Content = Content;
+    /// The app's handles [share](Driver::share) a document.
+    type Handle = std::convert::Infallible;
+    type Listener = Listener;
+
+    fn create(
+        &self,
+        _: &Weak<Content>,
+        state: driver::Document<Self>,
+        version: VersionVector,
+        _: Option<Self::Handle>,
+    ) -> Content {
+        Content::new(state, version)
+    }
+}
+
+impl io::Host for Shell {
+    type Error = Error;
+
+    fn now(&self) -> Time {
+        clock::now()
+    }
+
+    fn system_time(&self) -> Time {
+        clock::system()
+    }
+
+    fn random(&self) -> u64 {
+        random()
+    }
+
+    fn set_timer(&self, due: Option<Time>) {
+        self.timer.set(due);
+    }
+
+    fn spawn_task(&self, task: Pin<Box<dyn Future<Output = ()>>>) {
+        self.tasks.spawn(task);
+    }
+
+    fn has_token_source(&self) -> bool {
+        self.connections.borrow().tokens.is_some() && self.uplink.borrow().url.is_some()
+    }
+
+    /// The token arrives as an event of the connection.
+    async fn request_login(&self) -> Result<Option<Login>> {
+        let (connections, mut renewal) = (self.connections.borrow(), self.renewal.borrow_mut());
+        let is_idle = renewal.as_ref().is_none_or(JoinHandle::is_finished);
+        if let Some(tokens) = connections.tokens.clone().filter(|_| is_idle) {
+            let links = connections.links.clone();
+            *renewal = Some(tokio::spawn(async move { _ = tokens.renew(&links).await }));
+        }
+        drop((connections, renewal));
+        // The call may fail, and must then be repeated.
+        self.schedule_renewal();
+        Ok(None)
+    }
+
+    fn on_notice(&self, notice: Notice) {
+        self.report(Report::Notice(notice));
+    }
+
+    fn on_upload_round(&self) {
+        self.report(Report::UploadRound);
+    }
+
+    fn on_lease_replaced(&self, forked: Option<DocumentName>) {
+        self.report(Report::ReplicaChanged(forked));
+    }
+}
+
+/// The connection task calls the token callback before each attempt, because it reports a failure as that attempt's reason.
+impl io::Network for Shell {
+    fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame) {
+        if let Some(input) = self
+            .connections
+            .borrow_mut()
+            .outboxes
+            .send(link, channel, frame)
+        {
+            self.core_mut().handle(input);
+        }
+    }
+
+    fn disconnect(&self, link: LinkId, code: u16, reason: ErrorCode) {
+        self.connections
+            .borrow_mut()
+            .outboxes
+            .close(link, code, reason);
+    }
+
+    fn dial(&self) {
+        if let Some(url) = &self.uplink.borrow().url {
+            let dialled = self.connections.borrow_mut().dial(url);
+            dialled.expect("the URL was valid before");
+        }
+    }
+
+    fn hang_up(&self) {
+        if let Some(url) = &self.uplink.borrow().url {
+            self.connections.borrow_mut().hang_up(url);
+        }
+    }
+
+    fn is_first_attempt(&self) -> bool {
+        // The connection task reports a new connection just before the driver hears of it.
+        matches!(
+            self.uplink.borrow().link,
+            Connection::Connecting | Connection::Online(_)
+        )
+    }
+}

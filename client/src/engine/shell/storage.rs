@@ -1,0 +1,179 @@
+//! The driver's storage, on the cache of the data folder.
+
+use std::mem::take;
+
+use driftwood_client_core::driver::io::{self, Decoded, Found, StoredCopy};
+use driftwood_client_core::driver::{self, Owner, StorageEvent};
+use driftwood_client_core::{Acks, ComparisonState};
+use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_net::random;
+use driftwood_sync::{DocumentName, WorkspaceEntry};
+
+use super::Shell;
+use crate::engine::cache::{External, Report};
+use crate::error::{Error, Result};
+use crate::storage::{Lease, Storage};
+
+/// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool of IDs
+/// detects a copied folder.
+pub(crate) struct Pool {
+    /// The ID that the driver gets next, unless it is to come from the folder.
+    next: Option<ReplicaId>,
+    /// `None` if the current ID does not come from the folder.
+    lease: Option<Lease>,
+}
+
+impl Pool {
+    /// Leases the first ID, unless the app has chosen one.
+    pub(crate) fn new(storage: &Storage, chosen: Option<ReplicaId>) -> Result<Self> {
+        let lease = chosen
+            .is_none()
+            .then(|| storage.transaction()?.lease())
+            .transpose()?;
+        Ok(Self {
+            next: chosen.or(lease.as_ref().map(Lease::replica)),
+            lease,
+        })
+    }
+
+    /// Returns whether another process has retired the ID.
+    pub(in crate::engine) fn is_retired(&self) -> bool {
+        self.lease.as_ref().is_some_and(Lease::is_retired)
+    }
+}
+
+/// A copy's durable version, and its version with the unwritten deltas.
+type Versions = (VersionVector, VersionVector);
+
+impl Shell {
+    /// Makes all pending deltas and acknowledgements durable.
+    pub(in crate::engine) fn write_back(&self) -> Result<()> {
+        let result = self.cache.borrow_mut().write_back();
+        let mut cache = self.cache.borrow_mut();
+        let (flushed, has_failed) = (take(&mut cache.flushed), take(&mut cache.has_new_failure));
+        drop(cache);
+        match &result {
+            Err(error) if has_failed => {
+                self.is_failing.set(true);
+                self.on_storage_event(StorageEvent::Failed(error.clone()));
+            }
+            Ok(()) if self.is_failing.take() => self.on_storage_event(StorageEvent::Recovered),
+            _ => {}
+        }
+        if !flushed.is_empty() {
+            self.on_storage_event(StorageEvent::Flushed(flushed));
+        }
+        result
+    }
+}
+
+impl io::Storage for Shell {
+    type Records = Versions;
+    /// The content stays in the cache, which loads it on demand.
+    type Decoded = VersionVector;
+    type Lock = ();
+
+    /// The engine flushes once in each turn.
+    fn commit(&self) {}
+
+    fn commit_now(&self) {
+        let _reported_by_the_engine = self.write_back();
+    }
+
+    fn write_failure(&self) -> Option<Error> {
+        self.cache.borrow().failure.clone()
+    }
+
+    fn is_idle(&self) -> bool {
+        !self.cache.borrow().has_pending
+    }
+
+    async fn find(&self, name: &DocumentName, _: Owner) -> Result<Found<Versions>> {
+        let mut cache = self.cache.borrow_mut();
+        let own = cache.entry(name).map(|entry| StoredCopy {
+            exists: !entry.version.is_empty(),
+            // All documents use the leased ID as it is.
+            metadata: Some((entry.acknowledged.clone(), 0)),
+            records: (entry.stored.clone(), entry.version.clone()),
+            ..StoredCopy::default()
+        });
+        let own = own.inspect_err(|error| _ = cache.failed(name, error.clone()))?;
+        Ok(Found {
+            own,
+            ..Found::default()
+        })
+    }
+
+    /// Merges what other processes have stored, which leaves nothing to decode.
+    async fn read(&self, name: &DocumentName, owner: Owner) -> Result<StoredCopy<Versions>> {
+        let change = self.cache.borrow_mut().refresh(name);
+        match change {
+            Ok(External::Unchanged) => {}
+            Ok(change) => self.report(Report::External(name.clone(), change)),
+            Err(error) => self.report(Report::Failed(name.clone(), error)),
+        }
+        Ok(self.find(name, owner).await?.own)
+    }
+
+    fn decode(&self, _: ReplicaId, (version, content): Versions) -> Result<Decoded<VersionVector>> {
+        Ok(Decoded {
+            content,
+            version,
+            is_damaged: false,
+        })
+    }
+
+    async fn read_comparison(&self) -> Result<Option<ComparisonState>> {
+        Ok(self.cache.borrow_mut().disk.open()?.sync_state.comparison())
+    }
+
+    fn store_comparison(&self, state: ComparisonState) {
+        self.cache.borrow_mut().comparison = Some(state);
+    }
+
+    /// A selective repo syncs its other documents only on request, so this drops their acknowledgements. They count as unsent
+    /// until then.
+    async fn list_copies(&self, state: &ComparisonState, _: bool) -> Result<Vec<DocumentName>> {
+        let (mut cache, mut names) = (self.cache.borrow_mut(), Vec::new());
+        for stored in cache.disk.open()?.documents()? {
+            if self.core().is_tracked(&stored.name) {
+                names.push(stored.name);
+            } else if state.is_pending(&stored.name) {
+                cache.entry(&stored.name)?;
+                cache.replace_acks(&stored.name, Acks::default());
+            }
+        }
+        Ok(names)
+    }
+
+    async fn read_listing(&self, prefix: &str, _: Owner) -> Result<Option<Vec<WorkspaceEntry>>> {
+        Ok(self.cache.borrow().disk.storage.read_index(prefix))
+    }
+
+    async fn lease(&self, _: Option<ReplicaId>) -> driver::Lease<()> {
+        let mut pool = self.pool.borrow_mut();
+        if pool.next.is_none() {
+            let leased = (self.cache.borrow_mut().disk.open()).and_then(|it| it.lease());
+            pool.lease = leased
+                .map_err(|error| self.report(Report::Error(error)))
+                .ok();
+            pool.next = pool.lease.as_ref().map(Lease::replica);
+        }
+        let replica = pool.next.take().unwrap_or_else(|| ReplicaId::new(random()));
+        driver::Lease {
+            lock: pool.lease.as_ref().map(drop),
+            ..driver::Lease::for_session(replica)
+        }
+    }
+
+    async fn retire(&self, _: ReplicaId) -> bool {
+        let mut pool = self.pool.borrow_mut();
+        let Err(error) = pool.lease.take().map_or(Ok(()), Lease::retire) else {
+            return true;
+        };
+        // The folder could lease the same ID again.
+        pool.next = Some(ReplicaId::new(random()));
+        self.report(Report::Error(error));
+        false
+    }
+}
