@@ -2,8 +2,6 @@
 //!
 //! Every write inserts a letter that no other write uses, so a document's text shows which changes it has.
 
-use std::error::Error;
-
 use driftwood_client_core::Action;
 use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, Value, VersionVector};
 use driftwood_relay::simulation::sha256;
@@ -27,8 +25,8 @@ pub(crate) enum Edit {
     Refer(char),
     /// Removes the reference to the file with this letter.
     Detach(char),
-    /// Deletes or restores the document. The flag is whether a deletion may be counted.
-    Mark(Action, Content, bool),
+    /// Deletes or restores the document.
+    Mark(Action, Content),
     /// The part of a discard that removes all content.
     Clear,
     /// The part of a relay's expiry that removes all content.
@@ -135,23 +133,29 @@ pub(crate) fn apply(
             edits.map("files").delete(&letter.to_string()).expect(FITS);
             edits.commit()
         }
-        Edit::Mark(action, content, may_count) => {
-            let delta = action.delta::<Box<dyn Error>>(doc, content, may_count, now_ms);
-            let delta = delta.expect(FITS)?;
-            doc.merge(&delta).expect(FITS);
-            delta
+        Edit::Mark(..) | Edit::Clear | Edit::Expire => {
+            unreachable!("the driver or a relay makes them")
         }
-        Edit::Clear | Edit::Expire => unreachable!("they are parts of a deletion"),
     };
     let after = text(doc);
     removed.extend(before.chars().filter(|it| !after.contains(*it)));
-    let own = if let Edit::Mark(..) = edit {
-        Edit::Clear
-    } else {
-        edit
-    };
-    let changes = changes((own, edit), doc.replica(), (base, doc.version()), removed);
+    let changes = changes((edit, edit), doc.replica(), (base, doc.version()), removed);
     (!changes.is_empty()).then_some((delta, changes))
+}
+
+/// Merges a deletion or a restoration.
+pub(crate) fn mark(doc: &mut Doc, mark: Edit, delta: &Delta) -> Vec<Change> {
+    let (base, before) = (doc.version().clone(), text(doc));
+    doc.merge(delta)
+        .expect("the delta starts from this version");
+    let after = text(doc);
+    let removed = before.chars().filter(|it| !after.contains(*it)).collect();
+    changes(
+        (Edit::Clear, mark),
+        doc.replica(),
+        (base, doc.version()),
+        removed,
+    )
 }
 
 /// Describes the step between two versions: first the edit under the ID `writer`, if there is one, and then the markers.

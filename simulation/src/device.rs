@@ -1,98 +1,26 @@
-//! A device: a machine, and a third shell around the client core.
-//!
-//! The shell has two profiles. Each calls the core as one of the real shells does, and must change when that one changes.
+//! A device: a machine, and an app that runs the driver with the options of the npm package or of the Rust client.
 
-mod browser;
+mod app;
+mod client;
 mod disk;
 mod files;
 mod host;
-mod native;
 
 use driftwood_client_core::attachments::FileId;
-use driftwood_client_core::{Action, Core};
-use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_relay::simulation::{sha256, FileResponse};
-use driftwood_sync::deletion::Content;
-use driftwood_sync::{Backoff, DocumentName, ErrorCode, Frame, Input, Level, LinkId};
+use driftwood_sync::{Backoff, DocumentName, Frame, Input, LinkId};
 
-use self::browser::Browser;
+pub(crate) use self::app::Shell;
 use self::disk::Write;
 pub(crate) use self::files::{Code, Files, LocalFile, Request};
 pub(crate) use self::host::{Effect, Host};
-use self::native::Native;
 use crate::content::{self, Edit};
 use crate::dialler::Dialler;
 use crate::rng::Rng;
-use crate::story::{DeviceSetup, Profile, Setup};
-
-/// A running client.
-pub(crate) trait Shell {
-    fn core(&self) -> &Core;
-
-    /// Passes an input to the protocol.
-    fn input(&mut self, host: &mut Host, input: Input);
-
-    /// Asks the app for a token, which precedes each connection attempt.
-    fn renew_token(&mut self, host: &mut Host);
-
-    /// Reports the result of a connection attempt.
-    fn dialled(&mut self, host: &mut Host, link: Option<LinkId>);
-
-    fn disconnected(&mut self, host: &mut Host, link: LinkId);
-
-    /// Returns whether the connection's state allows requests about attachments.
-    fn can_transfer(&self) -> bool;
-
-    /// Returns the true time of the shell's next timer. The core has its own.
-    fn next_timer(&self) -> Option<u64>;
-
-    fn run_timers(&mut self, host: &mut Host);
-
-    /// Continues as the user of `host`. Returns `false` if that takes a new client.
-    fn switch_user(&mut self, host: &mut Host) -> bool;
-
-    /// Opens a document for the app, unless it is open.
-    fn open(&mut self, host: &mut Host, name: &DocumentName);
-
-    fn close(&mut self, host: &mut Host, name: &DocumentName);
-
-    /// Returns the replica ID that an open document shows to the app.
-    fn show_replica(&mut self, _: &mut Host, name: &DocumentName) -> Option<ReplicaId> {
-        self.document(name).map(Doc::replica)
-    }
-
-    /// Starts the app's wait until a relay has saved an open document.
-    fn request_ack(&mut self, host: &mut Host, name: &DocumentName);
-
-    /// Edits a document, if the app has it open.
-    fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit);
-
-    /// Deletes or restores a document of the workspace.
-    fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, content: Content);
-
-    /// Returns a document that the app has open.
-    fn document(&self, name: &DocumentName) -> Option<&Doc>;
-
-    fn journal(&self, name: &DocumentName) -> Option<&Journal>;
-
-    /// Returns the changes for which the app's `saved()` or status would confirm this level.
-    fn saved(&self, host: &Host, name: &DocumentName, level: Level) -> VersionVector;
-
-    /// Returns the result of the app's `unsent()`.
-    fn unsent(&self, host: &Host) -> Vec<DocumentName>;
-
-    /// Returns whether the app's `synced()` for all documents would succeed, or `None` if it has no such call.
-    fn is_synced(&self, host: &Host) -> Option<bool>;
-
-    /// Returns whether the client reports a refused login to the app.
-    fn is_login_refused(&self) -> bool;
-
-    /// Returns the error that tells the app why a document does not sync.
-    fn refusal(&self, host: &Host, name: &DocumentName) -> Option<ErrorCode>;
-}
+use crate::story::{DeviceSetup, Setup};
 
 pub(crate) struct Process {
-    pub(crate) shell: Box<dyn Shell>,
+    pub(crate) shell: Shell,
     pub(crate) dialler: Dialler,
     pub(crate) files: Files,
 }
@@ -116,8 +44,8 @@ impl Device {
         }
     }
 
-    pub(crate) fn shell(&self) -> Option<&dyn Shell> {
-        Some(&*self.process.as_ref()?.shell)
+    pub(crate) fn shell(&self) -> Option<&Shell> {
+        Some(&self.process.as_ref()?.shell)
     }
 
     pub(crate) fn link(&self) -> Option<LinkId> {
@@ -125,16 +53,16 @@ impl Device {
     }
 
     /// Calls the client, if it runs.
-    pub(crate) fn with(&mut self, call: impl FnOnce(&mut dyn Shell, &mut Host)) {
+    pub(crate) fn with(&mut self, call: impl FnOnce(&mut Shell, &mut Host)) {
         if let Some(process) = &mut self.process {
-            call(&mut *process.shell, &mut self.host);
+            call(&mut process.shell, &mut self.host);
         }
     }
 
     /// Lets the attachment queue react to the last event.
     pub(crate) fn drive_files(&mut self) {
         if let Some(Process { shell, files, .. }) = &mut self.process {
-            files.drive(&mut self.host, &**shell);
+            files.drive(&mut self.host, shell);
         }
     }
 
@@ -159,10 +87,7 @@ impl Device {
     fn start(&mut self) {
         let host = &mut self.host;
         host.reset_clock();
-        let shell: Box<dyn Shell> = match host.setup.profile {
-            Profile::Browser => Box::new(Browser::start(host)),
-            Profile::Native => Box::new(Native::start(host)),
-        };
+        let shell = Shell::start(host);
         let dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
         self.process = Some(Process {
             shell,
@@ -233,11 +158,6 @@ impl Device {
         }
     }
 
-    fn core_deadline(&self) -> Option<u64> {
-        let deadline = self.shell()?.core().next_deadline()?;
-        Some(self.host.true_time(deadline))
-    }
-
     pub(crate) fn next_wake(&self) -> Option<u64> {
         if self.is_asleep {
             return None;
@@ -251,8 +171,7 @@ impl Device {
             return Some(self.down_until);
         };
         let all = [
-            self.core_deadline(),
-            shell.next_timer(),
+            shell.next_timer(&self.host),
             dialler.due,
             files.next_wake(&self.host),
         ];
@@ -264,14 +183,7 @@ impl Device {
         if self.process.is_none() {
             return self.start();
         }
-        if self.core_deadline().is_some_and(|due| due <= self.host.now) {
-            self.with(|shell, host| shell.input(host, Input::Tick));
-        }
+
         self.with(|shell, host| shell.run_timers(host));
     }
-}
-
-/// Returns whether a timer is due, and then clears it.
-fn fires(timer: &mut Option<u64>, now: u64) -> bool {
-    timer.take_if(|due| *due <= now).is_some()
 }

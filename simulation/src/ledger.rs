@@ -103,8 +103,8 @@ impl Ledger {
     /// Returns the markers of the discards that a version includes.
     pub(crate) fn discards(&self, name: &DocumentName, version: &VersionVector) -> Vec<Dot> {
         let changes = self.0.get(name).into_iter().flatten().map(|it| &it.change);
-        let all = changes
-            .filter(|it| matches!(it.edit, Edit::Mark(Action::Delete, Content::Discarded, _)));
+        let all =
+            changes.filter(|it| matches!(it.edit, Edit::Mark(Action::Delete, Content::Discarded)));
         // A plain deletion on another device can have one of a discard's two markers.
         let is_whole = |one: &&Change| {
             let mut markers = all.clone().filter(|it| it.base == one.base);

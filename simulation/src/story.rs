@@ -55,7 +55,7 @@ impl Notebook {
     }
 }
 
-/// The real shell that a device imitates.
+/// The client whose options a device runs the driver with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Profile {
     /// The npm package.

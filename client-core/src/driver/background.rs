@@ -36,6 +36,18 @@ impl<S: Shell> Driver<S> {
         self.core_mut().outbox_observed(entries);
     }
 
+    /// Returns the current user's documents with unsent changes that the storage may not show: the open ones, those that are kept
+    /// in memory, and those that a relay may have lost.
+    pub fn unsent_in_memory(&self) -> Vec<DocumentName> {
+        let kept = self.process.unsent_for(&self.setup.borrow());
+        let mut names: Vec<_> = kept.into_iter().map(|(name, _)| name).collect();
+        for document in self.documents().iter().filter(|it| it.has_unsent()) {
+            names.push(document.name.clone());
+        }
+        names.extend(self.core().doubted().cloned());
+        names
+    }
+
     /// Reads the outbox entries that this client may upload.
     async fn outbox_entries(&self) -> Vec<OutboxEntry> {
         let (shell, owner) = (self.shell(), self.setup.borrow().owner());

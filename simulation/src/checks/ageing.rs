@@ -59,10 +59,7 @@ impl World {
             let is_allowed = ledger.is_deleted(&name, &before)
                 && (writer.is_none() || self.monitor.setup.expires);
             let removed = ledger.letters(&name, &before).into_iter().collect();
-            let edits = (
-                Edit::Expire,
-                Edit::Mark(Action::Delete, Content::Discarded, false),
-            );
+            let edits = (Edit::Expire, Edit::Mark(Action::Delete, Content::Discarded));
             self.monitor.tally.expiries += usize::from(writer.is_some());
             let writer = writer.unwrap_or(ReplicaId::new(0));
             for change in content::changes(edits, writer, (before, &after), removed) {

@@ -60,7 +60,7 @@ impl World {
         else {
             return;
         };
-        let mut found = Vec::from_iter(self.wrong_content(name, doc));
+        let mut found = Vec::from_iter(self.wrong_content(name, &doc));
         if let Some(journal) = shell
             .journal(name)
             .filter(|_| device.host.disk.fault.is_none())
@@ -73,6 +73,7 @@ impl World {
                 }
             }
         }
+        drop(doc);
         for kind in found {
             self.report_on(kind, index, name);
         }
@@ -86,7 +87,7 @@ impl World {
         shown: Option<ReplicaId>,
     ) {
         let doc = self.devices[index].shell().and_then(|it| it.document(name));
-        if doc.map(Doc::replica) != shown {
+        if doc.map(|it| it.replica()) != shown {
             self.report_on(Kind::ReplicaIdChanged, index, name);
         }
     }
@@ -112,7 +113,9 @@ impl World {
             !version.is_empty() && !name.as_str().starts_with(prefix)
                 || version.difference(&self.published(name)).any(is_foreign)
         });
-        if let Some(name) = crossed.map(|(_, name, _)| name.clone()) {
+        let crossed = crossed.map(|(_, name, _)| name.clone());
+        drop(core);
+        if let Some(name) = crossed {
             self.report_on(Kind::CrossedAccounts, index, &name);
         }
     }
@@ -153,9 +156,9 @@ impl World {
     /// Returns whether a device's workspace lists a stored document in the wrong state.
     pub(super) fn is_listed_wrongly(&self, index: usize, name: &DocumentName) -> bool {
         let device = &self.devices[index];
-        let (host, node) = (
+        let (host, core) = (
             &device.host,
-            device.shell().expect("the client runs").core().node(),
+            device.shell().expect("the client runs").core(),
         );
         let version = host.disk.version(host.user, name);
         let expected = match self.monitor.ledger.is_deleted(name, &version) {
@@ -163,7 +166,8 @@ impl World {
             true => DocumentState::Deleted,
             false => DocumentState::Live,
         };
-        node.workspace_entry(host.notebook().prefix, name)
+        core.node()
+            .workspace_entry(host.notebook().prefix, name)
             .map(WorkspaceEntry::state)
             != Some(expected)
     }

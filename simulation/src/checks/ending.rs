@@ -5,7 +5,7 @@
 
 use std::mem::discriminant;
 
-use driftwood_crdt::{Doc, ReplicaId};
+use driftwood_crdt::ReplicaId;
 use driftwood_sync::{DocumentName, ErrorCode, Right};
 
 use crate::content::text;
@@ -227,11 +227,14 @@ impl World {
             host.disk.version(host.user, name),
             self.server_of(index).holds.of(name),
         );
-        let open = shell.document(name).map(Doc::version);
+        let open = shell.document(name).map(|it| it.version().clone());
         let is_followed = host.setup.profile == Profile::Native && !stored.is_empty();
         let downloads =
             host.right().is_some() && (host.setup.has_workspace || open.is_some() || is_followed);
-        if open.is_some_and(|version| !stored.includes(version)) {
+        if open
+            .as_ref()
+            .is_some_and(|version| !stored.includes(version))
+        {
             Some(Kind::NotStored)
         } else if self.is_abandoned(index, name) && (held.is_empty() || !downloads) {
             None

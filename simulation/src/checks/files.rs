@@ -46,7 +46,7 @@ impl World {
         let (host, process) = (&device.host, device.process.as_ref().expect("it runs"));
         let (shell, files, relay) = (&process.shell, &process.files, &self.server_of(index).files);
         let is_saved = |level| {
-            let covers = |version| shell.saved(host, name, level).includes(version);
+            let covers = |version: &_| shell.saved(host, name, level).includes(version);
             files.is_saved(name, level)
                 && shell.document(name).is_some_and(|it| covers(it.version()))
         };

@@ -49,7 +49,7 @@ impl World {
     fn false_claims(
         &self,
         index: usize,
-        shell: &dyn Shell,
+        shell: &Shell,
         name: &DocumentName,
         claims: [(Claim, bool); 2],
     ) -> Vec<Kind> {
@@ -91,7 +91,8 @@ impl World {
             let ledger = &self.monitor.ledger;
             ledger.was_deleted_between(name, &at_connection, &server.has_held.of(name))
         };
-        let present = match shell.document(name) {
+        let document = shell.document(name);
+        let present = match &document {
             Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
             // A workspace lists a deleted document without downloading it.
             None if stored.is_empty() && was_deleted() => None,
@@ -114,7 +115,8 @@ impl World {
     fn unacknowledged(&self, index: usize, name: &DocumentName) -> Option<VersionVector> {
         let device = &self.devices[index];
         let shell = device.shell().filter(|_| self.is_connected(index))?;
-        let (version, core) = (shell.document(name)?.version(), shell.core());
+        let (document, core) = (shell.document(name)?, shell.core());
+        let version = document.version();
         let is_due = core.node().is_synced(name)
             && core.progress(name)?.fault.is_none()
             && core.progress(name)?.local.includes(version)

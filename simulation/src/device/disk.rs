@@ -22,7 +22,9 @@ pub(crate) struct StoredCopy {
     pub(super) acks: Acks,
     /// The salt of the replica IDs. Only the browser stores one.
     pub(super) salt: Option<u64>,
-    pub(super) outbox: Option<Destination>,
+    pub(super) outbox: BTreeMap<String, Destination>,
+    /// The relays that the copy was last synced with.
+    pub(super) origin: Option<Destination>,
     /// Whether the first release has stored changes, and no later one has opened the copy since.
     pub(super) is_from_first_release: bool,
     pub(super) journal: Option<Vec<u8>>,
@@ -32,6 +34,15 @@ pub(crate) struct StoredCopy {
 }
 
 impl StoredCopy {
+    /// Returns a copy that has only a document's content.
+    pub(super) fn of(doc: &Doc) -> Self {
+        Self {
+            snapshot: Some(doc.save()),
+            version: doc.version().clone(),
+            ..Self::default()
+        }
+    }
+
     /// Returns the deltas in reverse, because the browser's database does not keep their order.
     pub(super) fn log(&self) -> Vec<&[u8]> {
         self.deltas.iter().rev().map(|it| &**it).collect()
@@ -67,7 +78,8 @@ pub(super) enum Write {
     Snapshot(Vec<u8>),
     Acks(Acks),
     Salt(u64),
-    Outbox(Option<Destination>),
+    Outbox(String, Option<Destination>),
+    Origin(Destination),
     Journal(Vec<u8>),
     Scan(Scan),
     Expired(Option<Vec<u8>>),
@@ -114,18 +126,20 @@ impl Disk {
         own.map(|((_, name), _)| name.clone()).collect()
     }
 
-    /// Returns a user's stored listing, with the versions of the stored copies.
-    pub(super) fn listing(&self, user: User) -> Vec<WorkspaceEntry> {
-        let mut entries = self.listings.get(&user).cloned().unwrap_or_default();
-        for name in self.names(user) {
-            if entries.iter().all(|entry| *entry.name() != name) {
-                entries.push(WorkspaceEntry::new(name));
-            }
-        }
-        for entry in &mut entries {
-            entry.set_stored(&self.version(user, entry.name()));
-        }
-        entries
+    pub(super) fn outbox(&self, user: User) -> Vec<(DocumentName, Destination)> {
+        let own = self.copies.iter().filter(|((owner, _), _)| *owner == user);
+        let entries = own.flat_map(|((_, name), copy)| {
+            copy.outbox.values().map(|it| (name.clone(), it.clone()))
+        });
+        entries.collect()
+    }
+
+    /// Returns the last acknowledgements that wait to be written.
+    pub(super) fn queued_acks(&self, user: User, name: &DocumentName) -> Option<&Acks> {
+        self.queue.iter().rev().find_map(|write| match write {
+            (owner, other, Write::Acks(acks)) if *owner == user && other == name => Some(acks),
+            _ => None,
+        })
     }
 
     pub(super) fn put(&mut self, user: User, name: &DocumentName, write: Write) {
@@ -155,7 +169,12 @@ impl Disk {
                 Write::Snapshot(saved) => copy.compact(saved),
                 Write::Acks(acks) => copy.acks = acks,
                 Write::Salt(salt) => copy.salt = Some(salt),
-                Write::Outbox(entry) => (copy.outbox, copy.is_from_first_release) = (entry, false),
+                Write::Outbox(key, entry) => {
+                    copy.is_from_first_release = false;
+                    copy.outbox.remove(&key);
+                    copy.outbox.extend(entry.map(|it| (key, it)));
+                }
+                Write::Origin(origin) => copy.origin = Some(origin),
                 Write::Journal(journal) => copy.journal = Some(journal),
                 Write::Expired(saved) => copy.expired = saved,
                 Write::Scan(scan) => copy.scan = scan,

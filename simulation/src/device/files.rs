@@ -207,7 +207,7 @@ impl Files {
     }
 
     /// Tells the queue what has happened in the shell, and executes its commands. Call it after each event.
-    pub(super) fn drive(&mut self, host: &mut Host, shell: &dyn Shell) {
+    pub(super) fn drive(&mut self, host: &mut Host, shell: &Shell) {
         let is_reachable = shell.can_transfer();
         self.queue.set_reachable(is_reachable);
         let is_new_connection = !replace(&mut self.was_reachable, is_reachable);
@@ -237,7 +237,7 @@ impl Files {
             }
             let written = written.remove(&name).unwrap_or_default();
             if !written.is_empty() || host.files(&name).next().is_some() {
-                for (id, size) in self.queue.review(&name, doc, &written) {
+                for (id, size) in self.queue.review(&name, &doc, &written) {
                     self.carry(host, &id, size);
                 }
             }

@@ -75,6 +75,15 @@ pub(crate) struct Host {
 
 impl Host {
     pub(super) fn new(world: &Setup, setup: DeviceSetup, rng: Rng) -> Self {
+        Self::with(world.notebooks(), world.token_lifetime_ms, setup, rng)
+    }
+
+    fn with(
+        notebooks: [Notebook; 2],
+        token_lifetime_ms: u64,
+        setup: DeviceSetup,
+        rng: Rng,
+    ) -> Self {
         Self {
             setup,
             now: 0,
@@ -83,9 +92,9 @@ impl Host {
             disk: Disk::default(),
             rng,
             user: setup.user,
-            notebooks: world.notebooks(),
+            notebooks,
             rights: [Some(Right::Write); 2],
-            token_lifetime_ms: world.token_lifetime_ms,
+            token_lifetime_ms,
             last_login: None,
             stale_tokens_until: 0,
             effects: Vec::new(),
@@ -95,6 +104,11 @@ impl Host {
             discarded: Vec::new(),
             written: BTreeMap::new(),
         }
+    }
+
+    /// Returns a host that only stands in for this one.
+    pub(super) fn spare(&self) -> Self {
+        Self::with(self.notebooks.clone(), 0, self.setup, Rng::new(0))
     }
 
     /// Returns the documents of the user who is signed in.
@@ -119,11 +133,6 @@ impl Host {
 
     pub(super) fn wall_ms(&self) -> u64 {
         self.now.saturating_add_signed(self.skew_ms)
-    }
-
-    /// Answers `Command::ReadClock`.
-    pub(super) fn read_clock(&self, core: &mut Core) {
-        core.clock_read(self.time(), Time::from_millis(self.wall_ms()));
     }
 
     /// Passes `Notice::UploadAbandoned` on to the checks.
@@ -198,14 +207,23 @@ impl Host {
     /// Edits a document of the current user, and returns the delta unless nothing changed.
     pub(super) fn edit(&mut self, name: &DocumentName, doc: &mut Doc, edit: Edit) -> Option<Delta> {
         let (delta, changes) = content::apply(doc, edit, self.wall_ms(), &self.rng)?;
+        self.on_edit(name, &delta, changes);
+        Some(delta)
+    }
+
+    /// Merges a deletion or a restoration that the driver has computed.
+    pub(super) fn mark(&mut self, name: &DocumentName, doc: &mut Doc, mark: Edit, delta: &Delta) {
+        self.prepare_for_expiry(self.user, name, doc, delta.to());
+        self.on_edit(name, delta, content::mark(doc, mark, delta));
+    }
+
+    fn on_edit(&mut self, name: &DocumentName, delta: &Delta, changes: Vec<Change>) {
         self.written
             .entry(name.clone())
             .or_default()
             .note(&delta.encode());
         let effect = |change| Effect::Changed(self.user, name.clone(), change);
         self.effects.extend(changes.into_iter().map(effect));
-        self.prepare_for_expiry(self.user, name, doc, delta.to());
-        Some(delta)
     }
 
     /// Queues or removes the snapshot from before an expiry, before a document merges a delta that raises the entries in `to`.

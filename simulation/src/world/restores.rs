@@ -93,7 +93,7 @@ impl World {
             return None;
         }
         let only = [Path::root("body", Container::Text)];
-        let restore = Restore::prepare((doc, past), &only, self.rng.next(), self.now);
+        let restore = Restore::prepare((&doc, past), &only, self.rng.next(), self.now);
         Some(Request {
             user: host.user,
             restore: restore.expect("the document is far below every limit")?,

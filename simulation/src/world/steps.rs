@@ -1,5 +1,7 @@
 //! Plays the steps of a story.
 
+use std::cell::Ref;
+
 use driftwood_client_core::Action;
 use driftwood_crdt::{Doc, ReplicaId};
 use driftwood_sync::deletion::Content;
@@ -7,6 +9,7 @@ use driftwood_sync::DocumentName;
 
 use super::World;
 use crate::content::{letter, referred, Edit};
+use crate::device::Shell;
 use crate::network::End;
 use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
 
@@ -95,7 +98,7 @@ impl World {
         }
     }
 
-    pub(super) fn document(&self, index: usize, name: &DocumentName) -> Option<&Doc> {
+    pub(super) fn document(&self, index: usize, name: &DocumentName) -> Option<Ref<'_, Doc>> {
         self.devices[index].shell()?.document(name)
     }
 
@@ -131,7 +134,7 @@ impl World {
     fn use_file(&mut self, index: usize, name: &DocumentName, usage: Use, letter: char) {
         let was_open = self.document(index, name).is_some();
         self.open(index, name);
-        let own = self.document(index, name).map(referred);
+        let own = self.document(index, name).map(|it| referred(&it));
         let edit = own.and_then(|own| match usage {
             Use::Attach => self.devices[index]
                 .attach(name, letter)
@@ -190,8 +193,8 @@ impl World {
     fn sleep(&mut self, index: usize, ms: u64) {
         let link = self.devices[index].link();
         // A connection that is still in its handshake has confirmed nothing that could become stale.
-        let node = self.devices[index].shell().map(|it| it.core().node());
-        let is_ready = node.is_some_and(|node| node.links().any(|it| it.node.is_some()));
+        let core = self.devices[index].shell().map(Shell::core);
+        let is_ready = core.is_some_and(|core| core.node().links().any(|it| it.node.is_some()));
         let link = link.filter(|&link| is_ready && self.network.is_open(link));
         self.cut_links(End::Device(index), true);
         self.devices[index].is_asleep = true;

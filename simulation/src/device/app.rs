@@ -1,0 +1,517 @@
+//! An app on the driver: what it does when a story tells it to, and what it sees of the client's state.
+
+use std::cell::{Cell, Ref};
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::rc::Rc;
+
+use driftwood_client_core::driver::io::{Content as _, Storage as _};
+use driftwood_client_core::driver::{Backlog, DownloadResult, State, SyncState, Task, Workspace};
+use driftwood_client_core::{Action, Core, Fault, LocalCopy};
+use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
+use driftwood_sync::deletion::Content as Kept;
+use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
+
+use super::client::{login, Client, Content, Failure, Listener};
+use super::disk::Write;
+use super::Host;
+use crate::content::Edit;
+use crate::story::{DiskFault, Profile};
+
+/// A running app.
+pub(crate) struct Shell {
+    client: Rc<Client>,
+    /// The documents that the app has open.
+    handles: BTreeMap<DocumentName, Rc<Content>>,
+    workspace: Option<Rc<Workspace<Client>>>,
+    /// Whether [`update_index`] is running.
+    is_indexing: Rc<Cell<bool>>,
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        self.client.tasks.clear();
+        self.client.abandon();
+    }
+}
+
+/// Stores a workspace's downloads and its listing, and tells it the versions of the local copies.
+async fn update_index(workspace: &Workspace<Client>) {
+    let (client, listener) = (&workspace.client, &workspace.listener);
+    client.wait_for_disk().await;
+    if !workspace.is_stored() {
+        return;
+    }
+    listener.is_awake.set(false);
+    let (user, host) = (client.user(), client.host());
+    let is_writable = host.disk.fault(host.now).is_none();
+    drop(host);
+    while let Some(download) = workspace.take_download() {
+        let (name, version) = (&download.name, download.doc.version());
+        let result = match client.profile {
+            _ if is_writable && client.write_failure().is_none() => DownloadResult::Stored(version),
+            Profile::Browser => DownloadResult::Failed,
+            Profile::Native => DownloadResult::Superseded,
+        };
+        if let DownloadResult::Stored(_) = result {
+            let mut host = client.host();
+            let salt = Write::Salt(host.rng.next());
+            let deltas = download
+                .deltas
+                .iter()
+                .map(|it| Write::Delta(it.clone(), version.clone()));
+            for write in deltas.chain([Write::Acks(download.acks.clone()), salt]) {
+                host.disk.put(user, name, write);
+            }
+            drop(host);
+            client.commit();
+            client.finish_commit();
+        }
+        workspace.download_ended(name, result);
+    }
+    let mut written = listener.written.take();
+    if listener.needs_scan.take() {
+        written.extend(client.host().notebook().notes.clone());
+    }
+    if client.profile == Profile::Browser {
+        for name in written {
+            let version = client.host().disk.version(user, &name);
+            workspace.set_stored(&name, &version);
+        }
+        client.observe_outbox().await;
+    }
+    if workspace.is_stored() {
+        workspace.emit_changes();
+        if is_writable && listener.has_new_listing.take() {
+            let entries = client
+                .node()
+                .workspace_entries(&workspace.prefix)
+                .cloned()
+                .collect();
+            client.host().disk.listings.insert(user, entries);
+        }
+    }
+}
+
+impl Shell {
+    pub(super) fn start(host: &mut Host) -> Self {
+        let mut shell = Self {
+            client: Client::new(host),
+            handles: BTreeMap::new(),
+            workspace: None,
+            is_indexing: Rc::default(),
+        };
+        shell.call(host, |shell| {
+            let client = shell.client.retain();
+            shell
+                .hurry(async move { client.start().await })
+                .and_then(Result::ok)
+                .expect("the client starts");
+            shell.client.schedule_renewal();
+            shell.start_app();
+        });
+        shell
+    }
+
+    /// Calls the client, and then lets it do what follows without a delay.
+    fn call<R>(&mut self, host: &mut Host, call: impl FnOnce(&mut Self) -> R) -> R {
+        let client = self.client.clone();
+        client.with_host(host, || {
+            let result = call(self);
+            loop {
+                client.run_tasks();
+                for name in client.unreadable.take() {
+                    client.update(|core| core.fail(&name));
+                }
+                self.start_indexing();
+                if !client.tasks.has_due() {
+                    client.run_tasks();
+                    return result;
+                }
+            }
+        })
+    }
+
+    fn start_indexing(&self) {
+        let workspace = self
+            .workspace
+            .clone()
+            .filter(|it| it.listener.is_awake.get() && it.is_stored());
+        if let Some(workspace) = workspace.filter(|_| !self.is_indexing.replace(true)) {
+            let is_indexing = self.is_indexing.clone();
+            self.client.tasks.spawn(Box::pin(async move {
+                update_index(&workspace).await;
+                is_indexing.set(false);
+            }));
+        }
+    }
+
+    /// Runs an operation whose result the next step needs, on a disk that answers at once. Returns `None` if it has to wait.
+    fn hurry<T: 'static>(&self, operation: impl Future<Output = T> + 'static) -> Option<T> {
+        let (client, result) = (&self.client, Rc::new(Cell::new(None)));
+        let slot = result.clone();
+        client
+            .tasks
+            .spawn(Box::pin(async move { slot.set(Some(operation.await)) }));
+        client.is_hurried.set(true);
+        client.run_tasks();
+        client.is_hurried.set(false);
+        result.take()
+    }
+
+    /// Opens the workspace. A browser's app without one shows a home page, because a client without documents ends.
+    fn start_app(&mut self) {
+        let (client, user) = (self.client.clone(), self.client.user());
+        let host = client.host();
+        let (prefix, has_workspace) = (host.notebook().prefix, host.setup.has_workspace);
+        let copy = |name: DocumentName| {
+            (
+                host.disk.copy(user, &name).cloned().expect("it is listed"),
+                name,
+            )
+        };
+        let copies: Vec<_> = host.disk.names(user).into_iter().map(copy).collect();
+        drop(host);
+        if has_workspace {
+            let listener = Listener {
+                errors: client.errors.clone(),
+                ..Listener::default()
+            };
+            let workspace = Workspace::new(client.retain(), prefix.to_owned(), listener);
+            self.workspace = Some(workspace.clone());
+            let attaching = workspace.clone();
+            self.hurry(async move {
+                let _retried_by_the_driver = attaching.attach().await;
+                attaching.client.observe_outbox().await;
+            });
+            for (copy, name) in &copies {
+                workspace.set_stored(name, &copy.version);
+            }
+            workspace.start();
+            workspace.set_leading(Some(Keep::All));
+            if !client.unsent(prefix).is_empty() {
+                client.update(Core::upload);
+            }
+        } else if client.profile == Profile::Browser {
+            self.open_document(&DocumentName::new(&format!("{prefix}home")).expect("a valid name"));
+        }
+        for (copy, name) in copies {
+            if client.profile == Profile::Native {
+                let (version, acks) = (copy.version, copy.acks);
+                client.found_copy(
+                    &name,
+                    &LocalCopy {
+                        version,
+                        acks,
+                        is_volatile: false,
+                    },
+                );
+            } else if copy.is_from_first_release && copy.acks.relay.is_empty() {
+                // The manual tells an app to open these. They may have been meant to stay on the device.
+                self.open_document(&name);
+                self.close_document(&name);
+            }
+        }
+    }
+
+    pub(crate) fn core(&self) -> Ref<'_, Core> {
+        self.client.core()
+    }
+
+    /// Passes an input to the protocol.
+    pub(crate) fn input(&mut self, host: &mut Host, input: Input) {
+        self.call(host, |it| it.client.input(input));
+    }
+
+    /// Asks the app for a token, which precedes each connection attempt.
+    pub(crate) fn renew_token(&mut self, host: &mut Host) {
+        self.call(host, |Self { client, .. }| match client.profile {
+            Profile::Browser => client.dialling(0),
+            Profile::Native => {
+                let login = login(&mut client.host());
+                client.on_login(Ok(Some(login)));
+            }
+        });
+    }
+
+    /// Reports the result of a connection attempt.
+    pub(crate) fn dialled(&mut self, host: &mut Host, link: Option<LinkId>) {
+        self.call(host, |Self { client, .. }| {
+            client.link.set(link);
+            if let Some(link) = link {
+                return client.connected(link, Some(0));
+            }
+            client.is_first_attempt.set(false);
+            client.input(Input::Tick);
+        });
+    }
+
+    pub(crate) fn disconnected(&mut self, host: &mut Host, link: LinkId) {
+        self.call(host, |Self { client, .. }| {
+            client.link.set(None);
+            client.is_first_attempt.set(false);
+            client.disconnected(link);
+        });
+    }
+
+    /// Returns whether the connection's state allows requests about attachments.
+    pub(crate) fn can_transfer(&self) -> bool {
+        match self.client.profile {
+            Profile::Browser => self.client.may_reach_relay(),
+            Profile::Native => self.client.connectivity().0 == State::Online,
+        }
+    }
+
+    /// Returns the true time of the next timer or disk event.
+    pub(crate) fn next_timer(&self, host: &Host) -> Option<u64> {
+        let timer = self.client.timer.get().map(|due: Time| host.true_time(due));
+        timer.into_iter().chain(self.client.next_disk_event()).min()
+    }
+
+    pub(crate) fn run_timers(&mut self, host: &mut Host) {
+        let (now, time) = (host.now, host.time());
+        self.call(host, |Self { client, .. }| {
+            if client.timer.get().is_some_and(|due| due <= time) {
+                client.timer.set(None);
+                client.on_timer();
+            }
+            client.run_disk(now);
+            if client.profile == Profile::Native {
+                client.update(Core::evict);
+            }
+        });
+    }
+
+    /// Continues as the user of `host`. Returns `false` if that takes a new client.
+    pub(crate) fn switch_user(&mut self, host: &mut Host) -> bool {
+        self.client.profile == Profile::Browser
+            && self.call(host, |shell| {
+                let client = shell.client.clone();
+                let login = login(&mut client.host());
+                client.is_first_attempt.set(true);
+                client.set_login(login);
+                for name in shell.handles.keys().cloned().collect::<Vec<_>>() {
+                    shell.close_document(&name);
+                }
+                if let Some(workspace) = shell.workspace.take() {
+                    workspace.close();
+                }
+                client.errors.0.take();
+                shell.start_app();
+                true
+            })
+    }
+
+    fn open_document(&mut self, name: &DocumentName) {
+        let (client, opened) = (self.client.clone(), name.clone());
+        if self.handles.contains_key(name) {
+            return;
+        }
+        let document = if client.profile == Profile::Native {
+            let host = client.host();
+            let is_broken = host.disk.fault(host.now) == Some(DiskFault::Broken);
+            drop(host);
+            let is_in_memory = client
+                .document(name)
+                .is_some_and(|it| it.unsaved(Level::Local) > 0);
+            if is_broken && !is_in_memory {
+                return;
+            }
+            client.hold(name);
+            self.hurry(async move { client.share(&opened).await })
+        } else {
+            // The app's `open()` waits for its own `close()`.
+            client.finish_commit();
+            client.run_tasks();
+            self.hurry(async move {
+                let result = client.retain().open(opened, Some(())).await;
+                result.inspect_err(|_| client.release())
+            })
+        };
+        if let Ok(document) = document.expect("opening waits only for the disk") {
+            self.handles.insert(name.clone(), document);
+        }
+    }
+
+    fn close_document(&mut self, name: &DocumentName) {
+        match self.handles.remove(name) {
+            Some(document) if self.client.profile == Profile::Browser => {
+                self.client
+                    .tasks
+                    .spawn(Box::pin(async move { _ = document.close().await }));
+            }
+            Some(_) => self.client.update(|core| core.release(name)),
+            None => {}
+        }
+    }
+
+    /// Opens a document for the app, unless it is open or still closing.
+    pub(crate) fn open(&mut self, host: &mut Host, name: &DocumentName) {
+        self.call(host, |it| it.open_document(name));
+    }
+
+    pub(crate) fn close(&mut self, host: &mut Host, name: &DocumentName) {
+        self.call(host, |it| it.close_document(name));
+    }
+
+    /// Returns the replica ID that an open document shows to the app.
+    pub(crate) fn show_replica(
+        &mut self,
+        host: &mut Host,
+        name: &DocumentName,
+    ) -> Option<ReplicaId> {
+        self.call(host, |it| {
+            let document = it.handles.get(name)?;
+            if it.client.profile == Profile::Browser {
+                document.pin_id();
+            }
+            Some(document.doc.borrow().replica())
+        })
+    }
+
+    /// Starts the app's wait until a relay has saved an open document.
+    pub(crate) fn request_ack(&mut self, host: &mut Host, name: &DocumentName) {
+        self.call(host, |it| it.client.update(|core| core.request_ack(name)));
+    }
+
+    /// Edits a document, if the app has it open.
+    pub(crate) fn edit(&mut self, host: &mut Host, name: &DocumentName, edit: Edit) {
+        self.call(host, |it| {
+            it.handles.get(name).map(|document| document.edit(edit))
+        });
+    }
+
+    /// Deletes or restores a document of the workspace, unless such a call is running.
+    pub(crate) fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, kept: Kept) {
+        self.call(host, |shell| {
+            let (client, name) = (shell.client.clone(), name.clone());
+            let workspace = shell.workspace.clone().expect("the app has a workspace");
+            if client.profile == Profile::Native && !shell.handles.contains_key(&name) {
+                let host = client.host();
+                if host.disk.fault(host.now) == Some(DiskFault::Broken) {
+                    return;
+                }
+            }
+            if client.marks.borrow().contains_key(&name) {
+                return;
+            }
+            client
+                .marks
+                .borrow_mut()
+                .insert(name.clone(), Edit::Mark(action, kept));
+            shell.client.tasks.spawn(Box::pin(async move {
+                let is_native = client.profile == Profile::Native;
+                if is_native {
+                    client.hold(&name);
+                }
+                let result = workspace
+                    .run(&name, Task::Mark(action, kept), &|| false)
+                    .await;
+                if is_native {
+                    client.update(|core| core.release(&name));
+                } else if kept == Kept::Discarded && matches!(result, Ok(_) | Err(Failure::Disk)) {
+                    client.host().discarded.push(name.clone());
+                }
+                client.marks.borrow_mut().remove(&name);
+            }));
+        });
+    }
+
+    /// Returns a document that the app has open.
+    pub(crate) fn document(&self, name: &DocumentName) -> Option<Ref<'_, Doc>> {
+        Some(self.handles.get(name)?.doc.borrow())
+    }
+
+    pub(crate) fn journal(&self, name: &DocumentName) -> Option<Ref<'_, Journal>> {
+        Ref::filter_map(self.handles.get(name)?.journal.borrow(), Option::as_ref).ok()
+    }
+
+    /// Returns the changes for which the app's `saved()` or status would confirm this level.
+    pub(crate) fn saved(&self, host: &Host, name: &DocumentName, level: Level) -> VersionVector {
+        let (client, handle) = (&self.client, self.handles.get(name));
+        if client.profile == Profile::Browser {
+            return handle
+                .map(|it| it.progress().saved(level).clone())
+                .unwrap_or_default();
+        }
+        let mut saved = handle
+            .map(|_| client.node().saved(name, level))
+            .unwrap_or_default();
+        if client
+            .core()
+            .status(name)
+            .is_some_and(|it| it.saved >= Some(level))
+        {
+            let open = client.document(name).map(|it| it.version().clone());
+            saved.merge(&open.unwrap_or_else(|| host.disk.version(host.user, name)));
+        }
+        saved
+    }
+
+    /// Returns the result of the app's `unsent()`, which in a browser reads the storage.
+    pub(crate) fn unsent(&self, host: &Host) -> Vec<DocumentName> {
+        let (client, user, disk) = (&self.client, host.user, &host.disk);
+        if client.profile == Profile::Native {
+            return client.unsent(host.notebook().prefix);
+        }
+        let mut names = disk.names(user);
+        names.retain(|name| {
+            let copy = disk.copy(user, name).expect("it is listed");
+            !copy.outbox.is_empty()
+                || copy.is_from_first_release && !copy.acks.relay.includes(&copy.version)
+                || disk
+                    .comparisons
+                    .get(&user)
+                    .is_some_and(|it| it.is_pending(name))
+        });
+        names.extend(client.unsent_in_memory());
+        names
+    }
+
+    /// Returns whether the app's `synced()` for all documents would succeed, or `None` if it has no such call.
+    pub(crate) fn is_synced(&self, host: &Host) -> Option<bool> {
+        let client = &self.client;
+        let is_browser = client.profile == Profile::Browser;
+        if is_browser && self.workspace.is_none() {
+            return None;
+        }
+        client.read_clocks(host);
+        let backlog = Backlog {
+            is_indexing: self.is_indexing.get(),
+            ..Backlog::default()
+        };
+        let state = client.sync_state(host.notebook().prefix, &[], backlog);
+        Some(matches!(state, SyncState::Synced) && (is_browser || client.write_failure().is_none()))
+    }
+
+    /// Returns whether the client reports a refused login to the app.
+    pub(crate) fn is_login_refused(&self) -> bool {
+        self.client.connectivity().0 == State::Refused
+    }
+
+    /// Returns the error that tells the app why a document does not sync.
+    pub(crate) fn refusal(&self, host: &Host, name: &DocumentName) -> Option<ErrorCode> {
+        let client = &self.client;
+        if client.profile == Profile::Native {
+            return match client.core().status(name)?.fault? {
+                Fault::Protocol(error) => Some(error.code),
+                Fault::Storage => Some(ErrorCode::StorageFull),
+            };
+        }
+        if let Some(document) = self.handles.get(name) {
+            let Failure::Protocol(error) = document.refusal()? else {
+                return None;
+            };
+            return Some(error.code);
+        }
+        let (code, told) = *client.errors.0.borrow().get(name)?;
+        // The core does not report a refusal of changes that were made under other grants, because it is expected.
+        let connection = client.setup.borrow().destination();
+        let mut entries = host
+            .disk
+            .copy(host.user, name)
+            .into_iter()
+            .flat_map(|it| it.outbox.values());
+        (told == Some(code) || entries.any(|it| it.has_other_grants(&connection))).then_some(code)
+    }
+}

@@ -1,0 +1,224 @@
+//! An open document of a simulated client.
+
+use std::cell::{Ref, RefCell};
+use std::ops::Deref;
+use std::sync::Arc;
+
+use driftwood_client_core::driver::io::{self, Event, MakeChange, Write as DriverWrite};
+use driftwood_client_core::driver::Document;
+use driftwood_client_core::{journal, MergeRefusal};
+use driftwood_crdt::{Delta, Doc, Dot, ImportError, Journal, MergeError, ReplicaId, VersionVector};
+use driftwood_sync::{ErrorCode, Level};
+
+use super::{Client, Failure};
+use crate::content::Edit;
+use crate::device::disk::{StoredCopy, Write};
+use crate::device::Effect;
+use crate::story::{DiskFault, Profile, User};
+
+pub(in crate::device) struct Content {
+    state: Document<Client>,
+    pub(in crate::device) doc: RefCell<Doc>,
+    pub(in crate::device) journal: RefCell<Option<Journal>>,
+}
+
+impl Content {
+    pub(super) fn new(state: Document<Client>, copy: &StoredCopy, is_held: bool) -> Self {
+        let (mut doc, mut host) = (copy.load(ReplicaId::new(0)), state.client.host());
+        // The copy may have grown since it was read.
+        if host.disk.version(host.user, &state.name) == copy.version {
+            host.collect_garbage(&state.name, &mut doc);
+        }
+        // Only the app's `open()` has the option that keeps a journal.
+        let journal = (is_held && host.setup.has_journal).then(|| {
+            let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &doc);
+            resumed.expect("a known format").0
+        });
+        drop(host);
+        Self {
+            state,
+            doc: RefCell::new(doc),
+            journal: RefCell::new(journal),
+        }
+    }
+
+    fn user(&self) -> User {
+        self.client.user_of(&self.owner.borrow())
+    }
+
+    fn put(&self, write: Write) {
+        let user = self.user();
+        self.client.host().disk.put(user, &self.name, write);
+    }
+
+    /// Returns whether the content would have to come from a disk that fails. The native client keeps it in memory only while
+    /// the document is held or has unflushed changes.
+    fn is_unreadable(&self) -> bool {
+        let (client, host) = (&self.client, self.client.host());
+        let is_broken = host.disk.fault(host.now) == Some(DiskFault::Broken);
+        drop(host);
+        let is_unreadable = is_broken
+            && client.profile == Profile::Native
+            && !client.core().is_held(&self.name)
+            && self.unsaved(Level::Local) == 0;
+        if is_unreadable {
+            client.unreadable.borrow_mut().push(self.name.clone());
+        }
+        is_unreadable
+    }
+
+    fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
+        let (user, mut doc) = (self.user(), self.doc.borrow_mut());
+        self.client
+            .host()
+            .prepare_for_expiry(user, &self.name, &doc, delta.to());
+        doc.merge(delta)?;
+        drop(doc);
+        self.record(delta);
+        Ok(())
+    }
+
+    /// Records a delta that the document has applied.
+    fn record(&self, delta: &Delta) {
+        let doc = self.doc.borrow();
+        let reached = Effect::Reached(self.name.clone(), doc.version().clone());
+        self.client.host().effects.push(reached);
+        let must_store =
+            (self.journal.borrow_mut().as_mut()).is_some_and(|it| journal::record(it, delta, &doc));
+        if must_store {
+            io::Content::store_journal(self);
+        }
+    }
+
+    pub(in crate::device) fn edit(&self, edit: Edit) {
+        self.choose_id(self);
+        let delta = self
+            .client
+            .host()
+            .edit(&self.name, &mut self.doc.borrow_mut(), edit);
+        if let Some(delta) = delta {
+            self.record(&delta);
+            self.submit_local(delta.encode().into());
+        }
+    }
+}
+
+impl Deref for Content {
+    type Target = Document<Client>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.state
+    }
+}
+
+impl io::Content<Client> for Content {
+    fn version(&self) -> Ref<'_, VersionVector> {
+        Ref::map(self.doc.borrow(), Doc::version)
+    }
+
+    /// Each edit is committed at once.
+    fn commit(&self) {}
+
+    fn set_replica(&self, replica: ReplicaId) {
+        let _nothing_uncommitted = self.doc.borrow_mut().set_replica(replica);
+    }
+
+    fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal> {
+        if self.is_unreadable() {
+            return Err(ErrorCode::StorageFull.into());
+        }
+        Ok(self.merge(&Delta::decode(delta).map_err(ImportError::from)?)?)
+    }
+
+    fn merge_decoded(&self, copy: StoredCopy) -> Result<(), Failure> {
+        if !self.version().includes(&copy.version) {
+            self.merge(&copy.load(ReplicaId::new(0)).whole())?;
+        }
+        Ok(())
+    }
+
+    fn merge_retained(&self, state: &[u8]) -> Result<(), Failure> {
+        self.merge(&Delta::decode(state).expect("the state was encoded here"))?;
+        self.submit_local(state.into());
+        Ok(())
+    }
+
+    fn change(&self, make: MakeChange<'_, Failure>) -> Result<bool, Failure> {
+        let Some(delta) = make(&self.doc.borrow())? else {
+            return Ok(false);
+        };
+        let mark = self.client.marks.borrow()[&self.name];
+        self.client
+            .host()
+            .mark(&self.name, &mut self.doc.borrow_mut(), mark, &delta);
+        self.record(&delta);
+        self.submit_local(delta.encode().into());
+        Ok(true)
+    }
+
+    fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>) {
+        if self.is_unreadable() {
+            return (VersionVector::new(), Vec::new());
+        }
+        let doc = self.doc.borrow();
+        let delta = doc.delta_with_anchors(since, anchors);
+        let deltas = Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()));
+        (doc.version().clone(), deltas)
+    }
+
+    fn encode_whole(&self) -> Vec<u8> {
+        self.doc.borrow().encode_whole()
+    }
+
+    fn copy_for_upload(&self) -> Option<StoredCopy> {
+        Some(StoredCopy::of(&self.doc.borrow()))
+    }
+
+    fn store(&self, write: DriverWrite<'_>) {
+        match write {
+            DriverWrite::Delta { delta, to, .. } => {
+                self.put(Write::Delta(delta.clone(), to.clone()))
+            }
+            DriverWrite::Snapshot => self.put(Write::Delta(
+                self.encode_whole().into(),
+                self.version().clone(),
+            )),
+            DriverWrite::Metadata { .. } => {
+                self.put(Write::Salt(self.ids.borrow().salt()));
+                self.put(Write::Acks(self.progress().acks.clone()));
+            }
+            DriverWrite::Outbox(key, entry) => {
+                self.put(Write::Outbox(key.to_string(), entry.cloned()))
+            }
+            DriverWrite::Origin(origin) => self.put(Write::Origin(origin.clone())),
+            DriverWrite::Owner => {}
+        }
+    }
+
+    fn store_journal(&self) -> u64 {
+        if let Some(journal) = &*self.journal.borrow() {
+            self.put(Write::Journal(journal.to_bytes()));
+            io::Storage::commit(&*self.client);
+        }
+        0
+    }
+
+    async fn read_expired(&self) -> Result<Option<Doc>, Failure> {
+        unreachable!("the checks recover expired documents, and the app does not")
+    }
+
+    fn emit(&self, event: Event<Failure>) {
+        if let Event::Error(failure) = event {
+            self.client.errors.tell(&failure);
+        }
+    }
+
+    fn on_opened(&self) {
+        let user = self.user();
+        let is_stored =
+            (self.client.host().disk.copy(user, &self.name)).is_some_and(|it| it.journal.is_some());
+        if !is_stored {
+            self.store_journal();
+        }
+    }
+}
