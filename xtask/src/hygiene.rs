@@ -2,7 +2,7 @@
 //! outdated lock files.
 
 use crate::workspace::Workspace;
-use crate::{layers, process, versions};
+use crate::{cycles, layers, process, versions};
 use anyhow::{bail, Context, Result};
 use std::ffi::OsStr;
 use std::fs;
@@ -58,6 +58,7 @@ pub(crate) fn check(workspace: &Workspace) -> Result<()> {
     for folder in LAYERED {
         complaints.extend(layers::violations(&workspace.path(folder))?);
     }
+    complaints.extend(cycles::violation(&workspace.path("wasm"), "runtime")?);
     complaints.extend(versions::mismatches(workspace)?);
     for complaint in &complaints {
         println!("  {complaint}");

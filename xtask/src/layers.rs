@@ -30,6 +30,11 @@ fn read(file: &Path) -> Result<String> {
     fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
 }
 
+pub(crate) fn tokens_of(file: &Path) -> Result<TokenStream> {
+    let tokens = read(file)?.parse();
+    tokens.map_err(|error| anyhow!("{}: {error}", file.display()))
+}
+
 fn declared_layers(manifest: &toml::Table) -> Option<Vec<String>> {
     let metadata = manifest.get("package")?.get("metadata")?;
     let layers = metadata.get("driftwood")?.get("layers")?;
@@ -46,9 +51,7 @@ struct Checker {
 
 impl Checker {
     fn file(&mut self, file: &Path) -> Result<()> {
-        let tokens = read(file)?.parse();
-        let tokens = tokens.map_err(|error| anyhow!("{}: {error}", file.display()))?;
-        self.scan(file, tokens)
+        self.scan(file, tokens_of(file)?)
     }
 
     fn scan(&mut self, file: &Path, tokens: TokenStream) -> Result<()> {
@@ -136,7 +139,7 @@ impl Checker {
     }
 }
 
-fn is(token: &TokenTree, text: &str) -> bool {
+pub(crate) fn is(token: &TokenTree, text: &str) -> bool {
     match token {
         TokenTree::Ident(ident) => ident == text,
         TokenTree::Punct(punct) => text.chars().eq([punct.as_char()]),
@@ -144,13 +147,13 @@ fn is(token: &TokenTree, text: &str) -> bool {
     }
 }
 
-fn is_cfg_test(attribute: &TokenTree) -> bool {
+pub(crate) fn is_cfg_test(attribute: &TokenTree) -> bool {
     let text = attribute.to_string().replace(' ', "");
     text == "[cfg(test)]" || text.starts_with("[cfg(all(test,")
 }
 
 /// Skips one item, statement or field.
-fn after_item(tokens: &[TokenTree]) -> &[TokenTree] {
+pub(crate) fn after_item(tokens: &[TokenTree]) -> &[TokenTree] {
     // A comma ends a field. It does not end an item such as a function, where it may separate generic parameters.
     let mut is_item = false;
     let end = tokens.iter().position(|token| {

@@ -7,6 +7,7 @@ mod browser;
 mod build;
 mod cluster;
 mod crash;
+mod cycles;
 mod demo;
 mod deny;
 mod dist;
