@@ -62,7 +62,8 @@ use self::tasks::Activity;
 pub use self::tasks::Tasks;
 use self::timers::Timers;
 pub use self::workspace::{Backlog, Download, DownloadResult, SyncState, Task, Workspace};
-use crate::{Command, Core};
+use crate::client::Core;
+use crate::command::Command;
 
 /// The sync state, storage state and connections that a client's documents and workspaces share.
 pub struct Driver<S: Shell> {

@@ -5,7 +5,9 @@ use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Shell};
 use super::{Document, Driver, Error, Follow};
-use crate::{Goal, LocalCopy, OutboxEntry};
+use crate::outbox::OutboxEntry;
+use crate::progress::LocalCopy;
+use crate::status::Goal;
 
 impl<S: Shell> Driver<S> {
     /// Answers [`Command::ReadOutbox`](crate::Command::ReadOutbox).

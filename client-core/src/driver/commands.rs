@@ -4,7 +4,8 @@ use driftwood_sync::{DocumentName, ErrorCode, Event as NodeEvent, Level, LinkId,
 
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Driver, Error};
-use crate::{Command, Impact, Notice};
+use crate::command::{Command, Notice};
+use crate::problem::Impact;
 
 impl<S: Shell> Driver<S> {
     /// Completes a command, or starts a task for it.

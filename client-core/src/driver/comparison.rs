@@ -2,7 +2,7 @@
 
 use super::io::Shell;
 use super::Driver;
-use crate::ComparisonState;
+use crate::comparison_state::ComparisonState;
 
 impl<S: Shell> Driver<S> {
     /// Reads the stored state, or lists the copies for a state and for whether it is the device's first.

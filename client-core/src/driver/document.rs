@@ -11,7 +11,7 @@ use super::io::{Content as _, Event, Shell};
 use super::{Owner, State};
 use crate::account::Destination;
 use crate::identity::Identity;
-use crate::{Access, Fault, LocalCopy, Progress};
+use crate::progress::{Access, Fault, LocalCopy, Progress};
 
 /// The storage and sync state of an open document. The shell's [`Content`](super::io::Content) owns it.
 pub struct Document<S: Shell> {

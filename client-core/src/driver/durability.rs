@@ -8,7 +8,7 @@ use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Event, Shell};
 use super::{Document, Driver, Lease, Removal};
-use crate::Core;
+use crate::client::Core;
 
 /// The delay before the first repetition of a failed write. It doubles with each failure.
 const WRITE_RETRY_MIN: Duration = Duration::from_millis(500);

@@ -20,8 +20,11 @@ use driftwood_sync::{
 
 use super::{Document, Driver, Error, Lease, Login, Owner};
 use crate::account::Destination;
+use crate::command::Notice;
+use crate::comparison_state::ComparisonState;
 use crate::identity::Trust;
-use crate::{Acks, ComparisonState, MergeRefusal, Notice};
+use crate::problem::MergeRefusal;
+use crate::progress::Acks;
 
 /// A client's environment, and the types of its open documents and workspaces.
 pub trait Shell: Network + Storage + Deref<Target = Driver<Self>> {

@@ -13,7 +13,7 @@ use driftwood_sync::DocumentName;
 
 use super::io::{Content as _, Shell};
 use super::{Driver, Lease};
-use crate::Core;
+use crate::client::Core;
 
 #[derive(Default)]
 pub(super) struct Lifetime {

@@ -16,7 +16,7 @@ use driftwood_sync::{DocumentName, Input, Time, Token};
 use super::io::{Content as _, Event, Found, Shell, StoredCopy, Write};
 use super::{Document, Driver, Error, Login, Owner};
 use crate::account::Handover;
-use crate::Core;
+use crate::client::Core;
 
 /// How long a reconnect waits for the token function while the present token is still valid.
 const RENEWAL_PATIENCE: Duration = Duration::from_secs(1);

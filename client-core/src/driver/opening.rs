@@ -8,7 +8,8 @@ use driftwood_sync::{DocumentName, Input, Level};
 use super::io::{Content as _, Event, Shell, StoredCopy, Write};
 use super::{Document, Driver, Error};
 use crate::identity::{salted, Identity, Opening, Trust};
-use crate::{Goal, LocalCopy};
+use crate::progress::LocalCopy;
+use crate::status::Goal;
 
 /// How long `close` waits for a stalled upload of a document that is not stored.
 const CLOSE_UPLOAD_TIME: Duration = Duration::from_secs(5);
@@ -71,7 +72,7 @@ impl<S: Shell> Driver<S> {
         let persistent = shell.is_connected() && failure.is_none();
         let has_metadata = copy.metadata.is_some();
         let (acks, salt) =
-            (copy.metadata).unwrap_or_else(|| (crate::Acks::default(), shell.random()));
+            (copy.metadata).unwrap_or_else(|| (crate::progress::Acks::default(), shell.random()));
         let replica = lease.map_or_else(|| self.random_id(), |it| salted(it, salt));
         let decoded = shell.decode(replica, copy.records)?;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::Settings;
+use crate::settings::Settings;
 
 /// Which stored documents stay in sync without being open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

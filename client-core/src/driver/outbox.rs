@@ -12,7 +12,7 @@ use driftwood_sync::{ErrorCode, Level};
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Document, Driver};
 use crate::account::Destination;
-use crate::Fault;
+use crate::progress::Fault;
 
 impl<S: Shell> Driver<S> {
     /// Stores what relays have acknowledged of the open documents.

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Document, Driver};
-use crate::{Acks, Core, LocalCopy};
+use crate::client::Core;
+use crate::progress::{Acks, LocalCopy};
 
 const RETRY_MIN: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(30);

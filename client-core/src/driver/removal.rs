@@ -6,7 +6,8 @@ use driftwood_sync::DocumentName;
 
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Document, Driver, Error, State};
-use crate::{Goal, LocalCopy};
+use crate::progress::LocalCopy;
+use crate::status::Goal;
 
 /// What a [`Removal`] does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,8 @@ use driftwood_sync::{expiry, DocumentName, ErrorCode};
 use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
 use crate::driver::{Document, Error, State};
-use crate::{Action, Deletion, Goal, Purpose, Readiness};
+use crate::status::Goal;
+use crate::workspace::{Action, Deletion, Purpose, Readiness};
 
 /// A task of [`Workspace::run`].
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use driftwood_sync::{DocumentName, FetchedDocument, Level};
 
 use super::Workspace;
 use crate::driver::io::Shell;
-use crate::{Acks, LocalCopy};
+use crate::progress::{Acks, LocalCopy};
 
 /// A downloaded document that has no local copy.
 pub struct Download {

@@ -4,7 +4,7 @@ use driftwood_sync::{DocumentName, Level, Liveness};
 
 use crate::driver::io::Shell;
 use crate::driver::{Driver, State};
-use crate::Outcome;
+use crate::workspace::Outcome;
 
 /// The shell's own unfinished work on the documents.
 #[derive(Clone, Copy, Debug, Default)]
