@@ -2,9 +2,10 @@
 //!
 //! [`Core`] runs the protocol, tracks how far each document is saved, and decides which closed documents to sync. The
 //! code around it, the *shell*, owns the documents' content, the storage, the sockets and the clock. The npm package,
-//! `driftwood-client` and the simulation are the shells. Apps use those, and not this crate.
+//! `driftwood-client` and the simulation are the shells, and all run the core through the module `driver`. Apps use the first two,
+//! and not this crate.
 //!
-//! A shell reports what has happened through the methods of [`Core`], and then executes its commands:
+//! The driver reports what has happened through the methods of [`Core`], and then executes its commands:
 //!
 //! ```
 //! use driftwood_client_core::{Command, Core, Settings};
