@@ -127,6 +127,85 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
   });
 });
 
+const isHttps = (url) => new URL(url).protocol === "https:";
+const hasRoom = ({ plan, guests }) => guests.length <= plan.seats;
+const ruled = {
+  Zod: {
+    trip: z.object({ plan: z.object({ seats: z.number() }), guests: z.array(z.string()), title: z.string().min(1), views: z.number(), owner: z.object({ name: z.string() }) }).refine(hasRoom),
+    link: z.object({ body: z.string().max(5), meta: z.object({ url: z.url().refine(isHttps) }) }),
+    shapes: z.object({ shapes: z.record(z.string(), z.union(["radius", "width"].map((size) => z.object({ x: z.number(), y: z.number(), [size]: z.number() })))) }),
+    integers: z.object({ ids: z.object({ small: z.array(z.number()), large: z.bigint() }).partial() }),
+  },
+  Valibot: {
+    trip: v.pipe(v.object({ plan: v.object({ seats: v.number() }), guests: v.array(v.string()), title: v.pipe(v.string(), v.minLength(1)), views: v.number(), owner: v.object({ name: v.string() }) }), v.check(hasRoom)),
+    link: v.object({ body: v.pipe(v.string(), v.maxLength(5)), meta: v.object({ url: v.pipe(v.string(), v.url(), v.check(isHttps)) }) }),
+    shapes: v.object({ shapes: v.record(v.string(), v.union(["radius", "width"].map((size) => v.object({ x: v.number(), y: v.number(), [size]: v.number() })))) }),
+    integers: v.object({ ids: v.partial(v.object({ small: v.array(v.number()), large: v.bigint() })) }),
+  },
+};
+
+describe.each(Object.entries(ruled))("the rules of %s", (_name, schemas) => {
+  test("apply to the whole document while a text, a list or a counter is unwritten", async () => {
+    const doc = await device({ schema: schemas.trip });
+    doc.map("owner").set("name", "Ann");
+    doc.map("plan").set("seats", 0);
+    expectRefusal(doc, "INVALID_EDIT", () => doc.list("guests").push("first"));
+    doc.map("plan").set("seats", 1);
+    doc.list("guests").push("first");
+    expectRefusal(doc, "INVALID_EDIT", () => doc.list("guests").push("second"));
+    await events();
+    expect(doc.errors).toEqual([]);
+  });
+
+  test.each([["first write", undefined], ["repair", 1]])("do not block the %s that lets the validator run them", async (_write, name) => {
+    const [doc, unchecked] = [await device({ schema: schemas.trip }), await device()];
+    unchecked.map("plan").set("seats", 0);
+    unchecked.list("guests").push("first");
+    if (name !== undefined) unchecked.map("owner").set("name", name);
+    sync(doc, unchecked);
+    doc.map("owner").set("name", "Ann");
+    expect(schemaStatus(doc).issues).toEqual([{ path: [], message: expect.any(String) }]);
+  });
+
+  test("still check other containers while one of them throws", async () => {
+    const [doc, unchecked] = [await device({ schema: schemas.link }), await device()];
+    expectRefusal(doc, "INVALID_ARGUMENT", () => doc.transact(() => doc.map("meta").set("url", "no URL")));
+    unchecked.map("meta").set("url", "no URL");
+    sync(doc, unchecked);
+    doc.text("body").insert(0, "Boots");
+    expectRefusal(doc, "INVALID_EDIT", () => doc.text("body").insert(0, "!"));
+    await events();
+    expect(doc.errors).toMatchObject([{ code: "INVALID_CONTENT", cause: [{ path: ["meta"] }] }]);
+    doc.map("meta").set("url", "https://example.org");
+    expect(schemaStatus(doc).issues).toEqual([]);
+  });
+
+  test("let a record of a union grow field by field, and keep it complete", async () => {
+    const doc = await device({ schema: schemas.shapes });
+    const shape = doc.map("shapes").map("a");
+    for (const field of ["x", "y", "width"]) shape.set(field, 1);
+    for (const edit of [() => shape.set("x", "left"), () => shape.delete("width"), () => doc.map("shapes").set("b", { x: 1 })]) expectRefusal(doc, "INVALID_EDIT", edit);
+    await events();
+    expect([doc.toJSON(), doc.errors]).toEqual([{ shapes: { a: { x: 1, y: 1, width: 1 } } }, []]);
+  });
+
+  test("see a bigint as it will be read", async () => {
+    const doc = await device({ schema: schemas.integers });
+    expectRefusal(doc, "INVALID_EDIT", () => doc.map("ids").set("large", 5n));
+    doc.map("ids").set("large", 2n ** 53n);
+    doc.map("ids").set("small", [5n]);
+    expect([doc.toJSON(), schemaStatus(doc).issues]).toEqual([{ ids: { large: 2n ** 53n, small: [5] } }, []]);
+  });
+});
+
+test("an incomplete record of a Zod union takes no invalid value", async () => {
+  const doc = await device({ schema: ruled.Zod.shapes });
+  const shape = doc.map("shapes").map("a");
+  expectRefusal(doc, "INVALID_EDIT", () => shape.set("x", "left"));
+  shape.set("x", 1);
+  expectRefusal(doc, "INVALID_EDIT", () => shape.set("y", "top"));
+});
+
 test("a transaction may pass through invalid states, and an invalid result is reported", async () => {
   const doc = await device({ schema: z.object({ trip: z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to) }) });
   const trip = doc.map("trip");

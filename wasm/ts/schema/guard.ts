@@ -8,11 +8,12 @@ import type { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { AnyNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
-import type { Schema, SchemaIssue, SchemaOptions, SchemaStatus } from "../schema-types.js";
+import type { Schema, SchemaOptions, SchemaStatus } from "../schema-types.js";
 import type { Session } from "../session.js";
 import type { DocSet, DocSnapshot, TextPatch } from "../types.js";
-import { describe, findIssues, highestVersion, isMissing, type Path, Reporter, statusOf, tooNew, VERSIONS } from "./issues.js";
-import { predict } from "./prediction.js";
+import { describe, findIssues, forApp, highestVersion, Reporter, statusOf, tooNew, VERSIONS } from "./issues.js";
+import { asStored, predict, type Prediction } from "./prediction.js";
+import { type Finding, hidesRules, isMissing, NOT_SYNCHRONOUS, type Path } from "./validator.js";
 
 /** Whether a path, relative to the changed container, lies in a value that the write supplies. */
 type IsWritten = (path: Path) => boolean;
@@ -77,7 +78,7 @@ export class Guard {
   }
 
   checkSet(map: AnyNode, key: string, value: unknown): void {
-    this.#check(map, (entries: object) => ({ ...entries, [key]: value }), ([step]) => step === key);
+    this.#check(map, (entries: object) => ({ ...entries, [key]: asStored(value) }), ([step]) => step === key);
   }
 
   checkDelete(map: AnyNode, key: string): void {
@@ -88,7 +89,7 @@ export class Guard {
 
   checkSplice(list: AnyNode, at: number, deleted: number, values: readonly unknown[]): void {
     const isWritten: IsWritten = ([index]) => Number(index) >= at && Number(index) < at + values.length;
-    this.#check(list, (old: unknown[]) => [...old.slice(0, at), ...values, ...old.slice(at + deleted)], values.length > 0 ? isWritten : undefined);
+    this.#check(list, (old: unknown[]) => [...old.slice(0, at), ...values.map((value) => asStored(value)), ...old.slice(at + deleted)], values.length > 0 ? isWritten : undefined);
   }
 
   checkPatches(text: AnyNode, patches: readonly TextPatch[]): void {
@@ -99,15 +100,16 @@ export class Guard {
     this.#check(counter, (old: number) => old + amount);
   }
 
-  checkMembership(set: AnyNode, value: unknown, isMember: boolean): void {
+  checkMembership(set: AnyNode, given: unknown, isMember: boolean): void {
+    const value = asStored(given);
     const others = (old: unknown[]): unknown[] => old.filter((other) => !isSameValue(other, value));
     if (isMember) this.#check(set, (old: unknown[]) => [value, ...others(old)], ([index]) => index === 0);
     else this.#check(set, others);
   }
 
   /** Checks the combined result of several writes to a container, and then makes them as one transaction. */
-  checkAndWrite<T>(node: AnyNode, result: (old: T) => unknown, isWritten: IsWritten, write: () => void): void {
-    this.#check(node, result, isWritten);
+  checkAndWrite(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten, write: () => void): void {
+    this.#check(node, () => result(asStored), isWritten);
     this.#writePrechecked(write, true);
   }
 
@@ -132,23 +134,33 @@ export class Guard {
     const after = predict(before, node, result(node.toJSON() as T));
     if (after === undefined) return;
     const issues = findIssues(this.#schema, after.content);
-    let refused = issues.filter(({ path }) =>
-      path.length > after.path.length && after.path.every((step, depth) => step === path[depth]) && isWritten?.(path.slice(after.path.length)));
-    if (refused.length === 0 && !inTransaction) refused = this.#addedIssues(before, after.content, issues);
-    if (refused.length > 0) throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(refused)}`, { cause: refused });
+    let refused = issues.filter(({ path }) => path.length > after.path.length && isWithin(path, after.path) && isWritten?.(path.slice(after.path.length)));
+    if (refused.length === 0) refused = addedIssues(this.#schema, before, after, inTransaction ? issues.filter(isThrown) : issues);
+    if (refused.some(isThrown)) throw new DriftwoodError("INVALID_ARGUMENT", NOT_SYNCHRONOUS);
+    if (refused.length > 0) throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(refused)}`, { cause: forApp(refused) });
   }
+}
 
-  /** Ignores missing values, because a record is written one field at a time. */
-  #addedIssues(before: DocSnapshot, after: DocSnapshot, issues: readonly SchemaIssue[]): SchemaIssue[] {
-    const present = issues.filter(({ path }) => !isMissing(after, path));
-    if (present.length === 0) return [];
-    // Indexes are left out, because an insertion or deletion shifts the issues after it.
-    const pattern = ({ path }: SchemaIssue): string => JSON.stringify(path.map((step) => (typeof step === "number" ? 0 : step)));
-    const known = findIssues(this.#schema, before).filter(({ path }) => !isMissing(before, path)).map(pattern);
-    return present.filter((issue) => {
-      const index = known.indexOf(pattern(issue));
-      if (index >= 0) known.splice(index, 1);
-      return index < 0;
-    });
-  }
+const isThrown = ({ kind }: Finding): boolean => kind === "thrown";
+const isWithin = (path: Path, outer: Path): boolean => outer.every((step, depth) => step === path[depth]);
+
+/** The issues that a write causes. A record is written one field at a time, so a missing field is none of them. */
+function addedIssues(schema: Schema, before: DocSnapshot, after: Prediction, issues: readonly Finding[]): Finding[] {
+  const present = issues.filter(({ path, kind }) => !isMissing(after.content, path) && !(kind === "incomplete" && isMissing(before, path)));
+  if (present.length === 0) return [];
+  // Indexes are left out, because an insertion or deletion shifts the issues after it.
+  const pattern = ({ path }: Finding): string => JSON.stringify(path.map((step) => (typeof step === "number" ? 0 : step)));
+  const known = findIssues(schema, before).filter(({ path }) => !isMissing(before, path));
+  const patterns = known.map(pattern);
+  const added = present.filter((issue) => {
+    const wanted = pattern(issue);
+    const index = patterns.findIndex((other, at) => other === wanted && (known[at]?.kind !== "incomplete" || issue.kind === "incomplete"));
+    if (index >= 0) patterns[index] = "";
+    return index < 0;
+  });
+  // The validator skips the rules around an invalid value and around a missing root. The write that ends this only reveals their issues.
+  const [root = ""] = after.path;
+  const isRepair = known.some(({ path, kind }, at) => patterns[at] !== "" && kind !== "incomplete" && isWithin(path, [root]));
+  const reveals = isRepair || (isMissing(before, [root]) && hidesRules(schema, root));
+  return reveals ? added.filter(({ path }) => isWithin(path, after.path)) : added;
 }

@@ -1,42 +1,29 @@
-/** Runs a validator on a document's content, and turns the result into errors. */
+/** Turns the issues of a document's content into its status and into errors. */
 import { DriftwoodError } from "../error.js";
 import type { Schema, SchemaIssue, SchemaStatus } from "../schema-types.js";
 import type { DocSnapshot } from "../types.js";
+import { type Finding, validate } from "./validator.js";
 
 /** The root set that holds the schema version of each client that has edited the document. A set keeps concurrent additions. */
 export const VERSIONS = "driftwood:schema";
-
-export type Path = SchemaIssue["path"];
-
-interface StandardResult {
-  readonly issues?: readonly { readonly message: string; readonly path?: readonly (string | number | { readonly key: string | number })[] }[];
-}
 
 export function highestVersion(versions: unknown): number {
   return Array.isArray(versions) ? Math.max(0, ...versions.filter(Number.isSafeInteger)) : 0;
 }
 
-/** The issues of some content. A root container in which nobody has written is absent, which is no issue. */
-export function findIssues(schema: Schema | undefined, { [VERSIONS]: _versions, ...content }: DocSnapshot): SchemaIssue[] {
-  if (schema === undefined || Object.keys(content).length === 0) return [];
-  const result = schema["~standard"].validate(content);
-  if (result instanceof Promise) {
-    result.catch(() => undefined);
-    throw new DriftwoodError("INVALID_ARGUMENT", "the schema must validate synchronously, and its refinements must not throw");
-  }
-  return ((result as StandardResult).issues ?? [])
-    .map(({ message, path = [] }) => ({ path: Array.from(path, (step) => (typeof step === "object" ? step.key : step)), message }))
-    .filter(({ path }) => !isMissing(content, path.slice(0, 1)));
+export function findIssues(schema: Schema | undefined, { [VERSIONS]: _versions, ...content }: DocSnapshot): Finding[] {
+  return schema === undefined ? [] : validate(schema, content);
 }
 
-export function isMissing(content: unknown, path: Path): boolean {
-  return path.reduce((value, step) => (value as Record<string, unknown> | undefined)?.[step], content) === undefined;
+export function forApp(findings: readonly Finding[]): SchemaIssue[] {
+  return findings.map(({ path, message }) => ({ path, message }));
 }
 
-/** The validator does not describe content of a higher version, so that content has no issues. */
+/** A document without content has no issues. Nor has one of a higher version, which the validator does not describe. */
 export function statusOf(content: DocSnapshot, schema: Schema | undefined, version: number): SchemaStatus {
   const outdated = highestVersion(content[VERSIONS]) > version;
-  return { issues: outdated ? [] : findIssues(schema, content), outdated };
+  const isEmpty = Object.keys(content).every((name) => name === VERSIONS);
+  return { issues: outdated || isEmpty ? [] : forApp(findIssues(schema, content)), outdated };
 }
 
 export function describe(issues: readonly SchemaIssue[]): string {

@@ -1,7 +1,7 @@
 /** Computes what a document would contain after a write, without making the write. */
 import type { AnyNode } from "../node.js";
 import type { DocSnapshot, TreeNode } from "../types.js";
-import type { Path } from "./issues.js";
+import type { Path } from "./validator.js";
 
 export interface Prediction<T = DocSnapshot> {
   readonly content: T;
@@ -20,6 +20,15 @@ export function predict(content: DocSnapshot, node: AnyNode, snapshot: unknown, 
   }
   const tree = withData(outer.toJSON(), key, snapshot);
   return tree && predict(content, outer, tree.content, [...tree.path, ...path]);
+}
+
+/** A value as the document returns it, in which a `bigint` of the safe range is a number. The write itself refuses a circular value. */
+export function asStored(value: unknown, ancestors: readonly unknown[] = []): unknown {
+  if (typeof value === "bigint") return Number.isSafeInteger(Number(value)) ? Number(value) : value;
+  if (typeof value !== "object" || value === null || ancestors.includes(value)) return value;
+  const convert = (part: unknown): unknown => asStored(part, [...ancestors, value]);
+  if (Array.isArray(value)) return value.map(convert);
+  return Object.getPrototypeOf(value) === Object.prototype ? Object.fromEntries(Object.entries(value).map(([key, part]) => [key, convert(part)])) : value;
 }
 
 function withElement<T>(list: readonly T[], index: number, element: T): T[] {

@@ -2,7 +2,7 @@
 import { DriftwoodError } from "../error.js";
 import { type AnyNode, ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
-import type { Path } from "../schema/issues.js";
+import type { Path } from "../schema/validator.js";
 import type { DocMap, Value } from "../types.js";
 import { checkLossless, checkStorable, type FieldKinds, type Fields, isFields, isJson, own, planFields, type Step } from "./fields.js";
 
@@ -121,14 +121,17 @@ export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds:
     const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
     return isPlainValue ? [() => map.set(key, change.result as Value)] : planFields(map.map(key), change.before, change.after, kinds);
   }));
-  const result = (): Fields => {
-    const entries = [...Object.entries(stored).filter(([key]) => !changes.has(key)), ...[...changes].map(([key, change]) => [key, change?.result])];
+  const result: Result = (asStored) => {
+    const entries = [...Object.entries(stored).filter(([key]) => !changes.has(key)), ...[...changes].map(([key, change]) => [key, asStored(change?.result)])];
     return Object.fromEntries(entries.filter(([, record]) => record !== undefined));
   };
   commit(map, steps, result, ([key, ...path]) => changes.get(key as string)?.covers(path, map.get(key as string)) ?? false);
 }
 
-function commit(map: DocMap, steps: Step[], result: () => Fields, isWritten: (path: Path) => boolean): void {
+/** Predicts a map's content. `asStored` converts a written value to the one that the document returns. */
+type Result = (asStored: (value: unknown) => unknown) => Fields;
+
+function commit(map: DocMap, steps: Step[], result: Result, isWritten: (path: Path) => boolean): void {
   const node = map as unknown as AnyNode;
   const write = (): void => { for (const step of steps) step(); };
   if (node.session.guard === undefined) node.session.transact(write);
