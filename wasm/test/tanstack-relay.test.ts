@@ -7,7 +7,7 @@ import { mapCollectionOptions, workspaceCollectionOptions } from "driftwood-sync
 import { historyRelay, tokenOf } from "./history-relay.js";
 
 const relay = await historyRelay();
-const done = (transaction) => transaction.isPersisted.promise;
+const done = (transaction) => transaction.when("settled");
 const eventually = (read) => expect.poll(read, { timeout: 60_000 });
 const fails = (transaction, code) => expect(done(transaction)).rejects.toMatchObject({ code });
 

@@ -37,7 +37,7 @@ async function workspaceDevice({ isChecked, toRow = (fields) => fields } = {}) {
   return { issues, doc, fields: doc.map("meta"), rows: await started(workspaceCollectionOptions({ workspace: issues, map: "meta", containers })) };
 }
 
-const done = (transaction) => transaction.isPersisted.promise;
+const done = (transaction) => transaction.when("settled");
 const contentOf = (rows) => rows.toArray.map((row) => Object.fromEntries(Object.entries(row).filter(([name]) => !name.startsWith("$"))));
 const eventually = (read) => expect.poll(read, { timeout: 60_000 });
 
@@ -148,6 +148,15 @@ describe.each([["a map", mapDevice], ["a workspace", workspaceDevice]])("a colle
     expect([results.map(({ reason }) => reason?.code), doc.toJSON(), rows.size]).toEqual([["INVALID_EDIT", "ROW_MISSING"], {}, 0]);
     await Promise.all([rows.insert(issue), rows.update("a", (row) => { row.state = "done"; })].map(done));
     expect(contentOf(rows)).toEqual([{ ...issue, state: "done" }]);
+  });
+
+  test("stores the assigned value of a field that the row shows converted", async () => {
+    const { rows, fields } = await device({ toRow: ({ notes = "", votes = 0 }) => ({ notes: notes.trim(), votes: Math.max(0, votes) }) });
+    fields.text("notes").insert(0, " one ");
+    fields.counter("votes").add(-2);
+    await eventually(() => contentOf(rows)).toEqual([{ id: "a", notes: "one", votes: 0 }]);
+    await done(rows.update("a", (row) => { Object.assign(row, { notes: "two", votes: 3 }); }));
+    expect(fields.toJSON()).toEqual({ notes: "two", votes: 3 });
   });
 
   test("an error names its row", async () => {

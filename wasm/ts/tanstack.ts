@@ -4,7 +4,7 @@ import { DriftwoodError } from "./error.js";
 import { MapNode } from "./map.js";
 import { type CollectionOptions, collectionOptions, type Row } from "./tanstack/collection.js";
 import { type FieldKinds, type Fields, own } from "./tanstack/fields.js";
-import { inRow, type Mutation, writeRecord, writeRecords } from "./tanstack/records.js";
+import { inRow, type Mutation, type RowOf, writeRecord, writeRecords } from "./tanstack/records.js";
 import type { AsMap, Doc, DocMap, DocSnapshot, KeyOf, Status } from "./types.js";
 import { forEachLimited } from "./workspace/scheduling.js";
 import { summarizers } from "./workspace/summarizers.js";
@@ -49,14 +49,15 @@ export function mapCollectionOptions<M, T = AsMap<M[keyof M]>>(options: MapColle
   if (!(map instanceof MapNode)) throw new DriftwoodError("INVALID_ARGUMENT", "map must be a map of an open document");
   const kinds = checkedKinds(options.containers);
   const toRow = options.toRow && checkedFunction(options.toRow, "toRow");
-  const hasRow = (record: Fields, id: string): boolean => toRow === undefined || yieldsRow(() => toRow(record as never, id));
+  const rowOf: RowOf = (record, id) => (toRow === undefined ? record : converted(() => toRow(record as never, id)));
   return collectionOptions({
     ids: () => map.keys(),
     record: (id) => own(map.toJSON(), id),
     subscribe: (changed) => map.subscribe((_snapshot, { keys }) => changed(keys)),
-    write(mutations) {
+    write(mutations, written) {
       checkAccess(map.session.status.current);
-      writeRecords(map, mutations, kinds, hasRow);
+      writeRecords(map, mutations, kinds, rowOf);
+      for (const mutation of mutations) written(mutation);
     },
   }, toRow);
 }
@@ -80,25 +81,32 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(opti
 
   const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void => inRow(mutation.key, () => {
     checkAccess(doc.status, wasRefused);
-    const shows = (content: object): boolean => yieldsRow(() => summarize?.(content as never, doc.name));
-    const hasRow = (record: Fields): boolean => shows({ ...doc.toJSON(), [root]: record });
-    const hides = (record: Fields): boolean => Object.keys(doc.toJSON()).some((name) => name !== root) && !hasRow(record) && shows({ [root]: record });
-    writeRecord({ map: doc.map(root), isLive: workspace.has(doc.name), hasRow, hides }, mutation, kinds);
+    const summaryOf = (content: object): Fields | undefined => converted(() => summarize?.(content as never, doc.name));
+    const rowOf = (record: Fields): Fields | undefined => summaryOf({ ...doc.toJSON(), [root]: record });
+    const hides = (record: Fields): boolean => Object.keys(doc.toJSON()).some((name) => name !== root) && !rowOf(record) && summaryOf({ [root]: record }) !== undefined;
+    writeRecord({ map: doc.map(root), isLive: workspace.has(doc.name), rowOf, hides }, mutation, kinds);
   });
 
-  const writeAll = async (mutations: readonly Mutation[]): Promise<void> => {
+  const writeAll = async (mutations: readonly Mutation[], written: (mutation: Mutation) => void): Promise<void> => {
     const edits = new Map(mutations.filter(({ type }) => type !== "delete").map((mutation) => [prefix + mutation.key, mutation]));
     const forbidden = new Set(workspace.status.refused.filter(({ code }) => code === "FORBIDDEN").map(({ name }) => name));
     let deleted: Set<string> | undefined;
     // One byte encodes the empty version.
     const isMissing = (doc: Doc): boolean => doc.version().length === 1 && doc.status.state !== "local" && (deleted ??= new Set(workspace.deletedNames())).has(doc.name);
     const { updated, failed } = await workspace.update<DocSnapshot>(edits.keys(), (doc, name) => {
-      const edit = (): void => write(doc, edits.get(name) as Mutation, forbidden.has(name));
+      const mutation = edits.get(name) as Mutation;
+      const edit = (): void => {
+        write(doc, mutation, forbidden.has(name));
+        written(mutation);
+      };
       return isMissing(doc) ? downloaded(doc).then(edit) : edit();
     });
     // Inserting the unchanged row of a deleted document writes nothing.
     await forEachLimited(updated.filter((name) => edits.get(name)?.type === "insert" && !workspace.has(name)), OPEN_MAX, (name) => workspace.restore(name));
-    await forEachLimited(mutations.filter(({ type }) => type === "delete"), OPEN_MAX, ({ key }) => workspace.delete(prefix + key));
+    await forEachLimited(mutations.filter(({ type }) => type === "delete"), OPEN_MAX, async (mutation) => {
+      await workspace.delete(prefix + mutation.key);
+      written(mutation);
+    });
     if (failed[0] !== undefined) throw failed[0].error;
   };
 
@@ -116,11 +124,11 @@ function checkAccess({ access }: Status, wasRefused = false): void {
 }
 
 /** A conversion that throws gives no row. */
-function yieldsRow(convert: () => unknown): boolean {
+function converted(convert: () => unknown): Fields | undefined {
   try {
-    return convert() != null;
+    return (convert() as Fields | null) ?? undefined;
   } catch {
-    return false;
+    return undefined;
   }
 }
 

@@ -17,10 +17,10 @@ export const issues = createCollection(workspaceCollectionOptions({ workspace: d
 await issues.preload();
 
 export function createIssue(title: string): void {
-  issues.insert({ id: randomId(), title, state: "Open", created: Date.now(), assignee: "", labels: [] }).isPersisted.promise.catch(showError);
+  issues.insert({ id: randomId(), title, state: "Open", created: Date.now(), assignee: "", labels: [] }).when("settled").catch(showError);
 }
 
 /** Writes only the fields that `edit` changes. If the schema refuses them, the row rolls back. */
 export function updateIssue(id: string, edit: (issue: Row) => void): void {
-  issues.update(id, edit).isPersisted.promise.catch(showError);
+  issues.update(id, edit).when("settled").catch(showError);
 }

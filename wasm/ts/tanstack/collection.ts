@@ -2,6 +2,7 @@
 import { DriftwoodError, reportUncaught } from "../error.js";
 import type { Unsubscribe } from "../types.js";
 import { isFields } from "./fields.js";
+import { Ledger, type Transaction } from "./ledger.js";
 import type { Mutation } from "./records.js";
 
 /** A record with its key. */
@@ -16,7 +17,7 @@ interface SyncWriter<R> {
   markReady: () => void;
 }
 
-type Handler = (params: { transaction: { mutations: readonly Mutation[] } }) => Promise<void>;
+type Handler = (params: { transaction: Transaction }) => Promise<void>;
 
 /**
  * The argument of TanStack DB's `createCollection`. Spread it to add options such as `id` or `gcTime`.
@@ -36,8 +37,8 @@ export interface Source {
   /** The same object until the record changes. */
   record(id: string): unknown;
   subscribe(changed: (ids: Iterable<string>) => void): Unsubscribe;
-  /** A source that returns a promise gets the next transaction only after it has settled. */
-  write(mutations: readonly Mutation[]): void | Promise<void>;
+  /** Reports each mutation that it has written. A source that returns a promise gets the next transaction only after it has settled. */
+  write(mutations: readonly Mutation[], written: (mutation: Mutation) => void): void | Promise<void>;
 }
 
 export function collectionOptions<R extends object>(source: Source, toRow: (record: never, id: string) => unknown = (record) => record): CollectionOptions<R> {
@@ -83,34 +84,20 @@ export function collectionOptions<R extends object>(source: Source, toRow: (reco
     };
   };
 
-  /** The keys of refused insertions. TanStack DB accepts updates and deletions of such a row until it has rolled the row back. */
-  const refused = new Set<string>();
+  let currentLedger = new Ledger();
   /** The last transaction, while it is unfinished. Transactions run in order, because each may depend on the rows of the one before. */
   let previous: Promise<unknown> | undefined;
 
-  const hasRow = (id: string): boolean => rowOf(source.record(id), id) !== undefined;
+  const storedRow = (id: string): R | undefined => rowOf(source.record(id), id);
 
-  const write = (mutations: readonly Mutation[]): void | Promise<void> => {
-    for (const { type, key } of mutations) {
-      if (type !== "insert" && refused.has(key) && !hasRow(key)) throw new DriftwoodError("ROW_MISSING", `row "${key}" does not exist, because its insertion failed`);
-      refused.delete(key);
-    }
-    const fail = (error: unknown): never => {
-      for (const { type, key } of mutations) if (type === "insert" && !hasRow(key)) refused.add(key);
-      throw error;
-    };
-    try {
-      return source.write(mutations)?.catch(fail);
-    } catch (error) {
-      return fail(error);
-    }
-  };
-
-  const handler: Handler = async ({ transaction: { mutations } }) => {
+  const handler: Handler = async ({ transaction }) => {
+    const { mutations } = transaction;
+    const ledger = (currentLedger = currentLedger.join(transaction));
     if (mutations.some(({ key }) => typeof key !== "string")) throw new DriftwoodError("INVALID_ARGUMENT", "the id of a row must be a string");
+    const write = (): void | Promise<void> => source.write(ledger.correct(mutations, storedRow), (mutation) => ledger.record(mutation));
     let settled: Promise<unknown> | undefined;
     try {
-      const written = previous === undefined ? write(mutations) : previous.then(() => write(mutations));
+      const written = previous === undefined ? write() : previous.then(write);
       previous = settled = written?.catch(() => undefined);
       await written;
     } finally {

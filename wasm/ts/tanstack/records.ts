@@ -18,8 +18,8 @@ export interface Mutation {
 /** The key, and the properties that TanStack DB adds to each row. */
 const NOT_STORED = new Set(["id", "$key", "$collectionId", "$origin", "$synced", "$hasPendingWrites"]);
 
-/** Whether a record would have a row. */
-export type HasRow = (record: Fields, key: string) => boolean;
+/** The row that a record would have. */
+export type RowOf = (record: Fields, key: string) => Fields | undefined;
 
 /** The fields that one insertion or update writes. */
 class RecordChange {
@@ -27,23 +27,23 @@ class RecordChange {
   readonly after: Fields;
   readonly result: Fields;
 
-  constructor(private readonly mutation: Mutation, stored: unknown) {
-    const { type, original, modified, changes } = mutation;
+  constructor(private readonly mutation: Mutation, stored: unknown, private readonly rowOf: RowOf) {
+    const { type, modified, changes } = mutation;
     const record = isFields(stored) ? stored : {};
     // An insertion replaces the content that it meets: that of a deleted document, or a partial record.
     const names = Object.keys(type === "insert" ? { ...record, ...modified } : changes).filter((name) => !NOT_STORED.has(name));
     const pick = (row: object): Fields => Object.fromEntries(names.map((name) => [name, own(row as Fields, name)]));
-    [this.before, this.after] = [pick(type === "insert" ? record : original), pick(modified)];
+    [this.before, this.after] = [pick(type === "insert" ? record : storedOriginal(mutation, record, rowOf)), pick(modified)];
     this.result = Object.fromEntries(Object.entries({ ...record, ...this.after }).filter(([, value]) => value !== undefined));
     for (const name of names) checkStorable(this.after[name], name);
     if (type === "insert" && Object.keys(this.result).length === 0) throw new DriftwoodError("INVALID_VALUE", "a row needs at least one field besides its id");
   }
 
   /** An insertion may replace a live record only if that record is partial: it has no row, and the inserted fields would give it one. */
-  checkVacant(stored: unknown, hasRow: HasRow): void {
+  checkVacant(stored: unknown): void {
     const { type, key } = this.mutation;
     if (type !== "insert" || !isFields(stored) || Object.keys(stored).length === 0) return;
-    if (hasRow(stored, key) || !hasRow({ ...stored, ...this.result }, key)) throw rowExists();
+    if (this.rowOf(stored, key) || !this.rowOf({ ...stored, ...this.result }, key)) throw rowExists();
   }
 
   /** Whether this change answers for a path in the record. An insertion also answers for the fields that it lacks. */
@@ -51,6 +51,18 @@ class RecordChange {
     const [field] = path;
     return this.mutation.type === "insert" || (field !== undefined && Object.hasOwn(this.after, field) && !editsContainer(record, this.after, path));
   }
+}
+
+/**
+ * The row that an update started from, with its texts and counts as they are stored. A row may show them converted, such as clamped to a range.
+ * A field that has changed since the app saw it keeps the value that the app saw, so that the other change stays.
+ */
+function storedOriginal({ key, original }: Mutation, record: Fields, rowOf: RowOf): Fields {
+  const converted = Object.entries(original as Fields).filter(([field, seen]) =>
+    ["string", "number"].includes(typeof seen) && typeof own(record, field) === typeof seen && own(record, field) !== seen);
+  const row = (converted.length > 0 && rowOf(record, key)) || {};
+  const unchanged = converted.filter(([field, seen]) => own(row, field) === seen);
+  return { ...original, ...Object.fromEntries(unchanged.map(([field]) => [field, record[field]])) };
 }
 
 /** Whether `path` names a container that is edited and not replaced. As in a document, an issue that it already has does not block the edit. */
@@ -79,21 +91,21 @@ export interface RowDocument {
   /** The map that holds the row's fields. */
   readonly map: DocMap;
   readonly isLive: boolean;
-  readonly hasRow: HasRow;
+  readonly rowOf: RowOf;
   /** Whether the rest of the document hides a record that would otherwise have a row. */
   readonly hides: (record: Fields) => boolean;
 }
 
 /** Writes a mutation to a document whose row is JSON. */
-export function writeRecord({ map, isLive, hasRow, hides }: RowDocument, mutation: Mutation, kinds: FieldKinds): void {
+export function writeRecord({ map, isLive, rowOf, hides }: RowDocument, mutation: Mutation, kinds: FieldKinds): void {
   const stored = map.toJSON();
-  let change = new RecordChange(mutation, stored);
+  let change = new RecordChange(mutation, stored, rowOf);
   for (const [field, value] of Object.entries(change.after)) {
     if (!isJson(value)) throw new DriftwoodError("INVALID_VALUE", `the field "${field}" must be JSON; write bytes, a bigint, NaN or Infinity through the document`);
   }
   if (mutation.type === "insert") {
-    change = new RecordChange({ ...mutation, modified: withOriginals(change.after, stored) }, stored);
-    if (isLive) change.checkVacant(stored, hasRow);
+    change = new RecordChange({ ...mutation, modified: withOriginals(change.after, stored) }, stored, rowOf);
+    if (isLive) change.checkVacant(stored);
     if (hides(change.result)) throw rowExists();
   } else checkLossless(map, change.before, change.after);
   commit(map, planFields(map, change.before, change.after, kinds), () => change.result, (path) => change.covers(path, map));
@@ -109,15 +121,15 @@ function withOriginals(row: Fields, stored: Fields): Fields {
 }
 
 /** Writes mutations to a map of records, as one transaction. */
-export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds: FieldKinds, hasRow: HasRow): void {
+export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds: FieldKinds, rowOf: RowOf): void {
   const stored = map.toJSON();
   const changes = new Map<string, RecordChange | undefined>();
   const steps = mutations.flatMap((mutation) => inRow(mutation.key, (): Step[] => {
     const { key } = mutation;
-    const change = mutation.type === "delete" ? undefined : new RecordChange(mutation, own(stored, key));
+    const change = mutation.type === "delete" ? undefined : new RecordChange(mutation, own(stored, key), rowOf);
     changes.set(key, change);
     if (change === undefined) return [() => map.delete(key)];
-    change.checkVacant(own(stored, key), hasRow);
+    change.checkVacant(own(stored, key));
     const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
     return isPlainValue ? [() => map.set(key, change.result as Value)] : planFields(map.map(key), change.before, change.after, kinds);
   }));
