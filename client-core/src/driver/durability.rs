@@ -142,13 +142,21 @@ impl<S: Shell> Driver<S> {
             return;
         };
         let (mut version, held) = (version.clone(), document.version());
-        if !held.includes(&version) {
+        let is_behind = !held.includes(&version);
+        if is_behind {
             // The document was closed while these changes could not be stored, and was opened again without them.
             let common = |(replica, seq): (_, u64)| (replica, seq.min(held.get(replica)));
             version = version.iter().map(common).collect();
-            document.merge_stored_soon();
         }
         drop(held);
+        if is_behind {
+            // The document may close before it has merged them. They then need an upload of their own.
+            if self.options.settings.has_relay {
+                document.queue_outbox_entry();
+                self.commit_unless_failing();
+            }
+            document.merge_stored_soon();
+        }
         self.core_mut().stored(name, &version);
         document.emit(Event::Status);
         self.pump();
@@ -191,6 +199,7 @@ impl<S: Shell> Document<S> {
                 self.has_metadata.set(true);
             }
             self.inherit_outbox(copy.outbox, &decoded.version);
+            self.store_acks();
             client.flushed(&self.name, &decoded.version);
         }
         is_merged

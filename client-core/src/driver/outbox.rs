@@ -102,18 +102,27 @@ impl<S: Shell> Document<S> {
 
     /// Queues an outbox entry. Call it before the storage commits the changes that it stands for.
     pub(super) fn store_outbox_entry(&self) {
-        let (client, content) = (&self.client, self.content());
-        let is_queued =
-            || (self.outbox.borrow().last()).is_some_and(|it| content.is_entry_queued(it));
-        if !client.options.has_outbox() || !self.is_stored() || is_queued() {
+        let content = self.content();
+        if (self.outbox.borrow().last()).is_some_and(|it| content.is_entry_queued(it)) {
             return;
         }
-        // Another tab may have read the older entries, and deletes them after uploading only the older changes.
-        self.delete_outbox_entries();
-        let key = client.random().to_string().into();
-        let destination = client.setup.borrow().destination();
-        content.store(Write::Outbox(&key, Some(&destination)));
-        self.outbox.borrow_mut().push(key);
+        if let Some(key) = self.queue_outbox_entry() {
+            // Another tab may have read the older entries, and deletes them after uploading only the older changes.
+            self.delete_outbox_entries();
+            self.outbox.borrow_mut().push(key);
+        }
+    }
+
+    /// Queues an outbox entry for which no document is responsible yet, and returns its key.
+    pub(super) fn queue_outbox_entry(&self) -> Option<Rc<str>> {
+        let client = &self.client;
+        (client.options.has_outbox() && self.is_stored()).then(|| {
+            let key = client.random().to_string().into();
+            let destination = client.setup.borrow().destination();
+            self.content()
+                .store(Write::Outbox(&key, Some(&destination)));
+            key
+        })
     }
 
     /// Records that everything in the document needs uploading, unless a relay has acknowledged it.
