@@ -4,6 +4,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::device::Shell;
+use crate::story::Profile;
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
 
@@ -92,12 +93,19 @@ impl World {
             ledger.was_deleted_between(name, &at_connection, &server.has_held.of(name))
         };
         let document = shell.document(name);
+        // A browser keeps working while its disk fails, so a download counts once it is queued.
+        let downloaded = match host.setup.profile {
+            Profile::Browser if host.disk.fault.is_some() => {
+                host.disk.queued_version(host.user, name)
+            }
+            _ => stored.clone(),
+        };
         let present = match &document {
             Some(doc) => shell.core().node().is_synced(name).then(|| doc.version()),
             // A workspace lists a deleted document without downloading it.
             None if stored.is_empty() && was_deleted() => None,
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
-                .then_some(&stored),
+                .then_some(&downloaded),
         };
         if present.is_some_and(|it| !it.includes(&at_connection)) {
             found.push(Kind::SyncedTooEarly);

@@ -119,6 +119,20 @@ impl Disk {
         copy.map(|copy| copy.version.clone()).unwrap_or_default()
     }
 
+    /// Returns the version that a copy will have once the queued writes have succeeded.
+    pub(crate) fn queued_version(&self, user: User, name: &DocumentName) -> VersionVector {
+        let mut version = self.version(user, name);
+        for write in &self.queue {
+            match write {
+                (owner, other, Write::Delta(_, to)) if *owner == user && other == name => {
+                    version.merge(to);
+                }
+                _ => {}
+            }
+        }
+        version
+    }
+
     /// Returns the documents of which a user has content.
     pub(super) fn names(&self, user: User) -> Vec<DocumentName> {
         let all = self.copies.iter();
