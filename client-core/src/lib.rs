@@ -50,6 +50,7 @@ mod session;
 mod settings;
 mod status;
 mod token;
+pub mod transfers;
 pub mod undo;
 mod workspace;
 

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use driftwood_client_core::transfers::Wait;
 use driftwood_crdt::{Item, Value};
 use serde::{Deserialize, Serialize};
 
@@ -179,15 +180,15 @@ pub struct TransferProgress {
 #[derive(Clone, Default)]
 #[must_use]
 pub struct DownloadOptions {
-    pub(crate) fails_fast: bool,
+    pub(crate) wait: Option<Wait>,
     on_progress: Option<Arc<dyn Fn(TransferProgress) + Send + Sync>>,
 }
 
 impl DownloadOptions {
-    /// Sets whether to wait for a connection and for the author's upload, which is the default.
-    /// Otherwise the download fails with `OFFLINE` or `ATTACHMENT_MISSING`.
+    /// Sets whether to wait for a connection and for the author's upload. Otherwise the download fails with `OFFLINE` or
+    /// `ATTACHMENT_MISSING`. By default it waits for both, but a prefetch waits only about 20 seconds for the upload.
     pub fn wait(mut self, enabled: bool) -> Self {
-        self.fails_fast = !enabled;
+        self.wait = Some(if enabled { Wait::Forever } else { Wait::Never });
         self
     }
 
@@ -210,7 +211,7 @@ impl DownloadOptions {
 impl fmt::Debug for DownloadOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DownloadOptions")
-            .field("wait", &!self.fails_fast)
+            .field("wait", &self.wait)
             .finish_non_exhaustive()
     }
 }

@@ -175,6 +175,7 @@ impl Engine {
             for delta in &deltas {
                 self.attachments.note_local(&name, delta);
             }
+            self.review_attachments(&name);
         }
     }
 

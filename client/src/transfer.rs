@@ -1,42 +1,43 @@
-//! Moves attachments between the data folder and the relay, and requests history. Its tasks run on the repo's Tokio runtime.
+//! The requests to the relay's HTTP routes, and the app's calls that transfer attachments. Its tasks run on the repo's Tokio runtime.
 
-mod download;
+mod calls;
 mod history;
 mod http;
-mod upload;
 
 use std::future::Future;
 use std::sync::Arc;
 
+use driftwood_client_core::transfers::{Answer, Task, Ticket};
 use tokio::runtime::Handle;
-use tokio::sync::{watch, Mutex};
+use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 
 pub(crate) use self::http::{Relay, Route};
 use crate::error::{Error, Result};
 use crate::storage::attachments::AttachmentStore;
 
-/// The most download requests that run at one time.
-const DOWNLOAD_SLOTS: usize = 4;
+/// A message to the engine, which runs the core's transfers.
+pub(crate) enum Message {
+    /// Starts a task. Dropping the receiver cancels it.
+    Start(Task, mpsc::UnboundedSender<Update>),
+    Complete(Ticket, Result<Answer>),
+}
+
+/// News of a task.
+pub(crate) enum Update {
+    Progressed(u64),
+    Finished(Result<Answer>),
+}
 
 /// What the transfers of one repo share. Clones are cheap.
 #[derive(Clone)]
 pub(crate) struct Transfers {
-    store: Arc<AttachmentStore>,
-    route: watch::Receiver<Route>,
-    /// A file always uses the same slot, so concurrent callers do not request a part twice.
-    download_slots: Arc<[Mutex<()>; DOWNLOAD_SLOTS]>,
+    pub(crate) store: Arc<AttachmentStore>,
+    pub(crate) route: watch::Receiver<Route>,
+    pub(crate) engine: mpsc::UnboundedSender<Message>,
 }
 
 impl Transfers {
-    pub(crate) fn new(store: Arc<AttachmentStore>, route: watch::Receiver<Route>) -> Self {
-        Self {
-            store,
-            route,
-            download_slots: Arc::default(),
-        }
-    }
-
     /// Uses the store on a thread that may block.
     pub(crate) async fn with_store<T: Send + 'static>(
         &self,

@@ -8,7 +8,7 @@ mod history;
 mod status;
 mod versions;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::attachments::{FileId, FileState};
 use driftwood_crdt::{Dot, VersionVector};
@@ -53,6 +53,8 @@ pub(crate) struct Monitor {
     freed: BTreeMap<(usize, User, FileId), bool>,
     /// The change with which a device last referred to each file, unless it has removed that reference.
     references: BTreeMap<(usize, User, FileId), Dot>,
+    /// The files about which an app has got an error.
+    pub(crate) reported_files: BTreeSet<FileId>,
     pub(crate) tally: Tally,
 }
 
@@ -68,6 +70,7 @@ impl Monitor {
             violations: Vec::new(),
             freed: BTreeMap::new(),
             references: BTreeMap::new(),
+            reported_files: BTreeSet::new(),
             tally: Tally::default(),
         }
     }

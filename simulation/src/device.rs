@@ -78,7 +78,7 @@ impl Device {
     }
 
     /// Sends the response to an attachment request, or with `None` the news that the request has failed.
-    pub(crate) fn respond(&mut self, request: Request, response: Option<FileResponse>) {
+    pub(crate) fn respond(&mut self, request: &Request, response: Option<FileResponse>) {
         if let Some(process) = &mut self.process {
             process.files.respond(&self.host, request, response);
         }

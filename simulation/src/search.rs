@@ -31,6 +31,8 @@ pub struct Tally {
     pub expiries: usize,
     /// A relay deleted an unused file.
     pub freed_files: usize,
+    /// A device downloaded a file.
+    pub downloads: usize,
     /// An expired document was recovered.
     pub recoveries: usize,
     /// A version was named.

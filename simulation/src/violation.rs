@@ -60,6 +60,10 @@ pub(crate) enum Kind {
     ReferenceIgnored,
     /// The client still waits for a file that the relay has, or that the user has removed.
     FileNeverSaved,
+    /// The download of a file that the relay has does not succeed.
+    FileNotDownloaded,
+    /// A document refers to a file that no relay has ever had, and no app was told.
+    ReferenceWithoutFile,
     /// As `StaleRefusal`, for a file.
     StaleFileRefusal(ErrorCode),
     /// Changes are reported as saved on the device, and are not.
@@ -130,15 +134,18 @@ impl Violation {
     /// Returns the promise that was broken.
     pub fn promise(&self) -> Promise {
         match self.kind {
-            Kind::NotStored | Kind::JournalGap | Kind::NotRecovered(_) | Kind::Crash(_) => {
-                Promise::NothingIsLost
-            }
+            Kind::NotStored
+            | Kind::JournalGap
+            | Kind::ReferenceWithoutFile
+            | Kind::NotRecovered(_)
+            | Kind::Crash(_) => Promise::NothingIsLost,
             Kind::FreedInUse | Kind::FreedEarly(_) | Kind::FreedUnheard => {
                 Promise::NothingExpiresEarly
             }
             Kind::NotUploaded(..)
             | Kind::FileNotUploaded(..)
             | Kind::FileNeverSaved
+            | Kind::FileNotDownloaded
             | Kind::ReferenceIgnored
             | Kind::StaleFileRefusal(_)
             | Kind::NotDownloaded

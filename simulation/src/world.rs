@@ -248,10 +248,15 @@ impl World {
                         }
                         self.network.send(self.now, link, End::Device(index), frame);
                     }
-                    Effect::Request(request) => self.serve(index, request),
+                    Effect::Request(request) => self.serve(index, &request),
                     effect => self.observe(index, effect),
                 }
             }
+        }
+        if let Some(process) = &mut self.devices[index].process {
+            self.monitor
+                .reported_files
+                .append(&mut process.files.reported);
         }
         self.check_status(index);
     }

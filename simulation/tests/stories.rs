@@ -60,13 +60,14 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 10] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 11] {
     let Tally {
         collections,
         loans,
         lean_downloads,
         expiries,
         freed_files,
+        downloads,
         recoveries,
         names,
         restores,
@@ -79,6 +80,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 10] {
         ("a lean download", lean_downloads > 0),
         ("an expiry", expiries > 0),
         ("a freed file", freed_files > 0),
+        ("a downloaded file", downloads > 0),
         ("a recovery", recoveries > 0),
         ("a named version", names > 0),
         ("a restored version", restores > 0),

@@ -6,6 +6,7 @@ use std::io::{self, Cursor, Read};
 use std::path::Path;
 
 use driftwood_client_core::attachments;
+use driftwood_client_core::transfers::Task;
 use driftwood_sync::{DocumentName, Level};
 use tokio::runtime::Handle;
 
@@ -83,7 +84,7 @@ impl Document {
     ) -> Result<File> {
         let reference = reference.clone();
         self.transfer(
-            |transfers, name| async move { transfers.get(&name, &reference, &options).await },
+            |transfers, name| async move { transfers.get(name, &reference, &options).await },
         )
         .await
     }
@@ -92,20 +93,23 @@ impl Document {
     /// refers to, and any others that the relay has for this document.
     ///
     /// # Errors
-    /// As for [`attachment_with`](Self::attachment_with).
+    /// As for [`attachment_with`](Self::attachment_with). If the relay still lacks a file after about 20 seconds, the call downloads
+    /// the others and fails with `ATTACHMENT_MISSING`. With [`DownloadOptions::wait`] set, it waits for that file.
     pub async fn prefetch_attachments(
         &self,
         references: Option<&[AttachmentRef]>,
         options: DownloadOptions,
     ) -> Result<()> {
-        let given = references.map(<[_]>::to_vec);
-        let in_content = given.is_none().then(|| self.read(attachments::references));
+        let files = match references {
+            Some(given) => given
+                .iter()
+                .map(|it| (it.sha256().into(), it.size()))
+                .collect(),
+            None => self.read(attachments::references),
+        };
+        let adds_listed = references.is_none();
         self.transfer(|transfers, name| async move {
-            let references = match in_content {
-                Some(found) => transfers.with_listed(&name, found, &options).await?,
-                None => given.unwrap_or_default(),
-            };
-            transfers.prefetch(&name, references, &options).await
+            transfers.prefetch(name, files, adds_listed, &options).await
         })
         .await
     }
@@ -117,8 +121,10 @@ impl Document {
     /// # Errors
     /// If the relay refuses or fails to answer, or the folder cannot be written.
     pub async fn evict_attachments(&self) -> Result<()> {
-        self.modify(|transfers, name| async move { transfers.evict(name).await })
-            .await
+        self.modify(|transfers, name| async move {
+            transfers.run(Task::Evict(name), drop).await.map(drop)
+        })
+        .await
     }
 
     /// Deletes the local copy of an attachment and cancels its upload. If no relay has the file, it is lost.
@@ -137,13 +143,11 @@ impl Document {
 
     /// Waits until the attachments that are below `level` now have reached it.
     pub(super) async fn attachments_saved(&self, level: Level) -> Result<()> {
-        if level == Level::Local {
-            return Ok(());
-        }
         let name = self.name().clone();
         let wait = self.worker().call(move |engine| {
-            engine.collect_commits(&name);
-            engine.review_attachments(&name);
+            if level > Level::Local {
+                engine.collect_commits(&name);
+            }
             engine.attachments.wait(&name, level)
         });
         match wait.await? {

@@ -1,66 +1,42 @@
-//! Connects the attachment queue to the store, the transfer tasks and the app.
+//! Runs the core's attachment transfers on the data folder and on Tokio, and connects them to the app.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
 use std::mem::take;
 use std::sync::Arc;
 
-use driftwood_client_core::attachments::{
-    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
-    References, RemoteState, Retry, StoredFile, Verdict, Written,
-};
+use driftwood_client_core::attachments::References;
+use driftwood_client_core::transfers::{self, Answer, Command, Link, Ticket};
 use driftwood_client_core::Core;
-use driftwood_crdt::VersionVector;
+use driftwood_crdt::Doc;
 use driftwood_net::clock::now;
 use driftwood_net::tls::Trust;
 use driftwood_sync::{DocumentName, Level};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::AbortHandle;
 
 use super::uplink::Uplink;
 use crate::attachment::TransferProgress;
-use crate::error::{AttachmentError, Error, Result};
+use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers};
-use crate::replica::SharedReplica;
-use crate::status::DocumentStatus;
+use crate::status::{Connection, DocumentStatus};
 use crate::storage::attachments::AttachmentStore;
 use crate::storage::Storage;
-use crate::transfer::{Relay, Route, Transfers};
-
-/// A message from a transfer task.
-enum Report {
-    Progressed(FileId, u64),
-    /// `false` means that a copied reference has no file.
-    Attempted(FileId, Result<bool>),
-    Checked(FileId, Result<RemoteState>),
-    Prefetched(DocumentName, Result<()>),
-}
+use crate::transfer::{Message, Relay, Route, Transfers, Update};
 
 type Reply = oneshot::Sender<Result<()>>;
 
 pub(crate) struct Attachments {
     pub(crate) transfers: Transfers,
-    queue: Queue<Error>,
-    store: Arc<AttachmentStore>,
+    pub(super) machine: transfers::Transfers<Error>,
     route: watch::Sender<Route>,
     trust: Option<Trust>,
-    reports: mpsc::UnboundedReceiver<Report>,
-    report: mpsc::UnboundedSender<Report>,
-    /// The documents that have a handle.
-    open: BTreeSet<DocumentName>,
-    /// The open documents with unsent, unreplicated or removed files. The others are closed in the queue, so they cost nothing per turn.
-    pending: BTreeSet<DocumentName>,
-    /// The version at which the references of each open document were last reviewed.
-    reviewed: BTreeMap<DocumentName, VersionVector>,
-    /// The hashes that local changes have written since the last review.
-    written: BTreeMap<DocumentName, Written>,
+    messages: mpsc::UnboundedReceiver<Message>,
+    running: BTreeMap<Ticket, AbortHandle>,
+    tasks: BTreeMap<Ticket, mpsc::UnboundedSender<Update>>,
+    waits: BTreeMap<u32, Reply>,
     /// The documents whose references the engine must pass to [`Self::start_prefetch`].
     pub(super) prefetches: Vec<DocumentName>,
-    /// Whether the stored files must still be made unsent, because the relay has lost data.
-    has_lost_data: bool,
-    /// Whether the outbox and the files of the open documents must be listed again.
-    is_stale: bool,
-    /// Why the files of a document, or the outbox for `None`, could not be listed.
-    failures: BTreeMap<Option<DocumentName>, Error>,
-    waits: BTreeMap<u32, Reply>,
     /// What the app learns at the end of the turn, once the status is current.
     replies: Vec<(Reply, Result<()>)>,
     events: Vec<Event>,
@@ -74,24 +50,21 @@ impl Attachments {
         // The first turn reports a store that cannot be read.
         let _ = store.remove_abandoned();
         store.has_changed();
-        let (route, (report, reports)) = (watch::Sender::default(), mpsc::unbounded_channel());
+        let (route, (engine, messages)) = (watch::Sender::default(), mpsc::unbounded_channel());
         Self {
-            transfers: Transfers::new(Arc::clone(&store), route.subscribe()),
-            queue: Queue::default(),
-            store,
+            transfers: Transfers {
+                store,
+                route: route.subscribe(),
+                engine,
+            },
+            machine: transfers::Transfers::default(),
             route,
             trust,
-            reports,
-            report,
-            open: BTreeSet::new(),
-            pending: BTreeSet::new(),
-            reviewed: BTreeMap::new(),
-            written: BTreeMap::new(),
-            prefetches: Vec::new(),
-            has_lost_data: false,
-            is_stale: true,
-            failures: BTreeMap::new(),
+            messages,
+            running: BTreeMap::new(),
+            tasks: BTreeMap::new(),
             waits: BTreeMap::new(),
+            prefetches: Vec::new(),
             replies: Vec::new(),
             events: Vec::new(),
             touched: BTreeSet::new(),
@@ -99,170 +72,92 @@ impl Attachments {
     }
 
     pub(super) fn open(&mut self, name: &DocumentName) {
-        if self.open.insert(name.clone()) {
-            // Listing the files may repair the outbox.
-            self.is_stale |= self.failures.contains_key(&None);
-            self.reload(name);
-        }
+        self.machine.open(&self.transfers.store, name);
     }
 
     pub(super) fn close(&mut self, name: &DocumentName) {
-        self.open.remove(name);
-        self.reviewed.remove(name);
-        self.pending.remove(name);
-        self.failures.remove(&Some(name.clone()));
-        self.queue.close(name);
+        self.machine.close(name);
     }
 
-    /// Lists the files of a document again, if it is open.
     pub(crate) fn reload(&mut self, name: &DocumentName) {
-        if !self.open.contains(name) {
-            return;
-        }
-        let files = self.store.files(name);
-        self.set_failure(Some(name.clone()), files.as_ref().err());
-        let Ok(files) = files else { return };
-        let is_pending = files
-            .iter()
-            .any(|it| it.state != FileState::Settled || it.reference == Reference::Removed);
-        self.reviewed.remove(name);
-        if is_pending || self.pending.contains(name) || self.queue.unsent(name).next().is_some() {
-            self.queue.set_files(name, files);
-            self.touched.insert(name.clone());
-        }
-        if is_pending {
-            self.pending.insert(name.clone());
-        } else {
-            self.pending.remove(name);
-            self.queue.close(name);
-        }
+        self.machine.reload(&self.transfers.store, name);
     }
 
     pub(super) fn note_local(&mut self, name: &DocumentName, delta: &[u8]) {
-        let mut written = self.written.remove(name).unwrap_or_default();
-        written.note(delta);
-        if !written.is_empty() {
-            self.written.insert(name.clone(), written);
-        }
+        self.machine.written(name).note(delta);
     }
 
-    /// Returns the documents for which [`Self::review`] may be due.
     pub(super) fn to_review(&self) -> Vec<DocumentName> {
-        self.written.keys().chain(&self.pending).cloned().collect()
+        self.machine.to_review()
     }
 
-    /// Records which files a document refers to, and queues the files of copied references.
-    pub(super) fn review(&mut self, name: &DocumentName, replica: &SharedReplica) {
-        let (written, replica) = (self.written.remove(name), replica.lock());
-        let version = replica.doc.version().clone();
-        let is_current = !self.pending.contains(name) || self.reviewed.get(name) == Some(&version);
-        if is_current && written.is_none() {
-            return;
-        }
-        let added = self
-            .queue
-            .review(name, &replica.doc, &written.unwrap_or_default());
-        drop(replica);
-        for (file, size) in &added {
-            if let Err(error) = self.store.carry(file, *size) {
-                self.report(file, failure(file, "was not copied", error).error);
-            }
-        }
-        self.execute_commands();
-        if !added.is_empty() {
-            self.reload(name);
-        }
-        self.reviewed.insert(name.clone(), version);
+    pub(super) fn review(&mut self, name: &DocumentName, doc: &Doc) {
+        self.machine.review(&mut self.transfers.store, name, doc);
     }
 
-    /// Returns whether a document is closed and has unsent files, so that no [`Self::review`] sees its changes.
-    pub(super) fn needs_stored_review(&self, name: &DocumentName) -> bool {
-        !self.open.contains(name) && self.queue.unsent(name).next().is_some()
-    }
-
-    /// Records which unsent files a closed document no longer refers to, and retries them. That ends their refusals.
-    pub(super) fn review_stored(
-        &mut self,
-        name: &DocumentName,
-        references: &References,
-    ) -> Result<()> {
-        for StoredFile {
-            sha256,
-            state,
-            reference,
-            ..
-        } in self.store.files(name)?
-        {
-            if state == FileState::Unsent
-                && reference == Reference::Present
-                && !references.contains_key(&sha256)
-            {
-                let document = name.clone();
-                self.store
-                    .set_reference(&FileId { document, sha256 }, Reference::Removed)?;
-                self.is_stale = true;
-            }
-        }
-        Ok(())
-    }
-
-    pub(super) fn prefetch(&mut self, name: DocumentName) {
-        self.queue.prefetch(name);
+    pub(super) fn review_stored(&mut self, name: &DocumentName, doc: &Doc) {
+        self.machine
+            .review_stored(&mut self.transfers.store, name, doc);
     }
 
     pub(crate) fn retry_prefetches(&mut self) {
-        self.queue.retry_prefetches();
+        self.machine.retry_prefetches();
     }
 
     pub(super) fn start_prefetch(&mut self, name: DocumentName, references: Result<References>) {
-        let (transfers, report) = (self.transfers.clone(), self.reporter());
-        tokio::spawn(async move {
-            let result = async { transfers.keep(&name, references?).await }.await;
-            report(Report::Prefetched(name, result));
-        });
+        self.machine.references_read(name, references);
     }
 
-    /// Makes every stored file unsent, so that those which the relay lacks are uploaded again.
     pub(super) fn relay_lost_data(&mut self, core: &Core) {
-        // After a failure, each reading of the outbox tries again and reports the cause.
-        self.has_lost_data = self.mark_all_unsent(core).is_err();
-        self.is_stale = true;
+        self.machine
+            .relay_lost_data(&mut self.transfers.store, core);
     }
 
-    /// Makes some files of a document unsent, because the relay may have freed them.
     pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
-        let marked = self.store.mark_unsent(name, hashes);
-        // After a failure, all files are checked as soon as storage works.
-        self.has_lost_data |= marked.is_err();
-        self.is_stale |= marked.unwrap_or(true);
+        self.machine
+            .queue_again(&mut self.transfers.store, name, hashes);
     }
 
-    /// Reads the outbox in this turn, because more documents may sync now.
     pub(crate) fn rescan(&mut self) {
-        self.is_stale = true;
+        self.machine.rescan();
     }
 
     pub(super) fn retry_all(&mut self) {
-        self.queue.retry_all();
+        self.machine.retry_all();
     }
 
-    /// Checks for the writes of other processes, and tries again to record a relay's loss of data.
+    /// Checks for the writes of other processes, and repeats failed writes.
     pub(super) fn tick(&mut self) {
-        self.is_stale |= self.store.has_changed() || self.has_lost_data;
+        if self.transfers.store.has_changed() || self.machine.has_unwritten_records() {
+            self.rescan();
+        }
     }
 
-    /// Waits for the next report of a transfer task, or for the queue's deadline. This method is cancel safe.
+    /// Waits for the next message, or for the machine's deadline. This method is cancel safe.
     pub(super) async fn step(&mut self) {
-        let deadline = self.queue.next_deadline();
+        let deadline = self.machine.next_deadline();
         let due = async {
             match deadline {
                 Some(deadline) => tokio::time::sleep(deadline - now()).await,
                 None => std::future::pending().await,
             }
         };
+        let mut messages = Vec::new();
         tokio::select! {
-            Some(report) = self.reports.recv() => self.on_report(report),
+            _ = self.messages.recv_many(&mut messages, usize::MAX) => {}
             () = due => {}
+        }
+        for message in messages {
+            match message {
+                Message::Start(task, updates) => {
+                    let ticket = self.machine.start(&self.transfers.store, task);
+                    self.tasks.insert(ticket, updates);
+                }
+                Message::Complete(ticket, result) => {
+                    self.running.remove(&ticket);
+                    self.machine.complete(ticket, result);
+                }
+            }
         }
     }
 
@@ -272,63 +167,38 @@ impl Attachments {
         name: &DocumentName,
         level: Level,
     ) -> Result<Option<oneshot::Receiver<Result<()>>>> {
-        let key = Some(name.clone());
-        if self.failures.contains_key(&key) {
-            self.reload(name);
-        }
-        let unmarked = self.failures.get(&None).filter(|_| self.has_lost_data);
-        if let Some(error) = self.failures.get(&key).or(unmarked) {
-            return Err(error.clone());
-        }
-        Ok(self.queue.wait(name, level).map(|number| {
+        let number = self.machine.wait(&mut self.transfers.store, name, level)?;
+        Ok(number.map(|number| {
             let (reply, result) = oneshot::channel();
             self.waits.insert(number, reply);
             result
         }))
     }
 
-    /// Returns whether the relay has all files of the documents under a prefix and the kept ones are downloaded, and then the
-    /// first refusal.
     pub(super) fn is_synced(&self, prefix: &str) -> Result<bool> {
-        match (self.queue.is_synced(prefix), self.failures.get(&None)) {
-            (Err(error), _) | (Ok(true), Some(error)) => Err(error.clone()),
-            (Ok(is_sent), _) => Ok(is_sent),
-        }
+        self.machine.is_synced(prefix)
     }
 
     /// Adds a document's files to the status of its changes.
     pub(super) fn amend(&self, name: &DocumentName, status: &mut DocumentStatus) {
-        let summary = self.queue.summary(name);
-        let unsent = summary.map_or_else(
-            || self.queue.unsent(name).count() as u64,
-            |it| it.unsent.into(),
-        );
-        if unsent > 0 {
-            status.unsent += unsent;
-            status.saved = status.saved.min(Some(Level::Local));
-            status.upload = summary.map(|it| TransferProgress {
-                transferred: it.sent_bytes,
-                total: it.total_bytes,
-            });
-            let refusal = || self.queue.unsent(name).find_map(|(_, it)| it.cloned());
-            status.error = status.error.take().or_else(refusal);
-        } else if self.has_lost_data {
-            status.saved = status.saved.min(Some(Level::Local));
-        } else if summary.is_some_and(|it| it.unreplicated > 0) {
-            status.saved = status.saved.min(Some(Level::Relay));
-        }
+        let files = self.machine.status(name);
+        status.saved = status.saved.min(files.saved);
+        status.unsent += files.unsent;
+        status.upload = files
+            .upload
+            .map(|(transferred, total)| TransferProgress { transferred, total });
+        status.error = status.error.take().or(files.refusal);
     }
 
     /// Returns the documents under a prefix that have unsent files.
     pub(super) fn unsent<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a DocumentName> {
-        self.queue
-            .documents()
-            .filter(move |it| it.as_str().starts_with(prefix))
+        let all = self.machine.unsent();
+        all.filter(move |it| it.as_str().starts_with(prefix))
     }
 
-    /// Passes on the state of the sync connection. A new connection or token retries all uploads.
+    /// Passes on the state of the sync connection.
     pub(super) fn follow(&mut self, uplink: &Uplink, token: Option<&Vec<u8>>) {
-        let has_changed = self.route.send_if_modified(|route| {
+        self.route.send_if_modified(|route| {
             let has_moved = route.relay.as_ref().map(|it| &it.url) != uplink.url.as_ref();
             if !has_moved && route.connection == uplink.state && route.token.as_ref() == token {
                 return false;
@@ -338,48 +208,46 @@ impl Attachments {
                 route.relay = url
                     .and_then(|it| Relay::new(it, self.trust.clone()))
                     .map(Arc::new);
+                self.machine.set_link(Link::Absent);
             }
             (route.connection, route.token) = (uplink.state.clone(), token.cloned());
+            self.machine.set_link(match route.connection {
+                Connection::Local => Link::Absent,
+                Connection::Connecting => Link::Connecting,
+                Connection::Online(_) => Link::Online,
+                Connection::Offline { .. } => Link::Offline,
+                Connection::Refused(error) => Link::Refused(Error::Protocol(error)),
+            });
             true
         });
-        let is_online = self.route.borrow().is_online();
-        self.queue.set_reachable(is_online);
-        if has_changed && is_online {
-            self.queue.retry_all();
-        }
     }
 
-    /// Executes the queue's commands. `syncs` selects the closed documents whose files are uploaded.
+    /// Executes the machine's commands. `syncs` selects the closed documents whose files are uploaded.
     pub(super) fn advance(
         &mut self,
         core: &Core,
         uplink: &Uplink,
         syncs: impl Fn(&DocumentName) -> bool,
     ) {
-        self.waits.retain(|number, reply| {
-            let is_abandoned = reply.is_closed();
+        let machine = &mut self.machine;
+        self.tasks.retain(|ticket, updates| {
+            let is_abandoned = updates.is_closed();
             if is_abandoned {
-                self.queue.cancel(*number);
+                machine.cancel(*ticket);
             }
             !is_abandoned
         });
-        let is_online = self.route.borrow().is_online();
-        for name in &self.pending {
-            let level = core.status(name).and_then(|it| it.saved);
-            self.queue
-                .set_changes(name, is_online, level == Some(Level::Replicated));
+        machine.advance(now(), &mut self.transfers.store, core, &syncs);
+        while let Some(command) = self.machine.poll() {
+            self.execute(command);
         }
-        loop {
-            self.execute_commands();
-            if !take(&mut self.is_stale) {
-                break;
-            }
-            self.read_outbox(core, &syncs);
-        }
-        if let Err(error) = uplink.check() {
-            for (number, reply) in take(&mut self.waits) {
-                self.queue.cancel(number);
-                self.replies.push((reply, Err(error.clone())));
+        for (number, reply) in take(&mut self.waits) {
+            match uplink.check() {
+                Ok(()) if !reply.is_closed() => drop(self.waits.insert(number, reply)),
+                result => {
+                    self.machine.cancel_wait(number);
+                    self.replies.push((reply, result));
+                }
             }
         }
     }
@@ -393,194 +261,60 @@ impl Attachments {
         }
     }
 
-    fn mark_all_unsent(&self, core: &Core) -> Result<()> {
-        self.store
-            .mark_all_unsent(&|name| core.is_listed_as_purged(name))
-    }
-
-    fn read_outbox(&mut self, core: &Core, syncs: impl Fn(&DocumentName) -> bool) {
-        let mut found = Vec::new();
-        let marked = if self.has_lost_data {
-            self.mark_all_unsent(core)
-        } else {
-            Ok(())
-        };
-        self.has_lost_data = marked.is_err();
-        let result = marked.and(self.store.unsent(&mut found));
-        self.set_failure(None, result.as_ref().err());
-        found.retain(|(name, _)| {
-            self.open.contains(name) || syncs(name) || self.queue.unsent(name).next().is_some()
-        });
-        let mut changed = self.pending.clone();
-        changed.extend(self.failures.keys().flatten().cloned());
-        changed.extend(found.iter().map(|(name, _)| name.clone()));
-        let entries = found.into_iter().map(|(document, stored)| OutboxEntry {
-            file: FileId {
-                document,
-                sha256: stored.sha256,
-            },
-            // A folder belongs to one user, and a repo has one token for all documents.
-            has_other_grants: false,
-        });
-        self.queue.outbox_read(entries.collect());
-        for name in &changed {
-            self.reload(name);
-        }
-    }
-
-    /// Records the result of a listing, and reports a new failure.
-    fn set_failure(&mut self, document: Option<DocumentName>, error: Option<&Error>) {
-        let Some(error) = error.cloned() else {
-            self.failures.remove(&document);
-            return;
-        };
-        let previous = self.failures.insert(document.clone(), error.clone());
-        if previous.is_none_or(|it| it.to_string() != error.to_string()) {
-            self.events.push(Event::Error { document, error });
-        }
-    }
-
-    fn on_report(&mut self, report: Report) {
-        let document = match report {
-            Report::Progressed(file, sent) => {
-                self.queue.progressed(&file, sent);
-                file.document
-            }
-            Report::Attempted(file, result) => {
-                let attempt = match result {
-                    Ok(true) => Attempt::Done,
-                    Ok(false) => {
-                        let cause = "neither this device nor the relay has the file of its reference; attach the file to this document";
-                        let cause = Error::attachment("ATTACHMENT_MISSING", cause);
-                        self.report(&file, failure(&file, "was not copied", cause).error);
-                        Attempt::Done
-                    }
-                    Err(error) if error.has_attachment_code("OFFLINE") => Attempt::Interrupted,
-                    // This thread records removals, so none can come between the check and the refusal.
-                    Err(error)
-                        if error.retry() == Retry::Never
-                            && self.store.abandon_if_removed(&file).unwrap_or(false) =>
-                    {
-                        Attempt::Done
-                    }
-                    Err(error) => Attempt::Failed(failure(&file, "remains unsent", error)),
-                };
-                self.queue.attempted(now(), &file, attempt);
-                file.document
-            }
-            Report::Checked(file, result) => {
-                let result = result.map_err(|error| failure(&file, "is not replicated", error));
-                self.queue.checked(now(), &file, result);
-                file.document
-            }
-            Report::Prefetched(name, result) => {
-                let subject = format_args!("an attachment of `{name}` was not downloaded");
-                self.queue
-                    .prefetched(&name, result.err().map(|error| describe(subject, error)));
-                name
-            }
-        };
-        self.touch(&document);
-    }
-
-    fn report(&mut self, file: &FileId, error: Error) {
-        let document = Some(file.document.clone());
-        self.events.push(Event::Error { document, error });
-    }
-
-    fn execute_commands(&mut self) {
-        while let Some(command) = self.queue.poll(now()) {
-            self.execute(command);
-        }
-    }
-
-    fn touch(&mut self, name: &DocumentName) {
-        if self.open.contains(name) {
-            self.touched.insert(name.clone());
-        }
-    }
-
     fn execute(&mut self, command: Command<Error>) {
         match command {
-            Command::Queued(file) => self.touch(&file.document),
-            Command::Upload(file) => {
-                let (transfers, report) = (self.transfers.clone(), self.reporter());
-                tokio::spawn(async move {
-                    let progressed = |sent| report(Report::Progressed(file.clone(), sent));
-                    let result = transfers.upload(&file, progressed).await;
-                    report(Report::Attempted(file, result));
+            Command::Request(ticket, request, timeout) => {
+                let route = self.route.borrow().clone();
+                self.spawn(ticket, route.perform(request, timeout));
+            }
+            Command::Work(ticket, work) => {
+                let transfers = self.transfers.clone();
+                self.spawn(ticket, async move {
+                    transfers.with_store(|store| store.perform(work)).await
                 });
             }
-            Command::Check(file) => {
-                let (transfers, report) = (self.transfers.clone(), self.reporter());
-                tokio::spawn(async move {
-                    let result = transfers.check(&file).await;
-                    report(Report::Checked(file, result));
-                });
+            Command::Abort(ticket) => self
+                .running
+                .remove(&ticket)
+                .iter()
+                .for_each(AbortHandle::abort),
+            Command::ReadReferences(name) => self.prefetches.push(name),
+            Command::Progressed(task, received) => self.update(task, Update::Progressed(received)),
+            Command::Finished(task, result) => {
+                self.update(task, Update::Finished(result));
+                self.tasks.remove(&task);
             }
-            Command::Ended(file, Ending::Done) if self.open.contains(&file.document) => {
-                self.reload(&file.document);
-            }
-            Command::Ended(file, Ending::Done) => self.events.push(Event::Status(file.document)),
-            Command::Ended(..) => {}
-            Command::Report(file, error) => self.report(&file, error),
-            Command::ReadOutbox => self.is_stale = true,
-            Command::SetState(file, state) => match self.store.set_state(&file, state) {
-                Ok(()) => self.reload(&file.document),
-                Err(error) => self.on_report(Report::Checked(file, Err(error))),
-            },
-            Command::SetReference(file, reference) => {
-                match self.store.set_reference(&file, reference) {
-                    Ok(()) => self.reload(&file.document),
-                    Err(error) => self.report(&file, error),
-                }
-            }
-            Command::Prefetch(name) => self.prefetches.push(name),
-            Command::Resolve(number, verdict) => {
-                let result = match verdict {
-                    Verdict::Saved => Ok(()),
-                    Verdict::Discarded => Err(Error::attachment(
-                        "DISCARDED",
-                        "an attachment was discarded before it was saved",
-                    )),
-                    Verdict::Closed => Err(Error::Closed),
-                    Verdict::Refused(error) => Err(error),
-                };
+            Command::Resolve(number, result) => {
                 let reply = self.waits.remove(&number);
                 self.replies.extend(reply.map(|reply| (reply, result)));
             }
+            Command::Changed(name) if self.machine.is_open(&name) => self.touched.extend([name]),
+            Command::Changed(name) => self.events.push(Event::Status(name)),
+            Command::Report(file, error) => {
+                let document = Some(file.document);
+                self.events.push(Event::Error { document, error });
+            }
+            Command::Unreadable(document, error) => {
+                self.events.push(Event::Error { document, error })
+            }
         }
     }
 
-    fn reporter(&self) -> impl Fn(Report) + Send + Sync + 'static {
-        let sender = self.report.clone();
-        // The receiver is gone once the repo is closed.
-        move |report| drop(sender.send(report))
+    fn update(&self, task: Ticket, update: Update) {
+        if let Some(updates) = self.tasks.get(&task) {
+            let _ = updates.send(update);
+        }
     }
-}
 
-/// Describes a failed transfer for the queue, with a message that names the file.
-fn failure(
-    FileId { document, sha256 }: &FileId,
-    consequence: &str,
-    cause: Error,
-) -> Failure<Error> {
-    describe(
-        format_args!("attachment {sha256} of `{document}` {consequence}"),
-        cause,
-    )
-}
-
-fn describe(subject: std::fmt::Arguments<'_>, cause: Error) -> Failure<Error> {
-    let retry = cause.retry();
-    let (code, cause) = match cause {
-        Error::Attachment(AttachmentError { code, message, .. }) => (code, message),
-        cause => ("STORAGE_FAILED".into(), cause.to_string()),
-    };
-    let message = format_args!("{subject}: {cause}");
-    Failure {
-        error: Error::retriable(&code, message, retry),
-        code,
-        retry,
+    fn spawn(
+        &mut self,
+        ticket: Ticket,
+        work: impl Future<Output = Result<Answer>> + Send + 'static,
+    ) {
+        let engine = self.transfers.engine.clone();
+        // The receiver is gone once the repo is closed.
+        let task =
+            tokio::spawn(async move { drop(engine.send(Message::Complete(ticket, work.await))) });
+        self.running.insert(ticket, task.abort_handle());
     }
 }

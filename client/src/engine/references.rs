@@ -3,8 +3,10 @@
 use std::mem::take;
 
 use driftwood_client_core::attachments::{references, References};
+use driftwood_crdt::Doc;
 use driftwood_sync::DocumentName;
 
+use super::attachments::Attachments;
 use super::Engine;
 use crate::error::Result;
 use crate::event::Event;
@@ -13,11 +15,10 @@ impl Engine {
     /// Handles new changes in a document's stored copy.
     pub(super) fn on_stored(&mut self, name: DocumentName) {
         if self.workspaces.keeps_attachments_of(&name) {
-            self.attachments.prefetch(name.clone());
+            self.attachments.machine.prefetch(name.clone());
         }
-        if self.attachments.needs_stored_review(&name) {
-            let found = self.references_in(&name);
-            if let Err(error) = found.and_then(|it| self.attachments.review_stored(&name, &it)) {
+        if self.attachments.machine.needs_stored_review(&name) {
+            if let Err(error) = self.with_content(&name, |it, doc| it.review_stored(&name, doc)) {
                 let document = Some(name.clone());
                 self.events.send(&Event::Error { document, error });
             }
@@ -25,10 +26,10 @@ impl Engine {
         self.events.send(&Event::Stored(name));
     }
 
-    /// Compares an open document's files with its references, if that is due.
+    /// Compares an open document's files with its references, if that is due. Call it before local changes are stored.
     pub(crate) fn review_attachments(&mut self, name: &DocumentName) {
         if let Some(replica) = self.loaded(name) {
-            self.attachments.review(name, &replica);
+            self.attachments.review(name, &replica.lock().doc);
         }
     }
 
@@ -38,7 +39,7 @@ impl Engine {
         };
         workspace.keeps_attachments = true;
         for entry in self.shell.node().workspace_entries(prefix) {
-            self.attachments.prefetch(entry.name().clone());
+            self.attachments.machine.prefetch(entry.name().clone());
         }
     }
 
@@ -53,13 +54,21 @@ impl Engine {
         if !self.workspaces.keeps_attachments_of(name) {
             return Ok(References::new());
         }
-        self.references_in(name)
+        self.with_content(name, |_, doc| references(doc))
     }
 
-    fn references_in(&mut self, name: &DocumentName) -> Result<References> {
+    /// Runs an action on a document, which is read from the folder unless it is loaded.
+    fn with_content<T>(
+        &mut self,
+        name: &DocumentName,
+        action: impl FnOnce(&mut Attachments, &Doc) -> T,
+    ) -> Result<T> {
         Ok(match self.loaded(name) {
-            Some(replica) => references(&replica.lock().doc),
-            None => references(&self.transaction()?.read(name)?),
+            Some(replica) => action(&mut self.attachments, &replica.lock().doc),
+            None => {
+                let doc = self.transaction()?.read(name)?;
+                action(&mut self.attachments, &doc)
+            }
         })
     }
 }

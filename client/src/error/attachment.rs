@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::Retry;
+use driftwood_client_core::transfers::TransferError;
 
 use super::Error;
 
@@ -37,13 +38,6 @@ impl Error {
         })
     }
 
-    pub(crate) fn damaged_attachment(sha256: &str) -> Self {
-        Self::attachment(
-            "STORE_CORRUPT",
-            format_args!("the local copy of attachment {sha256} is damaged; attach the file again, or discard it"),
-        )
-    }
-
     pub(crate) fn oversized_attachment(limit: u64) -> Self {
         Self::attachment(
             "LIMIT_ATTACHMENT_SIZE",
@@ -54,9 +48,32 @@ impl Error {
     pub(crate) fn has_attachment_code(&self, code: &str) -> bool {
         matches!(self, Self::Attachment(error) if error.code() == code)
     }
+}
 
-    /// Returns whether another attempt of a transfer may overcome this error.
-    pub(crate) fn retry(&self) -> Retry {
+impl TransferError for Error {
+    fn new(code: &str, message: String, retry: Retry) -> Self {
+        match code {
+            "CLOSED" => Self::Closed,
+            _ => Self::retriable(code, message, retry),
+        }
+    }
+
+    fn code(&self) -> &str {
+        match self {
+            Self::Attachment(error) => error.code(),
+            Self::Protocol(error) => error.code.as_str(),
+            _ => "STORAGE_FAILED",
+        }
+    }
+
+    fn message(&self) -> String {
+        match self {
+            Self::Attachment(error) => error.message.clone(),
+            _ => self.to_string(),
+        }
+    }
+
+    fn retry(&self) -> Retry {
         match self {
             Self::Attachment(error) => error.retry,
             Self::Busy { .. } => Retry::WithBackoff,

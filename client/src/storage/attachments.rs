@@ -16,6 +16,7 @@
 //! A file's folder is its state, so every change of state is one atomic rename. Content is fsynced before it is
 //! renamed to its hash, and never changes afterwards. No large file is read or written under the lock.
 
+mod adapter;
 mod content;
 mod references;
 
@@ -32,7 +33,6 @@ use driftwood_store::{make_folder, sync_folder};
 use driftwood_sync::{DocumentName, PurgeId};
 use tempfile::NamedTempFile;
 
-pub(crate) use self::content::has_hash;
 use self::references::{wanted_file, REFERENCES};
 use super::lock::FolderLock;
 use super::Storage;
@@ -435,7 +435,6 @@ fn file_name(path: &Path) -> &str {
     path.file_name().and_then(|it| it.to_str()).unwrap_or("")
 }
 
-/// Lists a folder. A missing one is empty, and so is a stray file in its place.
 /// The sections with the files that a relay has acknowledged or copied.
 fn sent_sections() -> [&'static str; 3] {
     [
@@ -445,6 +444,7 @@ fn sent_sections() -> [&'static str; 3] {
     ]
 }
 
+/// Lists a folder. A missing one is empty, and so is a stray file in its place.
 fn list(folder: &Path) -> Result<Vec<PathBuf>> {
     match fs::read_dir(folder).and_then(|entries| entries.map(|it| Ok(it?.path())).collect()) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {

@@ -43,21 +43,24 @@ impl Relay {
     /// Starts a relay that requires tokens.
     pub(crate) async fn with_auth(dir: &Path) -> Result<Self> {
         let (mut relay, key) = (Self::start(dir).await?, dir.join("key"));
-        token_command(&["--new-key", "hs256", &key.to_string_lossy()])?;
+        command("token", &["--new-key", "hs256", &key.to_string_lossy()])?;
         relay.config.auth_keys = vec![key];
         relay.restart().await?;
         Ok(relay)
     }
 
     pub(crate) fn token(&self, user: &str, grant: &str) -> Result<String> {
-        token_command(&[
-            "--key",
-            &self.config.auth_keys[0].to_string_lossy(),
-            "--sub",
-            user,
-            "--doc",
-            grant,
-        ])
+        command(
+            "token",
+            &[
+                "--key",
+                &self.config.auth_keys[0].to_string_lossy(),
+                "--sub",
+                user,
+                "--doc",
+                grant,
+            ],
+        )
     }
 
     pub(crate) async fn restart(&mut self) -> Result<()> {
@@ -87,6 +90,15 @@ impl Relay {
             task.await?;
         }
         Ok(())
+    }
+
+    /// Purges a document while the relay is stopped.
+    pub(crate) async fn purge(&mut self, name: &str) -> Result<()> {
+        self.stop().await?;
+        let data = self.config.data.to_string_lossy().into_owned();
+        let name = name.to_owned();
+        tokio::task::spawn_blocking(move || command("purge", &[&name, "--data", &data])).await??;
+        self.restart().await
     }
 
     pub(crate) fn url(&self) -> String {
@@ -122,9 +134,9 @@ impl Relay {
     }
 }
 
-fn token_command(args: &[&str]) -> Result<String> {
+fn command(name: &str, args: &[&str]) -> Result<String> {
     let (config, command) =
-        Args::try_parse_from(["driftwood-relay", "token"].iter().chain(args))?.split()?;
+        Args::try_parse_from(["driftwood-relay", name].iter().chain(args))?.split()?;
     let mut output = Vec::new();
     command.context("a command")?.run(&config, &mut output)?;
     Ok(String::from_utf8(output)?.trim().to_owned())

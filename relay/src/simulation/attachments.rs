@@ -78,10 +78,12 @@ pub enum FileRequest {
     Send(Vec<u8>),
     /// Asks for the status, without waiting.
     Status,
+    /// Downloads the content.
+    Receive,
 }
 
 /// The response to a [`FileRequest`].
-#[derive(Clone, Copy, Debug, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub enum FileResponse {
     /// The relay does not have the file.
     Missing,
@@ -90,6 +92,8 @@ pub enum FileResponse {
         /// Whether another relay has it too.
         is_replicated: bool,
     },
+    /// The content of the file.
+    Content(Vec<u8>),
     /// An HTTP error status, and the error's code.
     Refused(u16, &'static str),
 }
@@ -117,6 +121,7 @@ impl Relay {
             };
             Ok::<_, Refusal>(Upload::by_user(file, &user))
         };
+        let mut content = None;
         let result = self.serve(async {
             Ok::<_, Refusal>(match request {
                 FileRequest::Begin(size) => attachments.resume(&upload(size)?).await?,
@@ -141,8 +146,23 @@ impl Relay {
                     authorize(&access, token, document, Right::Read)?;
                     attachments.status(document, sha256).await?
                 }
+                FileRequest::Receive => {
+                    authorize(&access, token, document, Right::Read)?;
+                    let status = attachments.status(document, sha256).await?;
+                    let size = status.stored.then_some(status.offset);
+                    let file = Attachment {
+                        document: document.clone(),
+                        sha256,
+                        size: size.ok_or(AttachmentError::Missing)?,
+                    };
+                    content = Some(attachments.store.read_part(&file, 0).await?);
+                    status
+                }
             })
         });
+        if let Some(content) = content {
+            return FileResponse::Content(content.into());
+        }
         match result {
             Ok(status) if status.stored => FileResponse::Stored {
                 is_replicated: status.replicated,

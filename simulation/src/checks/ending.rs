@@ -33,7 +33,9 @@ fn refusal(violation: &Violation) -> Option<ErrorCode> {
     ];
     match violation.kind {
         Kind::NotUploaded(_, code) => code.filter(|code| LASTING.contains(code)),
-        Kind::FileNotUploaded(_, code) => LASTING.into_iter().find(|it| Some(it.as_str()) == code),
+        Kind::FileNotUploaded(_, ref code) => LASTING
+            .into_iter()
+            .find(|it| Some(it.as_str()) == code.as_deref()),
         _ => None,
     }
 }
@@ -89,6 +91,7 @@ impl World {
                 .into_iter()
                 .for_each(|it| self.report(it));
         }
+        self.check_downloads();
         self.check_copies();
         self.check_recoveries();
         self.check_versions();

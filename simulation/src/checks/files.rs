@@ -10,6 +10,9 @@ use crate::device::LocalFile;
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
 
+/// The time for a download from a connected relay.
+const DOWNLOAD_MS: u64 = 5_000;
+
 impl World {
     /// Returns whether a device need not notice that its relay has freed a file. It must if its own reference arrives afterwards.
     fn is_freed(&self, index: usize, id: &FileId) -> bool {
@@ -61,6 +64,7 @@ impl World {
         {
             let holders = self.servers.iter();
             if holders.filter(|it| it.files.has_held.contains(id)).count() < 2
+                && !file.is_downloaded
                 && is_saved(Level::Replicated)
                 && !shell.saved(host, name, Level::Replicated).is_empty()
             {
@@ -75,7 +79,7 @@ impl World {
                 .any(|(_, it)| it.state == FileState::Unsent)
                 || shell.unsent(host).contains(name)
                 // A disk that fails cannot record the loss, and the app is told of that failure.
-                || files.has_lost_data;
+                || files.has_unwritten_records();
             let is_synced = shell.is_synced(host) == Some(true) && files.is_synced(host);
             let claims = [
                 (Claim::NotUnsent, !is_listed),
@@ -143,7 +147,8 @@ impl World {
         let (files, mut found) = (&process.files, Vec::new());
         for (id, file) in host.files(name) {
             let refusal = files.refusal(host, id, file);
-            let is_forbidden = refusal == Some("FORBIDDEN") && host.right() != Some(Right::Write);
+            let is_forbidden =
+                refusal.as_deref() == Some("FORBIDDEN") && host.right() != Some(Right::Write);
             if file.reference == Reference::Removed {
                 found.extend((file.state == FileState::Unsent).then_some(Kind::FileNeverSaved));
             } else if !holds.contains(id) && !self.is_freed(index, id) {
@@ -160,6 +165,58 @@ impl World {
         if is_sent && (files.is_awaited(name) || is_open && !files.is_saved(name, Level::Relay)) {
             found.push(Kind::FileNeverSaved);
         }
+        let mut awaited = files.downloads.values().filter(|id| id.document == *name);
+        if host.right().is_some() && awaited.any(|id| holds.contains(id)) {
+            found.push(Kind::FileNotDownloaded);
+        }
         found
+    }
+
+    /// Lets each device download the files that its documents refer to, and checks that it gets them.
+    pub(super) fn check_downloads(&mut self) {
+        let mut expected = Vec::new();
+        for (index, device) in self.devices.iter_mut().enumerate() {
+            let (host, process) = (&device.host, device.process.as_mut().expect("it runs"));
+            for name in &host.notebook().notes {
+                let Some(copy) = host.disk.copy(host.user, name) else {
+                    continue;
+                };
+                let doc = copy.load(ReplicaId::new(0));
+                process.files.download(host, name, &doc);
+                expected.extend(
+                    referred(&doc)
+                        .into_iter()
+                        .map(|it| (index, name.clone(), content::file(it))),
+                );
+            }
+        }
+        if expected.is_empty() {
+            return;
+        }
+        self.wait(DOWNLOAD_MS);
+        for (index, name, content) in expected {
+            let (host, relay) = (&self.devices[index].host, &self.server_of(index).files);
+            let id = FileId {
+                document: name.clone(),
+                sha256: sha256(&content).into(),
+            };
+            let file = host.disk.files.get(&(host.user, id.clone()));
+            if file.is_some_and(|it| it.content.as_ref() == Some(&content)) {
+                self.monitor.tally.downloads +=
+                    usize::from(file.is_some_and(|it| it.is_downloaded));
+            } else if relay.holds.contains(&id) {
+                self.report_on(Kind::FileNotDownloaded, index, &name);
+            } else if !self.is_loss_explained(&id) {
+                self.report_on(Kind::ReferenceWithoutFile, index, &name);
+            }
+        }
+    }
+
+    /// Returns whether a relay has lost or freed a file, an app got an error about it, or a user had removed its reference.
+    fn is_loss_explained(&self, id: &FileId) -> bool {
+        let mut copies = self.devices.iter().flat_map(|it| &it.host.disk.files);
+        self.servers.iter().any(|it| it.files.has_held.contains(id))
+            || self.monitor.reported_files.contains(id)
+            || copies.any(|((_, other), file)| other == id && file.reference == Reference::Removed)
     }
 }

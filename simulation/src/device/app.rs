@@ -404,13 +404,11 @@ impl Shell {
                 if is_native {
                     client.hold(&name);
                 }
-                let result = workspace
+                let _ = workspace
                     .run(&name, Task::Mark(action, kept), &|| false)
                     .await;
                 if is_native {
                     client.update(|core| core.release(&name));
-                } else if kept == Kept::Discarded && matches!(result, Ok(_) | Err(Failure::Disk)) {
-                    client.host().discarded.push(name.clone());
                 }
                 client.marks.borrow_mut().remove(&name);
             }));

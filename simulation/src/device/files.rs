@@ -1,16 +1,20 @@
-//! Drives the attachment queue, as `wasm/ts/attachments` and `client/src/engine/attachments.rs` do.
+//! Runs the core's attachment transfers on a simulated disk and network, for an app that shows the files of its open documents.
 //!
-//! Every file fits into one part. An upload is therefore two requests, as in the real shells: one begins it, and one has the content.
+//! Every file fits into one part.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::{replace, take};
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::{
-    Attempt, Command, Ending, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
-    RemoteState, Retry, StoredFile, Verdict,
+    references, FileId, FileState, OutboxEntry, Reference, Retry, StoredFile,
 };
-use driftwood_relay::simulation::{FileRequest, FileResponse};
+use driftwood_client_core::transfers::{
+    self, Answer, Change, Command, Limits, Link, Records, RemoteStatus, Task, Ticket,
+    TransferError, Transfers, Wait, Work,
+};
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_relay::simulation::{sha256, FileRequest, FileResponse};
 use driftwood_sync::{DocumentName, Level, Right};
 
 use super::{Effect, Host, Shell};
@@ -19,8 +23,38 @@ use crate::story::{DiskFault, Profile};
 /// The longest time that a request or a response travels.
 const LATENCY_MAX_MS: u64 = 40;
 
+const LIMITS: Limits = Limits {
+    max_bytes: 1 << 30,
+    part_bytes: 1 << 20,
+};
+
 /// An error code.
-pub(crate) type Code = &'static str;
+pub(crate) type Code = Arc<str>;
+
+pub(super) type LateReferences = Vec<(DocumentName, Vec<Arc<str>>)>;
+
+#[derive(Clone)]
+pub(super) struct Error(Code, Retry);
+
+impl TransferError for Error {
+    fn new(code: &str, _: String, retry: Retry) -> Self {
+        Self(code.into(), retry)
+    }
+
+    fn code(&self) -> &str {
+        &self.0
+    }
+
+    fn message(&self) -> String {
+        self.0.to_string()
+    }
+
+    fn retry(&self) -> Retry {
+        self.1
+    }
+}
+
+type Result<T> = std::result::Result<T, Error>;
 
 /// An attachment on a device's disk.
 #[derive(Clone)]
@@ -30,8 +64,22 @@ pub(crate) struct LocalFile {
     size: u64,
     pub(crate) state: FileState,
     pub(crate) reference: Reference,
+    /// Whether it came from the relay. The device then does not follow its replication.
+    pub(crate) is_downloaded: bool,
     /// The token's grant when the file was queued. Only the browser stores this.
     right: Option<Right>,
+}
+
+impl LocalFile {
+    fn describe(&self, id: &FileId) -> StoredFile {
+        StoredFile {
+            sha256: id.sha256.clone(),
+            size: self.size,
+            state: self.state,
+            is_wanted: self.content.is_none(),
+            reference: self.reference,
+        }
+    }
 }
 
 /// A request on its way to the relay.
@@ -39,57 +87,33 @@ pub(crate) struct Request {
     pub(crate) file: FileId,
     pub(crate) token: Vec<u8>,
     pub(crate) body: FileRequest,
-    /// Whether it belongs to a [`Command::Check`] instead of an upload.
-    is_check: bool,
+    ticket: Ticket,
 }
 
 enum Message {
     Request(Request),
     /// `None` stands for a request that did not reach the relay.
-    Response(Request, Option<FileResponse>),
+    Response(Option<FileResponse>),
 }
 
 #[derive(Default)]
 pub(crate) struct Files {
-    queue: Queue<Code>,
-    /// The documents that the app has open.
-    open: BTreeSet<DocumentName>,
-    /// The open documents whose files could not be read.
-    unread: BTreeSet<DocumentName>,
-    has_read_outbox: bool,
+    transfers: Transfers<Error>,
     was_reachable: bool,
-    /// Whether the stored files must still be made unsent, because the relay has lost data.
-    pub(crate) has_lost_data: bool,
+    /// The version of each stored copy that the transfers have heard of.
+    stored: BTreeMap<DocumentName, VersionVector>,
+    /// The downloads that are not verified yet.
+    partial: BTreeMap<FileId, Vec<u8>>,
     /// The messages in flight, with their arrival times.
-    messages: Vec<(u64, Message)>,
+    messages: BTreeMap<Ticket, (u64, Message)>,
     /// The file that each of the app's `saved()` calls waits for.
     waits: BTreeMap<u32, FileId>,
+    /// The files that the app is downloading.
+    pub(crate) downloads: BTreeMap<Ticket, FileId>,
     /// The last error that the app got for each file.
     errors: BTreeMap<FileId, Code>,
-}
-
-fn failure(code: Code, retry: Retry) -> Failure<Code> {
-    Failure {
-        code: code.into(),
-        retry,
-        error: code,
-    }
-}
-
-/// Returns the relay's state of a file, or why there is none.
-fn remote_state(response: Option<FileResponse>) -> Result<RemoteState, Failure<Code>> {
-    let (is_stored, is_replicated) = match response {
-        Some(FileResponse::Missing) => (false, false),
-        Some(FileResponse::Stored { is_replicated }) => (true, is_replicated),
-        Some(FileResponse::Refused(status, code)) => {
-            return Err(failure(code, Retry::of_response(status, 0)));
-        }
-        None => return Err(failure("TRANSFER_FAILED", Retry::WithBackoff)),
-    };
-    Ok(RemoteState {
-        is_stored,
-        is_replicated,
-    })
+    /// The files about which the app has got an error, until the checks take them.
+    pub(crate) reported: BTreeSet<FileId>,
 }
 
 impl Host {
@@ -103,37 +127,70 @@ impl Host {
             .map(|((_, id), file)| (id, file))
     }
 
-    fn can_read(&self) -> bool {
-        self.disk.fault(self.now) != Some(DiskFault::Broken)
+    /// Returns whether the app's workspace keeps the files of all documents. Half of the workspaces do.
+    pub(crate) fn keeps_files(&self) -> bool {
+        self.setup.has_workspace && self.setup.has_narrow_window
     }
 
-    /// Changes a stored file, unless it has been deleted.
-    fn update_file(
+    pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
+        self.late_references.push((name.clone(), hashes.to_vec()));
+    }
+
+    fn check_disk(&self, writes: bool) -> Result<()> {
+        match self.disk.fault(self.now) {
+            Some(fault) if writes || fault == DiskFault::Broken => {
+                Err(Error("STORAGE_FAILED".into(), Retry::Never))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn file(&self, id: &FileId) -> Result<Option<&LocalFile>> {
+        self.check_disk(false)?;
+        Ok(self.disk.files.get(&(self.user, id.clone())))
+    }
+
+    fn put_file(
         &mut self,
         id: &FileId,
-        change: impl FnOnce(&mut LocalFile),
-    ) -> Result<(), Failure<Code>> {
-        if self.disk.fault(self.now).is_some() {
-            return Err(failure("STORAGE_FAILED", Retry::Never));
-        }
-        if let Some(file) = self.disk.files.get_mut(&(self.user, id.clone())) {
-            change(file);
-        }
-        Ok(())
+        size: u64,
+        content: Option<Vec<u8>>,
+        reference: Reference,
+    ) -> Result<&mut LocalFile> {
+        self.check_disk(true)?;
+        let (state, right) = (FileState::Unsent, self.right_of_token());
+        let file = LocalFile {
+            content,
+            size,
+            state,
+            reference,
+            is_downloaded: false,
+            right,
+        };
+        let key = (self.user, id.clone());
+        self.disk.files.insert(key.clone(), file);
+        Ok(self
+            .disk
+            .files
+            .get_mut(&key)
+            .expect("it was inserted above"))
     }
 
-    /// Makes the files of late references unsent. If the disk fails, all files are checked later.
-    pub(super) fn queue_again(&mut self, name: &DocumentName, hashes: &[Arc<str>]) {
-        let late = self.files(name).filter(|(id, file)| {
-            hashes.contains(&id.sha256)
-                && file.reference != Reference::Removed
-                && file.state != FileState::Unsent
-        });
-        for id in late.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            let marked = self.update_file(&id, |it| it.state = FileState::Unsent);
-            self.has_lost_data |= marked.is_err();
-            self.has_requeued |= marked.is_ok();
+    /// Makes the selected files unsent, except for removed ones. Returns whether there were any.
+    fn make_unsent(&mut self, is_selected: impl Fn(&FileId) -> bool) -> Result<bool> {
+        let (writable, mut has_any) = (self.check_disk(true), false);
+        for ((user, id), file) in &mut self.disk.files {
+            let is_sent = file.state != FileState::Unsent && file.reference != Reference::Removed;
+            if *user == self.user && is_sent && is_selected(id) {
+                writable.clone()?;
+                (file.state, has_any) = (FileState::Unsent, true);
+            }
         }
+        Ok(has_any)
+    }
+
+    fn stored_copy(&self, name: &DocumentName) -> Option<Doc> {
+        Some(self.disk.copy(self.user, name)?.load(ReplicaId::new(0)))
     }
 
     fn right_of_token(&self) -> Option<Right> {
@@ -145,41 +202,126 @@ impl Host {
     }
 }
 
+impl Records<Error> for Host {
+    fn files(&self, name: &DocumentName) -> Result<Vec<StoredFile>> {
+        self.check_disk(false)?;
+        Ok(self.files(name).map(|(id, it)| it.describe(id)).collect())
+    }
+
+    fn outbox(&self, found: &mut Vec<OutboxEntry>) -> Result<()> {
+        self.check_disk(false)?;
+        let all = self.notebook().notes.iter().flat_map(|it| self.files(it));
+        let unsent = all.filter(|(_, file)| file.state == FileState::Unsent);
+        found.extend(unsent.map(|(id, file)| OutboxEntry {
+            file: id.clone(),
+            has_other_grants: self.has_other_grants(file),
+        }));
+        Ok(())
+    }
+
+    fn wanted(&self, id: &FileId) -> Result<Option<u64>> {
+        Ok(self
+            .file(id)?
+            .filter(|it| it.content.is_none())
+            .map(|it| it.size))
+    }
+
+    fn change(&mut self, id: &FileId, change: Change) -> Result<()> {
+        self.check_disk(true)?;
+        let key = (self.user, id.clone());
+        match (change, self.disk.files.get_mut(&key)) {
+            (Change::Carry(_), Some(file)) if file.state == FileState::Unsent => {}
+            (Change::Carry(size), _) => {
+                let all = self
+                    .notebook()
+                    .notes
+                    .iter()
+                    .flat_map(|it| Self::files(self, it));
+                let mut same = all.filter(|(other, _)| other.sha256 == id.sha256);
+                let content = same.find_map(|(_, it)| it.content.clone());
+                drop(same);
+                self.put_file(id, size, content, Reference::Present)?;
+            }
+            (Change::EndWant | Change::State(FileState::Settled), Some(file))
+                if file.content.is_none() =>
+            {
+                self.disk.files.remove(&key);
+            }
+            (Change::State(state), Some(file)) => file.state = state,
+            (Change::Reference(new), Some(file)) => {
+                if (replace(&mut file.reference, new), new)
+                    == (Reference::Removed, Reference::Present)
+                {
+                    file.state = FileState::Unsent;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn abandon_if_removed(&mut self, id: &FileId) -> Result<bool> {
+        if self
+            .file(id)?
+            .is_none_or(|it| it.reference != Reference::Removed)
+        {
+            return Ok(false);
+        }
+        self.change(id, Change::State(FileState::Settled))
+            .map(|()| true)
+    }
+
+    fn requeue(&mut self, name: &DocumentName, hashes: &[Arc<str>]) -> Result<bool> {
+        self.make_unsent(|id| id.document == *name && hashes.contains(&id.sha256))
+    }
+
+    fn requeue_all(&mut self, skips: &dyn Fn(&DocumentName) -> bool) -> Result<()> {
+        self.make_unsent(|id| !skips(&id.document)).map(drop)
+    }
+}
+
+/// The app's calls.
 impl Files {
     /// Stores a file of an open document and waits for its upload. Returns `false` if it cannot be stored.
     pub(super) fn attach(&mut self, host: &mut Host, id: FileId, content: Vec<u8>) -> bool {
-        if host.disk.fault(host.now).is_some() {
+        if host
+            .put_file(&id, content.len() as u64, Some(content), Reference::Unseen)
+            .is_err()
+        {
             return false;
         }
-        let file = LocalFile {
-            size: content.len() as u64,
-            content: Some(content),
-            state: FileState::Unsent,
-            reference: Reference::Unseen,
-            right: host.right_of_token(),
-        };
-        host.disk.files.insert((host.user, id.clone()), file);
-        self.reload(host, &id.document);
-        let wait = self.queue.wait(&id.document, Level::Relay);
-        self.waits.extend(wait.map(|number| (number, id)));
+        self.transfers.reload(host, &id.document);
+        if let Ok(Some(number)) = self.transfers.wait(host, &id.document, Level::Relay) {
+            self.waits.insert(number, id);
+        }
         true
+    }
+
+    /// Starts to download the files that a document refers to.
+    pub(crate) fn download(&mut self, host: &Host, name: &DocumentName, doc: &Doc) {
+        for (sha256, size) in references(doc) {
+            let id = FileId {
+                document: name.clone(),
+                sha256,
+            };
+            let task = Task::Download(id.clone(), size, Wait::Forever);
+            self.downloads.insert(self.transfers.start(host, task), id);
+        }
     }
 
     /// Returns whether the status of an open document confirms this level for its files.
     pub(crate) fn is_saved(&self, name: &DocumentName, level: Level) -> bool {
-        let summary = self.queue.summary(name).unwrap_or_default();
-        self.open.contains(name)
-            && !self.unread.contains(name)
-            && !self.has_lost_data
-            && summary.unsent == 0
-            && (level == Level::Relay || summary.unreplicated == 0)
+        self.transfers.is_open(name) && self.transfers.status(name).saved >= Some(level)
     }
 
     /// Returns whether the files let the app's `synced()` succeed.
     pub(crate) fn is_synced(&self, host: &Host) -> bool {
-        self.has_read_outbox
-            && !self.has_lost_data
-            && self.queue.is_synced(host.notebook().prefix) == Ok(true)
+        matches!(self.transfers.is_synced(host.notebook().prefix), Ok(true))
+    }
+
+    /// Returns whether a failing disk has kept the client from recording that files are unsent.
+    pub(crate) fn has_unwritten_records(&self) -> bool {
+        self.transfers.has_unwritten_records()
     }
 
     /// Returns whether a `saved()` of the app is still pending.
@@ -191,306 +333,225 @@ impl Files {
     pub(crate) fn refusal(&self, host: &Host, id: &FileId, file: &LocalFile) -> Option<Code> {
         // The queue does not report a refusal of a file that was attached under other grants, because it is expected.
         let is_expected = host.has_other_grants(file) && host.right() != Some(Right::Write);
-        let expected = is_expected.then_some("FORBIDDEN");
-        expected.or(self.errors.get(id).copied())
+        let expected = is_expected.then(|| "FORBIDDEN".into());
+        expected.or(self.errors.get(id).cloned())
     }
+}
 
+/// The shell.
+impl Files {
     pub(super) fn next_wake(&self, host: &Host) -> Option<u64> {
-        let deadline = self.queue.next_deadline().map(|it| host.true_time(it));
-        let arrivals = self.messages.iter().map(|(at, _)| *at);
+        let deadline = self.transfers.next_deadline().map(|it| host.true_time(it));
+        let arrivals = self.messages.values().map(|(at, _)| *at);
         arrivals.chain(deadline).min()
     }
 
     /// Sends the relay's response back to the client.
-    pub(super) fn respond(&mut self, host: &Host, to: Request, response: Option<FileResponse>) {
-        self.post(host, Message::Response(to, response));
+    pub(super) fn respond(&mut self, host: &Host, to: &Request, response: Option<FileResponse>) {
+        self.post(host, to.ticket, Message::Response(response));
     }
 
-    /// Tells the queue what has happened in the shell, and executes its commands. Call it after each event.
+    /// Tells the transfers what has happened in the shell, and executes their commands. Call it after each event.
     pub(super) fn drive(&mut self, host: &mut Host, shell: &Shell) {
-        let is_reachable = shell.can_transfer();
-        self.queue.set_reachable(is_reachable);
-        let is_new_connection = !replace(&mut self.was_reachable, is_reachable);
-        let is_native = host.setup.profile == Profile::Native;
-        if take(&mut host.retries_files) || is_native && is_reachable && is_new_connection {
-            self.queue.retry_all();
-        }
-        self.has_lost_data |= take(&mut host.has_lost_data);
-        if take(&mut host.has_requeued) || self.has_lost_data && host.disk.fault(host.now).is_none()
+        let (transfers, is_reachable) = (&mut self.transfers, shell.can_transfer());
+        if replace(&mut self.was_reachable, is_reachable) != is_reachable || self.stored.is_empty()
         {
-            self.read_outbox(host);
+            transfers.set_link(if is_reachable {
+                Link::Online
+            } else {
+                Link::Offline
+            });
         }
-        for name in take(&mut host.discarded) {
-            self.cancel_uploads(host, &name);
+        if take(&mut host.retries_files) {
+            transfers.retry_all();
         }
-        let mut written = take(&mut host.written);
+        if take(&mut host.has_lost_data) {
+            transfers.relay_lost_data(host, &shell.core());
+        }
+        for (name, hashes) in take(&mut host.late_references) {
+            transfers.queue_again(host, &name, &hashes);
+        }
+        if transfers.has_unwritten_records() {
+            transfers.rescan();
+        }
         for name in host.notebook().notes.clone() {
-            let Some(doc) = shell.document(&name) else {
-                if self.open.remove(&name) {
-                    self.unread.remove(&name);
-                    self.queue.close(&name);
-                }
-                continue;
-            };
-            if self.open.insert(name.clone()) {
-                self.reload(host, &name);
-            }
-            let written = written.remove(&name).unwrap_or_default();
-            if !written.is_empty() || host.files(&name).next().is_some() {
-                for (id, size) in self.queue.review(&name, &doc, &written) {
-                    self.carry(host, &id, size);
-                }
-            }
-            let level = shell.core().status(&name).and_then(|it| it.saved);
-            self.queue
-                .set_changes(&name, is_reachable, level == Some(Level::Replicated));
+            self.follow(host, &name, shell.document(&name).as_deref());
         }
-        for (at, message) in take(&mut self.messages) {
-            match message {
-                // Both shells abort their requests when the sync connection ends.
-                Message::Request(request) | Message::Response(request, _) if !is_reachable => {
-                    self.finish(host, &request, Err(failure("OFFLINE", Retry::WithBackoff)));
-                }
-                message if at > host.now => self.messages.push((at, message)),
-                Message::Request(request) => host.effects.push(Effect::Request(request)),
-                Message::Response(request, response) => self.on_response(host, &request, response),
+        loop {
+            self.transfers
+                .advance(host.time(), host, &shell.core(), &|_| true);
+            while let Some(command) = self.transfers.poll() {
+                self.execute(host, command);
+            }
+            self.deliver(host);
+            if self
+                .transfers
+                .next_deadline()
+                .is_none_or(|due| due > host.time())
+            {
+                break;
             }
         }
-        while let Some(command) = self.queue.poll(host.time()) {
-            self.execute(host, command);
-        }
+        self.errors.retain(|id, _| {
+            let file = host.disk.files.get(&(host.user, id.clone()));
+            file.is_some_and(|it| it.state == FileState::Unsent)
+        });
     }
 
-    /// Gives up the files of a discarded document. The queue does not review a document that the app has closed.
-    fn cancel_uploads(&mut self, host: &mut Host, name: &DocumentName) {
-        let ids: Vec<_> = host.files(name).map(|(id, _)| id.clone()).collect();
-        let has_unsent = host
-            .files(name)
-            .any(|(_, it)| it.state == FileState::Unsent);
-        let cancel = |it: &mut LocalFile| {
-            (it.reference, it.state) = (Reference::Removed, FileState::Settled);
-        };
-        if ids.iter().all(|id| host.update_file(id, cancel).is_ok()) {
-            self.reload(host, name);
-            if has_unsent {
-                self.queue.retry_all();
+    /// Reports the changes of a document and its stored copy. `open` is its content while the app has it open.
+    fn follow(&mut self, host: &mut Host, name: &DocumentName, open: Option<&Doc>) {
+        let written = host.written.remove(name).unwrap_or_default();
+        if let Some(doc) = open {
+            self.transfers.open(host, name);
+            *self.transfers.written(name) = written;
+            self.transfers.review(host, name, doc);
+        } else if self.transfers.is_open(name) {
+            self.transfers.close(name);
+        }
+        let known = self.stored.entry(name.clone()).or_default();
+        let copy = host
+            .disk
+            .copy(host.user, name)
+            .filter(|it| it.version != *known);
+        if let Some(copy) = copy.filter(|_| host.disk.is_idle()) {
+            known.clone_from(&copy.version);
+            if self.transfers.needs_stored_review(name) {
+                let doc = copy.load(ReplicaId::new(0));
+                self.transfers.review_stored(host, name, &doc);
+            }
+            if host.keeps_files() {
+                self.transfers.prefetch(name.clone());
             }
         }
     }
 
-    /// Queues the file of an added reference, with the content that any document has on this device.
-    fn carry(&mut self, host: &mut Host, id: &FileId, size: u64) {
-        let key = (host.user, id.clone());
-        let is_unsent = |it: &LocalFile| it.state == FileState::Unsent;
-        if host.disk.files.get(&key).is_some_and(is_unsent) || host.disk.fault(host.now).is_some() {
-            return;
-        }
-        let all = host.notebook().notes.iter().flat_map(|it| host.files(it));
-        let content = all
-            .filter(|(other, _)| other.sha256 == id.sha256)
-            .find_map(|(_, it)| it.content.clone());
-        let file = LocalFile {
-            content,
-            size,
-            state: FileState::Unsent,
-            reference: Reference::Present,
-            right: host.right_of_token(),
-        };
-        host.disk.files.insert(key, file);
-        self.reload(host, &id.document);
-    }
-
-    fn execute(&mut self, host: &mut Host, command: Command<Code>) {
+    fn execute(&mut self, host: &mut Host, command: Command<Error>) {
         match command {
-            Command::Upload(id) => match host.disk.files.get(&(host.user, id.clone())) {
-                _ if !host.can_read() => {
-                    let attempt = Attempt::Failed(failure("STORAGE_FAILED", Retry::Never));
-                    self.queue.attempted(host.time(), &id, attempt);
-                }
-                Some(file) if file.state == FileState::Unsent => {
-                    let body = match file.content {
-                        Some(_) => FileRequest::Begin(file.size),
-                        None => FileRequest::Copy(file.size),
-                    };
-                    self.request(host, id, body, false);
-                }
-                _ => self.queue.attempted(host.time(), &id, Attempt::Done),
-            },
-            Command::Check(id) => self.request(host, id, FileRequest::Status, true),
-            Command::Ended(id, Ending::Done) => {
-                self.errors.remove(&id);
-                self.reload(host, &id.document);
+            Command::Request(ticket, request, _) => self.request(host, ticket, request),
+            Command::Work(ticket, work) => {
+                let result = self.perform(host, &work);
+                self.transfers.complete(ticket, result);
             }
-            Command::Queued(_) | Command::Ended(..) => {}
-            Command::Report(id, code) => drop(self.errors.insert(id, code)),
-            Command::ReadOutbox => self.read_outbox(host),
-            Command::SetState(id, state) => match host.update_file(&id, |it| it.state = state) {
-                Ok(()) => self.reload(host, &id.document),
-                Err(failure) => self.queue.checked(host.time(), &id, Err(failure)),
-            },
-            Command::SetReference(id, reference) => {
-                let stored = host.update_file(&id, |file| {
-                    if replace(&mut file.reference, reference) == Reference::Removed
-                        && reference == Reference::Present
-                    {
-                        file.state = FileState::Unsent;
-                    }
-                });
-                if stored.is_ok() {
-                    self.reload(host, &id.document);
-                }
+            Command::Abort(ticket) => drop(self.messages.remove(&ticket)),
+            Command::ReadReferences(name) => {
+                let found = host.stored_copy(&name).as_ref().map(references);
+                let found = host.check_disk(false).map(|()| found.unwrap_or_default());
+                self.transfers.references_read(name, found);
             }
-            Command::Prefetch(_) => unreachable!("no device keeps attachments"),
-            Command::Resolve(number, verdict) => {
+            Command::Finished(task, _) => drop(self.downloads.remove(&task)),
+            Command::Resolve(number, result) => {
                 let id = self.waits.remove(&number).expect("the app waits");
                 let file = host.disk.files.get(&(host.user, id.clone()));
-                if verdict == Verdict::Saved
-                    && file.is_none_or(|it| it.reference != Reference::Removed)
-                {
+                if result.is_ok() && file.is_none_or(|it| it.reference != Reference::Removed) {
                     host.effects.push(Effect::FileSaved(id));
                 }
             }
+            Command::Report(id, Error(code, _)) => {
+                self.reported.insert(id.clone());
+                self.errors.insert(id, code);
+            }
+            Command::Progressed(..) | Command::Changed(_) | Command::Unreadable(..) => {}
         }
     }
 
-    /// Lists the files of a document again, if it is open.
-    fn reload(&mut self, host: &Host, name: &DocumentName) {
-        if !self.open.contains(name) {
-            return;
-        }
-        if !host.can_read() {
-            self.unread.insert(name.clone());
-            return;
-        }
-        self.unread.remove(name);
-        let stored = |(id, file): (&FileId, &LocalFile)| StoredFile {
-            sha256: id.sha256.clone(),
-            size: file.size,
-            state: file.state,
-            is_wanted: file.content.is_none(),
-            reference: file.reference,
+    fn perform(&mut self, host: &mut Host, work: &Work) -> Result<Answer> {
+        let complete = |id| Ok(host.file(id)?.filter(|it| it.content.is_some()));
+        Ok(match work {
+            Work::Describe(id) => Answer::File(complete(id)?.map(|it| it.describe(id))),
+            Work::Verify(id) => {
+                let content = complete(id)?.and_then(|it| it.content.as_ref());
+                Answer::Flag(content.is_some_and(|it| sha256(it) == *id.sha256))
+            }
+            Work::Read { file, .. } => {
+                let unsent = complete(file)?.filter(|it| it.state == FileState::Unsent);
+                Answer::Part(unsent.and_then(|it| it.content.clone()))
+            }
+            Work::Received { file, .. } => {
+                let length = self.partial.get(file).map_or(0, Vec::len) as u64;
+                Answer::Length(complete(file)?.is_none().then_some(length))
+            }
+            Work::Append { file, part, .. } => {
+                self.partial.insert(file.clone(), part.clone());
+                Answer::Done
+            }
+            Work::Complete { file, size } => {
+                let (content, is_new) = (self.partial.remove(file), complete(file)?.is_none());
+                if content.is_some() && is_new {
+                    let reference = host
+                        .file(file)?
+                        .map_or(Reference::Unseen, |it| it.reference);
+                    let stored = host.put_file(file, *size, content, reference)?;
+                    (stored.state, stored.is_downloaded) = (FileState::Settled, true);
+                }
+                Answer::Flag(true)
+            }
+            _ => unreachable!("no file is damaged or evicted: {work:?}"),
+        })
+    }
+
+    fn request(&mut self, host: &Host, ticket: Ticket, request: transfers::Request) {
+        use transfers::Request::{Begin, Limits, List, Receive, Send, Status};
+
+        let (file, body) = match request {
+            Limits => return self.transfers.complete(ticket, Ok(Answer::Limits(LIMITS))),
+            List(_) => unreachable!("the app neither evicts nor prefetches"),
+            Begin { file, size, copies } if copies => (file, FileRequest::Copy(size)),
+            Begin { file, size, .. } => (file, FileRequest::Begin(size)),
+            Send { file, part, .. } => (file, FileRequest::Send(part)),
+            Receive { file, .. } => (file, FileRequest::Receive),
+            Status { file, .. } => (file, FileRequest::Status),
         };
-        self.queue
-            .set_files(name, host.files(name).map(stored).collect());
+        let login = host.last_login.as_ref();
+        let token = login.expect("a connection needs a token").token.clone();
+        self.post(
+            host,
+            ticket,
+            Message::Request(Request {
+                file,
+                token,
+                body,
+                ticket,
+            }),
+        );
     }
 
-    fn read_outbox(&mut self, host: &mut Host) {
-        if self.has_lost_data && host.disk.fault(host.now).is_none() {
-            self.has_lost_data = false;
-            let own = host.disk.files.iter_mut().filter(|((user, _), file)| {
-                *user == host.user && file.reference != Reference::Removed
-            });
-            own.for_each(|(_, file)| file.state = FileState::Unsent);
-        }
-        self.has_read_outbox = host.can_read();
-        if !self.has_read_outbox {
-            return;
-        }
-        let all = host.notebook().notes.iter().flat_map(|it| host.files(it));
-        let unsent = all.filter(|(_, file)| file.state == FileState::Unsent);
-        let entries = unsent.map(|(id, file)| OutboxEntry {
-            file: id.clone(),
-            has_other_grants: host.has_other_grants(file),
-        });
-        self.queue.outbox_read(entries.collect());
-        for name in self.open.clone() {
-            self.reload(host, &name);
-        }
-    }
-
-    fn post(&mut self, host: &Host, message: Message) {
+    fn post(&mut self, host: &Host, ticket: Ticket, message: Message) {
         let arrival = host.now + host.rng.within(1..=LATENCY_MAX_MS);
-        self.messages.push((arrival, message));
+        self.messages.insert(ticket, (arrival, message));
     }
 
-    fn request(&mut self, host: &Host, file: FileId, body: FileRequest, is_check: bool) {
-        let request = Request {
-            file,
-            token: host
-                .last_login
-                .as_ref()
-                .expect("a connection needs a token")
-                .token
-                .clone(),
-            body,
-            is_check,
-        };
-        self.post(host, Message::Request(request));
+    fn deliver(&mut self, host: &mut Host) {
+        for (ticket, (at, message)) in take(&mut self.messages) {
+            match message {
+                message if at > host.now => drop(self.messages.insert(ticket, (at, message))),
+                Message::Request(request) => host.effects.push(Effect::Request(request)),
+                Message::Response(response) => {
+                    let lost = Error("TRANSFER_FAILED".into(), Retry::WithBackoff);
+                    self.transfers
+                        .complete(ticket, response.map(answer).ok_or(lost));
+                }
+            }
+        }
     }
+}
 
-    fn on_response(&mut self, host: &mut Host, request: &Request, response: Option<FileResponse>) {
-        let (id, result) = (request.file.clone(), remote_state(response));
-        let is_stored = result
-            .as_ref()
-            .map(|it| it.is_stored)
-            .map_err(|it| it.error);
-        let file = host.disk.files.get(&(host.user, id.clone()));
-        match (
-            &request.body,
+fn answer(response: FileResponse) -> Answer {
+    let status = |is_stored, is_replicated| {
+        Answer::Status(RemoteStatus {
             is_stored,
-            file.and_then(|it| it.content.clone()),
-        ) {
-            _ if request.is_check => self.finish(host, request, result),
-            (FileRequest::Begin(_), Ok(false), Some(content)) => {
-                self.request(host, id, FileRequest::Send(content), false);
-            }
-            // A user who may only read can still learn that no upload is needed.
-            (FileRequest::Begin(_) | FileRequest::Copy(_), Err("FORBIDDEN"), _) => {
-                self.request(host, id, FileRequest::Status, false);
-            }
-            (FileRequest::Status, Ok(false) | Err(_), _) => {
-                self.finish(host, request, Err(failure("FORBIDDEN", Retry::Never)));
-            }
-            _ => self.finish(host, request, result),
-        }
-    }
-
-    /// Ends an upload or a check.
-    fn finish(
-        &mut self,
-        host: &mut Host,
-        request: &Request,
-        result: Result<RemoteState, Failure<Code>>,
-    ) {
-        let (id, now) = (&request.file, host.time());
-        if request.is_check {
-            return self.queue.checked(now, id, result);
-        }
-        let stored = result.and_then(|remote| {
-            let state = if remote.is_replicated {
-                FileState::Settled
-            } else {
-                FileState::Unreplicated
-            };
-            host.update_file(id, |it| it.state = state)
-        });
-        let key = (host.user, id.clone());
-        let is_removed = host
-            .disk
-            .files
-            .get(&key)
-            .is_some_and(|it| it.reference == Reference::Removed);
-        let stored = match stored {
-            Err(failure) if is_removed && failure.retry == Retry::Never => {
-                host.update_file(id, |it| it.state = FileState::Settled)
-            }
-            stored => stored,
-        };
-        if stored.is_ok()
-            && host
-                .disk
-                .files
-                .get(&key)
-                .is_some_and(|it| it.content.is_none())
-        {
-            // The relay has copied the file, or the app is warned that nobody has it.
-            host.disk.files.remove(&key);
-        }
-        let attempt = match stored {
-            Ok(()) => Attempt::Done,
-            Err(failure) if failure.error == "OFFLINE" => Attempt::Interrupted,
-            Err(failure) => Attempt::Failed(failure),
-        };
-        self.queue.attempted(now, id, attempt);
+            is_replicated,
+            offset: 0,
+        })
+    };
+    match response {
+        FileResponse::Missing => status(false, false),
+        FileResponse::Stored { is_replicated } => status(true, is_replicated),
+        FileResponse::Content(content) => Answer::Range(content, true),
+        FileResponse::Refused(status, code) => Answer::Refused {
+            status,
+            retry_after_s: 0,
+            code: Some(code.into()),
+            message: String::new(),
+        },
     }
 }

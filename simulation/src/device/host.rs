@@ -65,10 +65,8 @@ pub(crate) struct Host {
     pub(super) retries_files: bool,
     /// Whether the core has reported that the relay has lost data, and the attachment queue has not heard it yet.
     pub(super) has_lost_data: bool,
-    /// Whether files became unsent since the attachment queue last ran.
-    pub(super) has_requeued: bool,
-    /// The documents that the workspace has discarded since the attachment queue last ran.
-    pub(super) discarded: Vec<DocumentName>,
+    /// The late references that the core has reported since the attachment queue last ran.
+    pub(super) late_references: super::files::LateReferences,
     /// The hashes that edits have written since the attachment queue last ran.
     pub(super) written: BTreeMap<DocumentName, Written>,
 }
@@ -100,8 +98,7 @@ impl Host {
             effects: Vec::new(),
             retries_files: false,
             has_lost_data: false,
-            has_requeued: false,
-            discarded: Vec::new(),
+            late_references: Vec::new(),
             written: BTreeMap::new(),
         }
     }

@@ -2,19 +2,21 @@
 
 use std::hash::Hash as _;
 
+use driftwood_sync::DocumentName;
+
 use super::World;
-use crate::device::Request;
+use crate::device::{Process, Request};
 use crate::network::End;
 
 impl World {
     /// Lets a device's relay answer a request, if the request can reach it.
-    pub(super) fn serve(&mut self, index: usize, request: Request) {
+    pub(super) fn serve(&mut self, index: usize, request: &Request) {
         let device = &self.devices[index];
         let (relay, is_online) = (device.host.setup.relay, self.now >= device.offline_until);
         let response = is_online
-            .then(|| self.servers[relay].request(&request))
+            .then(|| self.servers[relay].request(request))
             .flatten();
-        (self.now, response).hash(&mut self.trace.digest);
+        (self.now, &response).hash(&mut self.trace.digest);
         let (file, body) = (&request.file, &request.body);
         self.log(format_args!(
             "Device({index}) asks about {:.8} of {}: {body:?}, and gets {response:?}",
@@ -22,6 +24,16 @@ impl World {
         ));
         self.devices[index].respond(request, response);
         self.replicate_files();
+    }
+
+    /// Lets the app download the files that an open document refers to.
+    pub(super) fn download_files(&mut self, index: usize, name: &DocumentName) {
+        let device = &mut self.devices[index];
+        if let Some(Process { shell, files, .. }) = &mut device.process {
+            if let Some(doc) = shell.document(name) {
+                files.download(&device.host, name, &doc);
+            }
+        }
     }
 
     /// Gives each relay the files of the other one, if they are linked.

@@ -62,7 +62,10 @@ impl World {
     fn use_note(&mut self, index: usize, name: &DocumentName, usage: Use, letter: char) {
         let (device, setup) = (&mut self.devices[index], self.monitor.setup(index));
         let (action, content) = match usage {
-            Use::Open => return self.open(index, name),
+            Use::Open => {
+                self.open(index, name);
+                return self.download_files(index, name);
+            }
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
             Use::Attach | Use::Detach | Use::CopyReference => {

@@ -167,7 +167,7 @@ impl AttachmentStore {
 }
 
 /// Returns whether a newly opened file can be read and has this hash. It is then positioned at its start again.
-pub(crate) fn has_hash(content: &mut File, sha256: &str) -> bool {
+pub(super) fn has_hash(content: &mut File, sha256: &str) -> bool {
     hash(&mut *content, |_| Ok(())).is_ok_and(|it| it == sha256) && content.rewind().is_ok()
 }
 

@@ -1,0 +1,266 @@
+//! Downloads files one part per request, verifies them, and evicts them.
+
+use std::future::Future;
+use std::mem::take;
+
+use driftwood_sync::DocumentName;
+
+use super::io::{answer, offline, unsupported, Io, OnDrop, PART_TIMEOUT_MAX};
+use super::{damaged, refusal, Answer, Command, Link, Request, Ticket, TransferError, Wait, Work};
+use crate::attachments::{FileId, FileState, Reference, References, StoredFile, POLL_PAUSE};
+
+const PART_BYTES: u64 = 1 << 20;
+
+/// The most download requests that run at one time.
+const REQUESTS_MAX: usize = 4;
+
+impl<E: TransferError> Io<E> {
+    /// Lists the relay's files of a document.
+    pub(super) async fn listed(
+        &self,
+        document: &DocumentName,
+        wait: Wait,
+    ) -> Result<References, E> {
+        if self.with(|it| matches!(it.link, Link::Absent)) {
+            return Ok(References::new());
+        }
+        self.retry(wait, || self.list(document)).await
+    }
+
+    /// Downloads files without waiting for missing ones. Returns a failure, and prefers any other to a missing file.
+    pub(super) async fn keep(
+        &self,
+        document: &DocumentName,
+        references: References,
+    ) -> Result<(), E> {
+        let (mut failed, mut missing) = (Ok(()), Ok(()));
+        for (sha256, size) in references {
+            let file = FileId {
+                document: document.clone(),
+                sha256,
+            };
+            let download = Download {
+                io: self.clone(),
+                file,
+                size,
+                wait: Wait::Never,
+                task: None,
+            };
+            match download.fetch().await {
+                Err(error) if error.code() == "ATTACHMENT_MISSING" => missing = Err(error),
+                result => failed = failed.and(result),
+            }
+        }
+        failed.and(missing)
+    }
+
+    pub(super) async fn evict(
+        &self,
+        document: DocumentName,
+        mut files: Vec<StoredFile>,
+    ) -> Result<Answer, E> {
+        files.retain(|it| it.state != FileState::Unsent && it.reference != Reference::Removed);
+        let mut requeues = false;
+        if !files.is_empty() {
+            match self.list(&document).await {
+                Ok(listed) => {
+                    files.retain(|it| !listed.contains_key(&it.sha256));
+                    requeues = true;
+                }
+                Err(error) if error.code() == "OFFLINE" => {}
+                // A purged document accepts no upload, so its files are of no use to a relay.
+                Err(error) if error.code() == "PURGED" => files.clear(),
+                Err(error) => return Err(error),
+            }
+        }
+        let kept = files.into_iter().map(|it| it.sha256).collect();
+        self.work(Work::Evict {
+            document,
+            kept,
+            requeues,
+        })
+        .await
+    }
+
+    /// Runs `attempt` once the relay is connected, and again after transient failures.
+    async fn retry<T, F>(&self, wait: Wait, attempt: impl Fn() -> F) -> Result<T, E>
+    where
+        F: Future<Output = Result<T, E>>,
+    {
+        let mut failures = 0;
+        loop {
+            let delay = match self.with(|it| it.link.clone()) {
+                Link::Online => match attempt().await {
+                    Ok(value) => return Ok(value),
+                    // The link has changed, and its new state decides.
+                    Err(error) if error.code() == "OFFLINE" => continue,
+                    Err(error) => Some(error.retry().delay(failures).ok_or(error)?),
+                },
+                Link::Absent => {
+                    let message = "the attachment is not on this device, and no relay is configured; connect to one first";
+                    return Err(refusal("ATTACHMENT_MISSING", message));
+                }
+                Link::Refused(error) => return Err(error),
+                Link::Offline if wait == Wait::Never => return Err(offline()),
+                Link::Offline | Link::Connecting => None,
+            };
+            failures = delay.map_or(0, |_| failures + 1);
+            self.pause(delay).await;
+        }
+    }
+}
+
+/// One file for one caller.
+pub(super) struct Download<E> {
+    pub(super) io: Io<E>,
+    pub(super) file: FileId,
+    pub(super) size: u64,
+    pub(super) wait: Wait,
+    /// The task that reports the progress.
+    pub(super) task: Option<Ticket>,
+}
+
+impl<E: TransferError> Download<E> {
+    /// Makes sure that the store has the verified content. A damaged local copy is downloaded again.
+    pub(super) async fn verified(&self) -> Result<Answer, E> {
+        for _ in 0..2 {
+            self.fetch().await?;
+            if self.is_intact().await? {
+                return Ok(Answer::Done);
+            }
+        }
+        Err(damaged(&self.file))
+    }
+
+    async fn stored(&self) -> Result<Option<StoredFile>, E> {
+        Ok(answer!(
+            File,
+            self.io.work(Work::Describe(self.file.clone())).await?
+        ))
+    }
+
+    /// Verifies the local copy. A damaged one is deleted, unless it is the only copy.
+    async fn is_intact(&self) -> Result<bool, E> {
+        let has_hash = answer!(Flag, self.io.work(Work::Verify(self.file.clone())).await?);
+        match self.stored().await? {
+            None => Ok(false),
+            Some(stored) if has_hash && stored.size == self.size => Ok(true),
+            Some(_) if has_hash => Err(self.mismatch()),
+            Some(stored) if stored.state == FileState::Unsent => Err(damaged(&self.file)),
+            Some(_) => self
+                .io
+                .work(Work::Delete(self.file.clone()))
+                .await
+                .map(|_| false),
+        }
+    }
+
+    /// Makes sure that the store has a complete file of the right size.
+    async fn fetch(&self) -> Result<(), E> {
+        if let Some(stored) = self.stored().await? {
+            if stored.size == self.size || self.is_intact().await? {
+                return Ok(());
+            }
+        }
+        // Parts are not fsynced, so those of an earlier run may have been damaged by a crash.
+        let mut may_restart = self.received().await?.is_some_and(|it| it > 0);
+        while let Some(received) = self.received().await? {
+            let (file, size) = (self.file.clone(), self.size);
+            if received < size {
+                let end = self.next_part().await?;
+                if let Some(task) = self.task {
+                    self.io.emit(Command::Progressed(task, end));
+                }
+                continue;
+            }
+            if size == 0 {
+                self.append(0, Vec::new()).await?;
+            }
+            let is_valid = answer!(Flag, self.io.work(Work::Complete { file, size }).await?);
+            if !is_valid && !take(&mut may_restart) {
+                return Err(self.mismatch());
+            }
+        }
+        Ok(())
+    }
+
+    async fn received(&self) -> Result<Option<u64>, E> {
+        let (file, size) = (self.file.clone(), self.size);
+        Ok(answer!(
+            Length,
+            self.io.work(Work::Received { file, size }).await?
+        ))
+    }
+
+    async fn append(&self, offset: u64, part: Vec<u8>) -> Result<Answer, E> {
+        let (file, size) = (self.file.clone(), self.size);
+        self.io
+            .work(Work::Append {
+                file,
+                size,
+                offset,
+                part,
+            })
+            .await
+    }
+
+    /// Downloads one part, and returns its end. A reference can arrive before its file, so a missing file is awaited.
+    async fn next_part(&self) -> Result<u64, E> {
+        let (io, wait) = (&self.io, self.wait);
+        let may_wait = || match wait {
+            Wait::Until(due) => io.with(|it| it.now < due),
+            _ => wait == Wait::Forever,
+        };
+        loop {
+            match io.retry(wait, || self.request_part()).await {
+                Err(error) if error.code() == "ATTACHMENT_MISSING" && may_wait() => {}
+                result => return result,
+            }
+            let status = io.retry(wait, || io.status(&self.file, Some("stored")));
+            if !status.await?.is_stored && may_wait() {
+                io.pause(Some(POLL_PAUSE)).await;
+            }
+        }
+    }
+
+    async fn request_part(&self) -> Result<u64, E> {
+        let (io, file, size) = (&self.io, self.file.clone(), self.size);
+        // A file has one request at a time, so concurrent callers do not download a part twice.
+        io.until(|it| {
+            let is_free = it.receiving.len() < REQUESTS_MAX && !it.receiving.contains(&file);
+            is_free.then(|| it.receiving.push(file.clone()))
+        })
+        .await;
+        let _release = OnDrop(|| {
+            io.with(|it| {
+                it.receiving.retain(|other| *other != self.file);
+                it.has_news = true;
+            });
+        });
+        let Some(offset) = self.received().await?.filter(|it| *it < size) else {
+            return Ok(size);
+        };
+        let length = PART_BYTES.min(size - offset);
+        let request = Request::Receive {
+            file: file.clone(),
+            offset,
+            length,
+        };
+        let part = match io.request(request, PART_TIMEOUT_MAX).await {
+            Ok(Answer::Range(part, is_partial)) if is_partial || length == size => part,
+            Ok(_) => return Err(unsupported("the relay ignores Range headers")),
+            Err(error) if error.code() == "BAD_RANGE" => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        if part.len() as u64 != length {
+            io.work(Work::DeletePartial { file, size }).await?;
+            return Err(self.mismatch());
+        }
+        self.append(offset, part).await.map(|_| offset + length)
+    }
+
+    fn mismatch(&self) -> E {
+        let sha256 = &self.file.sha256;
+        refusal("HASH_MISMATCH", format!("the content of attachment {sha256} does not match the hash and size in its reference"))
+    }
+}

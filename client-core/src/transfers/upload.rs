@@ -1,0 +1,142 @@
+//! One attempt to upload or copy a file. The queue decides when it is made, and whether it is repeated.
+
+use std::time::Duration;
+
+use super::io::{answer, unsupported, Io, PART_TIMEOUT_MAX, QUERY_TIMEOUT};
+use super::{damaged, Change, Limits, RemoteStatus, Request, TransferError, Work, BODY_BYTES_MAX};
+use crate::attachments::{FileId, FileState, Retry};
+
+/// The relay's default limit.
+const DEFAULT_MAX_BYTES: u64 = 1 << 30;
+
+/// How long attaching waits for the relay's size limit.
+const LIMITS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How an attempt has ended without a failure.
+pub(super) enum Uploaded {
+    /// The file was discarded, or is no longer unsent.
+    Needless,
+    /// The relay has the file, and its record needs this change.
+    Stored(Change),
+    /// The relay has no file from which to copy it.
+    Missing,
+}
+
+impl<E: TransferError> Io<E> {
+    /// Offline, the last known limit applies. The relay checks again before any content is sent.
+    pub(super) async fn size_limit(&self, size: Option<u64>) -> u64 {
+        let known = || self.with(|it| it.limits.map(|it| it.max_bytes));
+        if size.zip(known()).is_none_or(|(size, limit)| size > limit) {
+            let _ = self.fetch_limits(LIMITS_TIMEOUT).await;
+        }
+        known().unwrap_or(DEFAULT_MAX_BYTES)
+    }
+
+    /// `wanted` is the size of a file that the relay is to copy from another document.
+    pub(super) async fn upload(&self, file: &FileId, wanted: Option<u64>) -> Result<Uploaded, E> {
+        if let Some(size) = wanted {
+            return Ok(if self.begin(file, size, true).await?.is_stored {
+                Uploaded::Stored(Change::EndWant)
+            } else {
+                Uploaded::Missing
+            });
+        }
+        let stored = answer!(File, self.work(Work::Describe(file.clone())).await?);
+        let Some(stored) = stored.filter(|it| it.state == FileState::Unsent) else {
+            return Ok(Uploaded::Needless);
+        };
+        let result = self.send_parts(file, stored.size).await;
+        if result
+            .as_ref()
+            .is_err_and(|it| it.code() == "HASH_MISMATCH")
+            && !answer!(Flag, self.work(Work::Verify(file.clone())).await?)
+        {
+            return Err(damaged(file));
+        }
+        result
+    }
+
+    async fn send_parts(&self, file: &FileId, size: u64) -> Result<Uploaded, E> {
+        let mut status = self.begin(file, size, false).await?;
+        while !status.is_stored {
+            let limits = match self.with(|it| it.limits) {
+                Some(limits) => limits,
+                None => self.fetch_limits(QUERY_TIMEOUT).await?,
+            };
+            let offset = status.offset.min(size);
+            let length = limits.part_bytes.min(size - offset);
+            self.with(|it| it.progress.push((file.clone(), offset)));
+            let read = Work::Read {
+                file: file.clone(),
+                offset,
+                length,
+            };
+            let Some(part) = answer!(Part, self.work(read).await?) else {
+                return Ok(Uploaded::Needless);
+            };
+            if part.len() as u64 != length {
+                return Err(damaged(file));
+            }
+            let send = Request::Send {
+                file: file.clone(),
+                size,
+                offset,
+                part,
+            };
+            status = self.send(send, length).await?;
+            if !status.is_stored && status.offset.min(size) <= offset {
+                let message = "the relay did not keep an uploaded part";
+                return Err(E::new(
+                    "TRANSFER_FAILED",
+                    message.into(),
+                    Retry::WithBackoff,
+                ));
+            }
+        }
+        Ok(Uploaded::Stored(Change::State(if status.is_replicated {
+            FileState::Settled
+        } else {
+            FileState::Unreplicated
+        })))
+    }
+
+    /// Socket buffers hide the progress within a part, so a stall looks like a slow link. A part therefore gets three times as
+    /// long as the last one took, whether that succeeded or timed out. A smaller part does not shorten that time.
+    async fn send(&self, request: Request, length: u64) -> Result<RemoteStatus, E> {
+        let (start, (last, _)) = self.with(|it| (it.now, it.last_part));
+        let timeout = (last * 3).clamp(QUERY_TIMEOUT, PART_TIMEOUT_MAX);
+        let result = self.request(request, timeout).await;
+        self.with(|it| {
+            let taken = it.now - start;
+            if taken > it.last_part.0 || length >= it.last_part.1 {
+                it.last_part = (taken, length);
+            }
+        });
+        Ok(answer!(Status, result?))
+    }
+
+    /// The relay checks rights, size and quota before any content is sent.
+    async fn begin(&self, file: &FileId, size: u64, copies: bool) -> Result<RemoteStatus, E> {
+        let request = Request::Begin {
+            file: file.clone(),
+            size,
+            copies,
+        };
+        match self.request(request, QUERY_TIMEOUT).await {
+            // A user who may only read can still learn that no upload is needed.
+            Err(error) if error.code() == "FORBIDDEN" => {
+                let status = self.status(file, None).await;
+                status.ok().filter(|it| it.is_stored).ok_or(error)
+            }
+            result => Ok(answer!(Status, result?)),
+        }
+    }
+
+    async fn fetch_limits(&self, timeout: Duration) -> Result<Limits, E> {
+        let limits = answer!(Limits, self.request(Request::Limits, timeout).await?);
+        if !(1..=BODY_BYTES_MAX).contains(&limits.part_bytes) {
+            return Err(unsupported("the relay states an invalid part size"));
+        }
+        Ok(self.with(|it| *it.limits.insert(limits)))
+    }
+}
