@@ -12,7 +12,7 @@ export interface AttachmentHooks {
   unsent?: (setup: Setup) => Promise<string[]>;
   /** Waits for the files that are being copied between documents. */
   finishCopies?: () => Promise<void>;
-  /** Removes from memory the attachments of one document, or of a whole namespace. */
+  /** Removes from memory and `localStorage` the attachments of one document, or of a whole namespace. */
   remove?: (setup: Setup, document?: string) => Promise<void>;
 }
 

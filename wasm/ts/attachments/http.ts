@@ -16,11 +16,13 @@ export interface RemoteStatus {
   readonly offset: number;
 }
 
-const PART_TIMEOUT_MS = 300_000;
+const PART_TIMEOUT_MAX_MS = 300_000;
 /** Browsers open only six connections to a host. */
 const LONG_POLLS_MAX = 2;
 
 let longPolls = 0;
+/** The upload part from which the next timeout is derived. */
+let lastPart = { ms: 0, bytes: 0 };
 
 /** The retry rule of an error, as the attachment queue takes it. */
 export function retryRule(error: unknown): number {
@@ -76,9 +78,17 @@ export class RelayApi {
     }
   }
 
+  /**
+   * `fetch` hides the progress within a part, so a stall looks like a slow link. A part therefore gets three times as long as the
+   * last one took, whether that succeeded or timed out. A smaller part does not shorten that time.
+   */
   send({ sha256, size }: FileId, offset: number, body: Uint8Array<ArrayBuffer>): Promise<RemoteStatus> {
     const headers = { "upload-offset": String(offset) };
-    return this.endpoint.call({ method: "PUT", path: `/${sha256}`, query: { size: String(size) }, headers, body, timeoutMs: PART_TIMEOUT_MS });
+    const [start, timeoutMs] = [performance.now(), Math.min(Math.max(3 * lastPart.ms, QUERY_TIMEOUT_MS), PART_TIMEOUT_MAX_MS)];
+    return this.endpoint.call<RemoteStatus>({ method: "PUT", path: `/${sha256}`, query: { size: String(size) }, headers, body, timeoutMs }).finally(() => {
+      const ms = performance.now() - start;
+      if (ms > lastPart.ms || body.length >= lastPart.bytes) lastPart = { ms, bytes: body.length };
+    });
   }
 
   receive({ sha256, size }: FileId, start: number, end: number): Promise<Uint8Array<ArrayBuffer>> {

@@ -1,4 +1,5 @@
 import { attachmentHooks } from "../attachment-hooks.js";
+import { removeCopyNotes } from "./copy-notes.js";
 import { DocumentAttachments } from "./document.js";
 import { memoryTables } from "./memory-table.js";
 import { AttachmentStore, readOutbox } from "./store.js";
@@ -17,6 +18,7 @@ export function installAttachments(): void {
   };
   attachmentHooks.finishCopies = finishCopies;
   attachmentHooks.remove = async (setup, document) => {
+    removeCopyNotes(setup, document);
     for (const table of memoryTables(setup)) {
       if (document === undefined) table.clear();
       else for (const owner of table.ownersVisibleTo(setup.login?.user)) await new AttachmentStore(table, document, () => owner).delete(() => true);

@@ -2,6 +2,7 @@
 import type { QueueFailure, RawStatus, Summary } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded } from "../load.js";
+import { addCopyNote } from "./copy-notes.js";
 import type { Host } from "./document.js";
 import { type RemoteStatus, retryRule } from "./http.js";
 import type { Link } from "./link.js";
@@ -46,6 +47,7 @@ export class SaveTracker implements UploadObserver {
 
   /** Reads the stored states, and queues files that were attached without a relay or with another one. */
   async load(): Promise<void> {
+    await this.uploader.queueNoted(this.store).catch((error: unknown) => this.report(asDriftwoodError(error)));
     await this.refresh();
     if (!this.host.session.closed) this.review(true);
     if (!this.link.info()?.relays.length) return;
@@ -73,8 +75,11 @@ export class SaveTracker implements UploadObserver {
     if (due.length === 0) return;
     this.#carried += due.length;
     this.#publish(this.#summary);
-    void this.#write(async (destination) => {
-      for (const id of due) await this.store.want(id, destination);
+    const [info, { document }, owner] = [this.uploader.client.info(), this.store, this.store.owner()];
+    const notes = due.map((id) => ({ ...id, document, owner }));
+    if (info !== undefined) for (const note of notes) addCopyNote(info, note);
+    void this.#write(async () => {
+      for (const note of notes) await this.uploader.want(this.store, note, info!);
       if (lacking.length > 0) await this.store.copyFromOthers(lacking);
     }).then(() => {
       this.#carried -= due.length;

@@ -5,6 +5,7 @@ import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { callBack } from "../trap.js";
+import { type CopyNote, copyNotes, removeCopyNote } from "./copy-notes.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
@@ -129,6 +130,26 @@ export class Uploader {
     });
     this.#busy += 1;
     this.requeuing = requeuing;
+  }
+
+  /** Queues the file of a copied reference, which ends the need for its note. */
+  async want(store: AttachmentStore, note: CopyNote, info: ClientInfo): Promise<void> {
+    await store.want(note, destinationOf(info));
+    removeCopyNote(info, note);
+  }
+
+  /** Queues the files that an earlier page has only noted: those of one open document, or else all of the user's. */
+  async queueNoted(opened?: AttachmentStore): Promise<void> {
+    const info = this.client.info();
+    if (info === undefined) return;
+    for (const note of copyNotes(info)) {
+      // A guest's copy moves to the user who opens it.
+      const isOwn = opened ? note.document === opened.document && [undefined, opened.owner()].includes(note.owner) : note.owner === ownerOfClient(info);
+      if (!isOwn) continue;
+      const store = opened ?? new AttachmentStore(this.table, note.document, () => note.owner);
+      await this.want(store, note, info);
+      await store.copyFromOthers([note]);
+    }
   }
 
   /** Runs a task that may queue files. No workspace counts as synced meanwhile. */
@@ -268,6 +289,7 @@ export class Uploader {
   async #readOutbox(): Promise<void> {
     const info = this.client.info();
     if (info === undefined) return;
+    await this.queueNoted();
     if (this.#hasLostData || (!this.requeuing && (await this.table.read([lossKey(info)])).length > 0)) {
       const requeuing = (this.requeuing = this.whileBusy(() => this.#requeue(info)));
       await requeuing.finally(() => {

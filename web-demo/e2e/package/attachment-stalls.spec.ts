@@ -42,3 +42,35 @@ test("a download starts again after 30 seconds without data, but not while data 
   await reader.run(() => { window.skippedMs += 21_000; });
   expect(await text).toBe("content");
 });
+
+/** Leaves the next two upload parts without a response, and gives the test the page's clock. */
+function interceptUploads() {
+  const [fetchForReal, now] = [window.fetch, performance.now.bind(performance)];
+  [window.skippedMs, window.uploads] = [0, []];
+  performance.now = () => now() + window.skippedMs;
+  window.fetch = (url, init) => {
+    if (init.method !== "PUT" || uploads.length === 2) return fetchForReal(url, init);
+    uploads.push(init.signal);
+    return new Promise((_, reject) => { init.signal.addEventListener("abort", () => reject(init.signal.reason)); });
+  };
+}
+
+test("an upload starts again after 30 seconds without a response, and then allows for a slow link", async ({ tab, relay }) => {
+  await tab.run(async () => { await import("/attachments.js"); });
+  await tab.open("note", { relay: relay.url });
+  await tab.run(interceptUploads);
+  await tab.run(() => doc.attach(new Blob(["content"])));
+  await expect.poll(() => tab.run(() => uploads.length)).toBe(1);
+  await tab.run(() => { window.skippedMs += 31_000; });
+  await expect.poll(() => tab.run(() => uploads.length)).toBe(2);
+
+  const wasAborted = await tab.run(async () => {
+    window.skippedMs += 31_000;
+    // A longer timer runs after the watchdog's, which has then seen the new time.
+    await new Promise((resolve) => { setTimeout(resolve, 250); });
+    return uploads[1].aborted;
+  });
+  expect(wasAborted).toBe(false);
+  await tab.run(() => { window.skippedMs += 90_000; });
+  await tab.run(() => doc.saved("relay"));
+});

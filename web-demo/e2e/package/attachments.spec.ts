@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { join } from "node:path";
 import { relayProgram } from "../support/paths";
-import { expect, type Tab, test } from "./fixtures";
+import { blockDatabase, expect, type Tab, test } from "./fixtures";
 
 const MIB = 1 << 20;
 const CORS = { "access-control-allow-origin": "*" };
@@ -37,6 +37,27 @@ test("a file attached offline uploads after a reload with its document closed, a
   expect(await waiting).toBe("content");
   await expect.poll(() => tab.call("unsent", team.first)).toEqual([]);
 });
+
+for (const reopened of ["copy", "other"]) {
+  test(`a reference that is copied just before a reload gets its file when "${reopened}" is opened`, async ({ tab, newTab, team }) => {
+    await open(tab, "original", team.first);
+    const ref = await attach(tab, "content");
+    expect(await saved(tab)).toBe("saved");
+    await tab.open("copy", team.first);
+    await tab.write("text", "relay");
+    await tab.run(blockDatabase);
+    await tab.run((ref) => void doc.map("files").set("file", ref), ref);
+    await tab.reload();
+
+    const reader = await open(await newTab(), "copy", team.second);
+    await open(tab, reopened, team.first);
+    if (reopened === "copy") expect(await saved(tab)).toBe("saved");
+    else await expect.poll(() => read(reader, ref, { wait: false })).toBe("content");
+    expect(await read(reader, ref, { wait: false })).toBe("content");
+    await expect.poll(() => reader.run(() => doc.map("files").get("file"))).toEqual(ref);
+    expect(await tab.run(() => Object.keys(localStorage).filter((key) => key.startsWith("driftwood-copy:")))).toEqual([]);
+  });
+}
 
 for (const storage of ["indexeddb", "memory"]) {
   test(`in ${storage}, a guest's file goes to the user who signs in, and never to the next user`, async ({ tab, team }) => {
