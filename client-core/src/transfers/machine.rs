@@ -470,7 +470,9 @@ impl<E: TransferError> Transfers<E> {
             None => self.failures.remove(&document),
         };
         if previous.map(|it| it.message()) != error.map(E::message) {
-            document.iter().for_each(|name| self.touch(name));
+            if let Some(name) = &document {
+                self.touch(name);
+            }
             if let Some(error) = error {
                 self.io.emit(Command::Unreadable(document, error.clone()));
             }
@@ -492,17 +494,16 @@ impl<E: TransferError> Transfers<E> {
 
         while let Some(command) = self.queue.poll(self.now()) {
             match command {
-                Queued::Queued(file) => self.touch(&file.document),
                 Queued::Upload(file) => self.due.push(file),
                 Queued::Check(file) => drop(self.spawn(|io, _| async move {
                     let result = io.status(&file, Some("replicated")).await;
                     Ended::Check(file, result)
                 })),
                 Queued::Ended(file, Ending::Done) if self.is_open(&file.document) => {
-                    self.reload(records, &file.document)
+                    self.reload(records, &file.document);
                 }
                 Queued::Ended(file, Ending::Done) => self.io.emit(Command::Changed(file.document)),
-                Queued::Ended(file, _) => self.touch(&file.document),
+                Queued::Queued(file) | Queued::Ended(file, _) => self.touch(&file.document),
                 Queued::Report(file, error) => self.io.emit(Command::Report(file, error)),
                 Queued::ReadOutbox => self.is_stale = true,
                 Queued::SetState(file, state) => {

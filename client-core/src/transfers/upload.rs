@@ -45,15 +45,16 @@ impl<E: TransferError> Io<E> {
         let Some(stored) = stored.filter(|it| it.state == FileState::Unsent) else {
             return Ok(Uploaded::Needless);
         };
-        let result = self.send_parts(file, stored.size).await;
-        if result
-            .as_ref()
-            .is_err_and(|it| it.code() == "HASH_MISMATCH")
-            && !answer!(Flag, self.work(Work::Verify(file.clone())).await?)
-        {
-            return Err(damaged(file));
+        match self.send_parts(file, stored.size).await {
+            Err(error) if error.code() == "HASH_MISMATCH" => {
+                if !answer!(Flag, self.work(Work::Verify(file.clone())).await?) {
+                    return Err(damaged(file));
+                }
+                // The app has attached the file again since its damaged copy was read.
+                Err(E::new(error.code(), error.message(), Retry::WithBackoff))
+            }
+            result => result,
         }
-        result
     }
 
     async fn send_parts(&self, file: &FileId, size: u64) -> Result<Uploaded, E> {

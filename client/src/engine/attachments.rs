@@ -295,7 +295,7 @@ impl Attachments {
                 self.events.push(Event::Error { document, error });
             }
             Command::Unreadable(document, error) => {
-                self.events.push(Event::Error { document, error })
+                self.events.push(Event::Error { document, error });
             }
         }
     }

@@ -63,12 +63,10 @@ impl Engine {
         name: &DocumentName,
         action: impl FnOnce(&mut Attachments, &Doc) -> T,
     ) -> Result<T> {
-        Ok(match self.loaded(name) {
-            Some(replica) => action(&mut self.attachments, &replica.lock().doc),
-            None => {
-                let doc = self.transaction()?.read(name)?;
-                action(&mut self.attachments, &doc)
-            }
-        })
+        if let Some(replica) = self.loaded(name) {
+            return Ok(action(&mut self.attachments, &replica.lock().doc));
+        }
+        let doc = self.transaction()?.read(name)?;
+        Ok(action(&mut self.attachments, &doc))
     }
 }

@@ -249,9 +249,8 @@ impl Records<Error> for Host {
             }
             (Change::State(state), Some(file)) => file.state = state,
             (Change::Reference(new), Some(file)) => {
-                if (replace(&mut file.reference, new), new)
-                    == (Reference::Removed, Reference::Present)
-                {
+                let old = replace(&mut file.reference, new);
+                if old == Reference::Removed && new == Reference::Present {
                     file.state = FileState::Unsent;
                 }
             }
