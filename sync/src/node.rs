@@ -628,7 +628,7 @@ impl Node {
         entries: Vec<WorkspaceEntry>,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces.open(&self.cx, prefix, keep, entries);
+        self.workspaces.open(&mut self.cx, prefix, keep, entries);
         self.finish_call()
     }
 

@@ -17,7 +17,7 @@ use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
 use crate::protocol::output::Output;
-use crate::protocol::workspace::{WorkspaceMessage, VERSION_OF_WORKSPACES};
+use crate::protocol::workspace::{Summary, WorkspaceMessage, VERSION_OF_WORKSPACES};
 use crate::replication::uplink;
 use crate::state::context::Context;
 use crate::workspace::entry::{Keep, WorkspaceEntry};
@@ -52,7 +52,7 @@ impl Workspaces {
 
     pub(crate) fn open(
         &mut self,
-        cx: &Context,
+        cx: &mut Context,
         prefix: &str,
         keep: Keep,
         entries: Vec<WorkspaceEntry>,
@@ -61,6 +61,11 @@ impl Workspaces {
             return workspace.set_keep(keep);
         }
         let mut workspace = Workspace::new(prefix, keep, entries);
+        for entry in workspace.index.entries() {
+            if let Some(epoch) = entry.purge_epoch {
+                cx.purge_epochs.insert(entry.name().clone(), epoch);
+            }
+        }
         workspace.reset(
             self.unsupported
                 .then_some(ErrorCode::WORKSPACES_UNSUPPORTED),
@@ -132,7 +137,20 @@ impl Workspaces {
                 stale,
                 entries,
                 ..
-            } => workspace.on_listing(cx, status, &stale, &entries),
+            } => {
+                for (name, summary) in &entries {
+                    let is_stored = || {
+                        workspace
+                            .index
+                            .get(name)
+                            .is_some_and(WorkspaceEntry::is_stored)
+                    };
+                    if *summary == Summary::Purged && is_stored() {
+                        uplink::on_purged(cx, link, name);
+                    }
+                }
+                workspace.on_listing(cx, status, &stale, &entries);
+            }
             WorkspaceMessage::Documents { documents, .. } => {
                 workspace.downloads.receive(cx, documents);
             }
@@ -184,7 +202,7 @@ impl Workspaces {
     fn observe_opens(&mut self, cx: &Context) {
         let mut record = |name: &DocumentName, link: LinkId, refusal| {
             for workspace in self.containing(name).filter(|_| cx.is_uplink(link)) {
-                workspace.on_open_result(name, refusal);
+                workspace.on_open_result(name, refusal, cx.purge_epochs.get(name).copied());
             }
         };
         // A revocation takes two messages, and a listing without the document may arrive between them.

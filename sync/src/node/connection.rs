@@ -388,6 +388,9 @@ impl Node {
         let document = about
             .and_then(|key| self.cx.documents.get(key))
             .map(|doc| doc.name.clone());
+        if let (ErrorCode::Purged, Some(name)) = (code, &document) {
+            uplink::on_purged(&mut self.cx, link, name);
+        }
         let error = ProtocolError {
             code,
             value,

@@ -1,5 +1,7 @@
 //! The `Node` methods that let a client notice that a relay has lost acknowledged data.
 
+use driftwood_crdt::VersionVector;
+
 use crate::base::config::{Role, RELAY};
 use crate::base::error::ErrorCode;
 use crate::base::ids::{DocumentName, LinkId};
@@ -8,8 +10,9 @@ use crate::node::Node;
 use crate::protocol::control::{Control, VERSION_OF_EPOCHS};
 use crate::protocol::event::Event;
 use crate::protocol::input::LinkKind;
+use crate::protocol::message::Message;
 use crate::protocol::output::Output;
-use crate::replication::acks;
+use crate::replication::{acks, opens};
 use crate::state::link::Link;
 
 /// The WebSocket close code "Service Restart", which asks a client to reconnect.
@@ -63,6 +66,34 @@ impl Node {
         self.finish_call()
     }
 
+    /// Runs when a relay accepts a document, of which it has the version `theirs`. If the relay may merely have forgotten the document's
+    /// purge, the client keeps the document refused, so that it does not upload the purged content. Returns whether it does so.
+    pub(super) fn upholds_purge(
+        &mut self,
+        link: LinkId,
+        name: &DocumentName,
+        theirs: &VersionVector,
+    ) -> bool {
+        let cx = &mut self.cx;
+        let (Some(&epoch), Some(key)) = (cx.purge_epochs.get(name), cx.documents.key(name)) else {
+            return false;
+        };
+        let Some(session) = cx.links.get(&link).filter(|it| it.kind == LinkKind::Up) else {
+            return false;
+        };
+        if session.epoch == Some(epoch) || !theirs.is_empty() {
+            cx.purge_epochs.remove(name);
+            return false;
+        }
+        cx.outbox.send(link, &Message::Shut { channel: key });
+        self.leave(link, key);
+        opens::keep_refused(&mut self.cx, link, key, ErrorCode::Purged);
+        self.cx
+            .outbox
+            .problem(Some(name), Some(link), ErrorCode::Purged, 0);
+        true
+    }
+
     /// Runs when a link becomes ready. A relay states its epoch, and a client reports a relay that is too old to state one.
     pub(super) fn exchange_epoch(&mut self, link: LinkId) {
         let Some(session) = self.cx.links.get(&link) else {
@@ -81,6 +112,10 @@ impl Node {
     }
 
     pub(super) fn report_epoch(&mut self, link: LinkId, epoch: Option<u64>) {
+        let session = self.cx.links.get_mut(&link);
+        if let Some(session) = session.filter(|it| it.kind == LinkKind::Up) {
+            session.epoch = epoch;
+        }
         if self.cx.watches_relays && self.cx.is_uplink(link) {
             self.cx.events.push(Event::RelayEpoch { link, epoch });
         }

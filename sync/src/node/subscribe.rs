@@ -50,6 +50,10 @@ impl Node {
             .get_mut(key)
             .expect("the document was found or added above");
         let again = std::mem::replace(&mut document.open, true);
+        if !again && version.is_empty() {
+            // The purged copy has been removed, so this is a new document.
+            self.cx.purge_epochs.remove(name);
+        }
         document.version.merge(version);
         document.durable.merge(version);
         let new_id = document.own != own;
@@ -283,7 +287,9 @@ impl Node {
             }
         }
         if let Ok(base) = self.unpack_open(link, name, &mut open) {
-            self.accept_open(link, name, open, base);
+            if !self.upholds_purge(link, name, &open.version) {
+                self.accept_open(link, name, open, base);
+            }
         }
     }
 

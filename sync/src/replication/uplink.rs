@@ -48,6 +48,13 @@ pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code:
     transfer::end_transfer(cx, link, key);
 }
 
+/// Records that a relay has reported a document as purged.
+pub(crate) fn on_purged(cx: &mut Context, link: LinkId, name: &DocumentName) {
+    if let Some(epoch) = cx.links.get(&link).and_then(|it| it.epoch) {
+        cx.purge_epochs.insert(name.clone(), epoch);
+    }
+}
+
 /// Schedules the `Synced` check if a download is complete. The client's I/O layer may still refuse the last delta, so the
 /// check runs when that delta is flushed, or at the next tick if that comes first.
 pub(crate) fn check_synced_soon(cx: &mut Context, key: DocumentKey) {
@@ -108,6 +115,11 @@ pub(crate) fn is_forbidden(cx: &Context, document: &DocumentName) -> bool {
         let status = peer.subscription.as_ref();
         peer.refused == Some(ErrorCode::Forbidden) && status.is_some_and(|it| it.right.is_none())
     })
+}
+
+/// Whether a relay refuses an open document because it was purged.
+pub(crate) fn is_purged(cx: &Context, document: &DocumentName) -> bool {
+    relay_peers(cx, document).any(|peer| peer.refused == Some(ErrorCode::Purged))
 }
 
 pub(crate) fn relay_peers<'a>(

@@ -63,6 +63,9 @@ pub(crate) struct Context {
     pub(crate) store_epoch: Option<u64>,
     /// Whether a client emits `Event::RelayEpoch` and `Event::RelayVersion`.
     pub(crate) watches_relays: bool,
+    /// The documents that a client knows to be purged, each with the epoch of the relay that said so. A relay with that epoch accepts
+    /// the document only if the purge was lifted. Any other relay may have lost its purge record.
+    pub(crate) purge_epochs: BTreeMap<DocumentName, u64>,
     /// The memory limits. This field and `download_budget` are set only on a relay that limits its memory.
     pub(crate) memory: Option<MemoryLimits>,
     pub(crate) download_budget: Option<Box<DownloadBudget>>,
@@ -90,6 +93,7 @@ impl Context {
             rollback: None,
             store_epoch: None,
             watches_relays: false,
+            purge_epochs: BTreeMap::new(),
             memory: None,
             download_budget: None,
         }

@@ -91,6 +91,8 @@ pub(crate) struct Link {
     pub(crate) was_short_of_memory: bool,
     /// Whether the relay has answered a workspace subscription.
     pub(crate) has_listed: bool,
+    /// The epoch that the relay has stated to this client.
+    pub(crate) epoch: Option<u64>,
     /// Whether this node's token was replaced after it sent its `Hello` and before the peer's `Hello` arrived.
     pub(crate) token_is_stale: bool,
     /// The end of the last pause that the peer was asked to make.
@@ -140,6 +142,7 @@ impl Link {
             was_full: false,
             was_short_of_memory: false,
             has_listed: false,
+            epoch: None,
             token_is_stale: false,
             throttled_until: now,
             next_memory_error: now,

@@ -12,6 +12,9 @@ const FORMAT: u8 = 1;
 /// The format of an entry whose local copy is discarded. It has the same layout.
 const FORMAT_OF_DISCARDED: u8 = 2;
 
+/// The formats 3 and 4 are the formats 1 and 2, followed by the epoch of the relay that has purged the document.
+const FORMAT_OFFSET_OF_PURGED: u8 = 2;
+
 /// The state of a document in a workspace's index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DocumentState {
@@ -95,6 +98,8 @@ pub struct WorkspaceEntry {
     pub(super) remote: Summary,
     /// Whether the relay refused access to the document. This is ignored while the document is in the relay's listing.
     pub(super) forbidden: bool,
+    /// If the document is purged, the epoch of the relay that said so.
+    pub(super) purge_epoch: Option<u64>,
 }
 
 impl WorkspaceEntry {
@@ -105,6 +110,7 @@ impl WorkspaceEntry {
             local: None,
             remote: Summary::Missing,
             forbidden: false,
+            purge_epoch: None,
         }
     }
 
@@ -193,17 +199,21 @@ impl WorkspaceEntry {
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
         let is_discarded = self.local.is_some_and(|it| it.discarded);
-        out.byte(if is_discarded {
+        let format = if is_discarded {
             FORMAT_OF_DISCARDED
         } else {
             FORMAT
-        });
+        };
+        out.byte(format + self.purge_epoch.map_or(0, |_| FORMAT_OFFSET_OF_PURGED));
         let local = self.local.map_or(0, |it| 1 + u8::from(it.deleted));
         out.byte(local << 1 | u8::from(self.forbidden));
         if let Some(local) = self.local {
             out.u64_le(local.digest);
         }
         self.remote.write(&mut out);
+        if let Some(epoch) = self.purge_epoch {
+            out.u64_le(epoch);
+        }
         out.into_vec()
     }
 
@@ -213,8 +223,16 @@ impl WorkspaceEntry {
     /// If the bytes are malformed or of a newer format. The entry can then be dropped, because the index is a cache.
     pub fn decode(name: DocumentName, bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut input = Reader::new(bytes);
+        let format = input.byte()?;
+        let has_epoch = format > FORMAT_OFFSET_OF_PURGED;
+        let format = format
+            - if has_epoch {
+                FORMAT_OFFSET_OF_PURGED
+            } else {
+                0
+            };
         let ((format @ FORMAT, flags @ 0..=5) | (format @ FORMAT_OF_DISCARDED, flags @ 4..=5)) =
-            (input.byte()?, input.byte()?)
+            (format, input.byte()?)
         else {
             return Err(input.error("unknown workspace entry format"));
         };
@@ -227,12 +245,14 @@ impl WorkspaceEntry {
             }),
         };
         let remote = Summary::read(&mut input)?;
+        let purge_epoch = has_epoch.then(|| input.u64_le()).transpose()?;
         input.finish()?;
         Ok(Self {
             name,
             local,
             remote,
             forbidden: flags & 1 != 0,
+            purge_epoch,
         })
     }
 

@@ -239,7 +239,7 @@ impl Workspace {
         for (name, summary) in entries {
             if self.contains(name) {
                 self.unconfirmed.remove(name);
-                self.set_remote(name, *summary, false);
+                self.set_remote(cx, name, *summary, false);
             }
         }
         match status {
@@ -278,20 +278,35 @@ impl Workspace {
         for name in &std::mem::take(&mut self.unconfirmed) {
             // The relay may have refused an open document while it was still listed, and does not repeat that refusal.
             let forbidden = are_forbidden || uplink::is_forbidden(cx, name);
-            self.set_remote(name, Summary::Missing, forbidden);
+            let summary = if uplink::is_purged(cx, name) {
+                Summary::Purged
+            } else {
+                Summary::Missing
+            };
+            self.set_remote(cx, name, summary, forbidden);
         }
     }
 
-    fn set_remote(&mut self, name: &DocumentName, summary: Summary, forbidden: bool) {
+    fn set_remote(&mut self, cx: &Context, name: &DocumentName, summary: Summary, forbidden: bool) {
+        let purge_epoch = cx
+            .purge_epochs
+            .get(name)
+            .filter(|_| summary == Summary::Purged);
         self.index.update(name, &|entry| {
             (entry.remote, entry.forbidden) = (summary, forbidden);
+            entry.purge_epoch = purge_epoch.copied();
         });
         self.schedule(name);
     }
 
     /// Records whether the relay accepted or refused the `Open` message of a local document that is missing from
     /// its listing.
-    pub(super) fn on_open_result(&mut self, name: &DocumentName, refusal: Option<ErrorCode>) {
+    pub(super) fn on_open_result(
+        &mut self,
+        name: &DocumentName,
+        refusal: Option<ErrorCode>,
+        purge_epoch: Option<u64>,
+    ) {
         self.changed = true;
         self.update(name, &|entry| {
             if entry.is_stored() && !matches!(entry.remote, Summary::Stored { .. }) {
@@ -301,6 +316,7 @@ impl Workspace {
                 } else {
                     Summary::Missing
                 };
+                entry.purge_epoch = purge_epoch.filter(|_| entry.remote == Summary::Purged);
             }
         });
     }
@@ -327,7 +343,7 @@ impl Workspace {
         }
         if self.phase == Phase::Refused(ErrorCode::Forbidden) {
             // Access ended while the download was being stored. No retry would reveal that, because none runs.
-            self.on_open_result(name, Some(ErrorCode::Forbidden));
+            self.on_open_result(name, Some(ErrorCode::Forbidden), None);
         } else if !(ok && self.is_unlisted_deletion(name)) {
             self.downloads.retry_later(now, name, !ok);
         }
