@@ -80,6 +80,9 @@ pub(super) struct Entry {
     restores_tombstones: bool,
     /// Whether `pending` has a first download. Another process may have stored one that lacks some of its tombstones.
     has_first_download: bool,
+    /// Whether the stored document was removed while it was open. That takes effect when its content leaves memory, unless an edit
+    /// stores it again first.
+    pub(super) is_removed: bool,
     pub(super) acknowledged: Acks,
     /// Whether the stored acknowledgements are invalid, because the relay has purged the document or may have lost it.
     replaces_acks: bool,
@@ -231,6 +234,7 @@ impl Cache {
         let entry = self.entry(name)?;
         if !doc.version().includes(&entry.stored) {
             // Another process removed the document since the last refresh.
+            entry.is_removed = true;
             (entry.stored, entry.version) = (doc.version().clone(), doc.version().clone());
         }
         Ok(entry.replica.insert(SharedReplica::new(doc)).clone())
@@ -263,11 +267,12 @@ impl Cache {
         let Some(entry) = self
             .entries
             .get_mut(name)
-            .filter(|it| it.replica.is_some() || stored.includes(&it.stored))
+            .filter(|it| it.replica.is_some() || !it.is_removed && stored.includes(&it.stored))
         else {
             self.entries.remove(name);
             return Ok(External::Removed);
         };
+        entry.is_removed |= !stored.includes(&entry.stored);
         if entry.stored.includes(&stored) {
             return Ok(External::Unchanged);
         }
@@ -435,6 +440,7 @@ impl Cache {
     pub(super) fn append(&mut self, name: &DocumentName, delta: &Arc<[u8]>, to: &VersionVector) {
         let entry = self.entries.entry(name.clone()).or_default();
         entry.pending.push((Arc::clone(delta), to.clone()));
+        entry.is_removed = false;
         entry.version.merge(to);
         self.dirty.insert(name.clone());
         self.has_pending = true;

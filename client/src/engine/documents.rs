@@ -116,6 +116,10 @@ impl Documents {
                 is_news |= tracked.share(&name, entry, attachments);
                 if entry.is_flushed() && !is_held {
                     entry.replica = None;
+                    if entry.is_removed {
+                        // The next refresh reports the removal.
+                        cache.disk.seen = None;
+                    }
                 }
             }
             if is_news {
