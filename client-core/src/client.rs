@@ -572,7 +572,8 @@ impl Core {
 
     /// Returns whether a deletion or restoration can be applied. `may_connect` is whether a relay is connected or being dialled.
     pub fn readiness(&self, deletion: &Deletion, may_connect: bool) -> Readiness {
-        deletion.readiness(&self.session, may_connect)
+        let is_purged = self.is_listed_as_purged(deletion.document());
+        deletion.readiness(&self.session, may_connect, is_purged)
     }
 
     /// Returns what this device knows about a document of the workspace with this prefix.

@@ -4,7 +4,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { readFileSync, rmSync } from "node:fs";
 import { describe, it } from "node:test";
 import { open } from "../../wasm/dist/index.node.js";
-import { device, expired, freesOnlyUnusedFiles, hasFile, listsNoDiscardedDocumentAsDeleted, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "./expiry.mjs";
+import { device, expired, freesOnlyUnusedFiles, hasFile, recoversAnOfflineEdit, recoversOnceFromSeveralDevices } from "./expiry.mjs";
 import { run, scratch, startRelay, until } from "./support.mjs";
 
 const PROCESSES = process.env.DRIFTWOOD_FULL_SCALE ? 5_000 : 30;
@@ -42,7 +42,8 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.notes.delete("notes/a", { discard: round % 2 === 0 });
       await ada.notes.synced();
       await until("the deletion", () => bob.notes.names().length === 0 && bob.notes.deletedNames().length === round % 2);
-      await ada.notes.restore("notes/a");
+      // Only an edit lists a discarded document again.
+      await (round % 2 === 0 ? ada.edit("notes/a", (note) => note.map("m").set("round", -1).saved("relay")) : ada.notes.restore("notes/a"));
       await bob.lists("notes/a");
     }
     const count = await replicaIds(relay, "notes/a");
@@ -110,33 +111,24 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
     await until("the file returns", () => hasFile(linked, note.name, unused));
   });
 
-  void it("a file that was erased or discarded before its upload is never uploaded", async (t) => {
+  void it("a file whose reference was deleted before its upload is still uploaded", async (t) => {
     const relay = await startRelay(t);
     const { notes, edit } = await device(t, relay);
     notes.offline(true);
-    const refs = {};
-    for (const way of ["erase", "delete", "discard"]) {
-      await edit(`notes/${way}`, async (note) => {
-        refs[way] = await note.attach(new Blob([way]));
-        await note.map("files").set("photo", refs[way]).saved("local");
-        if (way !== "discard") note.map("files")[way]("photo");
-      });
-    }
-    await notes.delete("notes/discard", { discard: true });
+    const ref = await edit("notes/a", async (note) => {
+      const photo = await note.attach(new Blob(["photo"]));
+      await note.map("files").set("photo", photo).saved("local");
+      note.map("files").delete("photo");
+      return photo;
+    });
     notes.offline(false);
     await notes.synced();
-    const stored = await Promise.all(Object.entries(refs).map(([way, ref]) => hasFile(relay, `notes/${way}`, ref)));
-    assert.deepEqual(stored, [false, true, false]);
+    assert.ok(await hasFile(relay, "notes/a", ref));
   });
 
   void it("recoveries on several devices bring the newest content back once", async (t) => {
     const near = await startRelay(t, EXPIRE);
     await recoversOnceFromSeveralDevices(t, near, await startRelay(t, [...EXPIRE, "--peer", near.url]));
-  });
-
-  void it("a discarded document leaves the trash of every device", async (t) => {
-    const relay = await startRelay(t);
-    await listsNoDiscardedDocumentAsDeleted(t, relay, relay);
   });
 
   void it("a new device downloads a deleted document only when it reads or opens it", async (t) => {

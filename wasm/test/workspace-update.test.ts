@@ -1,4 +1,4 @@
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 
 import { type Doc, type DocSnapshot, type Workspace, workspace } from "driftwood-sync";
@@ -89,6 +89,13 @@ test("an exception in onProgress becomes one error event, and the update continu
   issues.on("error", ({ code }) => codes.push(code));
   const { updated } = await issues.update(numbered(3), close, { onProgress() { throw new Error("closed pipe"); } });
   await expect.poll(() => [updated.length, codes]).toEqual([3, ["PROGRESS_FAILED"]]);
+});
+
+test("an exception in onProgress is logged if the workspace has no error listener", async () => {
+  const [issues, log] = [await openIssues(), vi.spyOn(console, "error").mockImplementation(() => undefined)];
+  onTestFinished(() => log.mockRestore());
+  await issues.update(numbered(3), close, { onProgress() { throw new Error("closed pipe"); } });
+  expect(log.mock.calls).toMatchObject([[{ code: "PROGRESS_FAILED" }]]);
 });
 
 test("update stores a document that the app has open, and leaves it open", async () => {

@@ -2,7 +2,7 @@
 
 use driftwood_crdt::{Delta, Doc, EditError, MergeError, VersionVector};
 use driftwood_sync::deletion::{self, Content};
-use driftwood_sync::{DocumentName, ProtocolError};
+use driftwood_sync::{DocumentName, ErrorCode, ProtocolError, Reporter};
 
 use crate::problem::is_over_capacity;
 use crate::progress::Fault;
@@ -109,13 +109,28 @@ impl Deletion {
         }
     }
 
-    pub(crate) fn readiness(&self, session: &Session, may_connect: bool) -> Readiness {
+    pub(crate) fn document(&self) -> &DocumentName {
+        &self.document
+    }
+
+    /// `is_purged` is whether a workspace lists the document as purged. Only a relay can tell that the purge was lifted.
+    pub(crate) fn readiness(
+        &self,
+        session: &Session,
+        may_connect: bool,
+        is_purged: bool,
+    ) -> Readiness {
         let prefers_sync = self.prefers_sync || session.settings.deletes_after_sync;
-        let must_sync = self.lacks_state || prefers_sync && may_connect;
+        let must_sync = self.lacks_state || is_purged || prefers_sync && may_connect;
         if !must_sync || !session.settings.has_relay || session.node.is_synced(&self.document) {
             return Readiness::Ready;
         }
         match session.progress(&self.document).and_then(|it| it.fault) {
+            _ if !may_connect && is_purged => Readiness::Failed(ProtocolError {
+                code: ErrorCode::Purged,
+                value: 0,
+                reporter: Reporter::Here,
+            }),
             _ if !may_connect => Readiness::Offline,
             Some(Fault::Protocol(error)) if !is_over_capacity(error.code) => {
                 Readiness::Failed(error)

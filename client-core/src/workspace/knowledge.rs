@@ -80,10 +80,12 @@ impl Knowledge {
                 Need::Download
             }
             // An offline device must be able to create documents. A revoked one may have been shared again.
-            (Self::Unknown | Self::Revoked, Edit)
+            (Self::Unknown, Read | Edit)
+            | (Self::Revoked, Edit)
             | (Self::Deleted { is_stored: false }, Open)
             | (Self::Discarded { is_stored: false }, _) => Need::Sync,
-            (Self::Unknown | Self::Listed | Self::Revoked, Open | Read)
+            (Self::Unknown, Open)
+            | (Self::Listed | Self::Revoked, Open | Read)
             | (
                 Self::Absent
                 | Self::Present

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use driftwood_client_core::driver::Task;
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
-use driftwood_sync::{DocumentName, DocumentState, Keep};
+use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
 
 use super::Document;
 use crate::engine::worker::Worker;
@@ -120,7 +120,7 @@ impl Workspace {
     /// The content is kept, as in a trash folder. Any edit that this device has not seen restores the whole document.
     ///
     /// # Errors
-    /// If the document is read-only, or is neither stored nor available from the relay.
+    /// If the document is read-only or purged, or is neither stored nor available from the relay.
     pub async fn delete(&self, name: impl AsRef<str>) -> Result<()> {
         self.apply(name, Action::Delete, Content::Kept).await
     }
@@ -137,12 +137,12 @@ impl Workspace {
     /// Undoes a deletion.
     ///
     /// # Errors
-    /// As for [`delete`](Self::delete).
+    /// [`Error::Discarded`] if the document was discarded or has expired, and as for [`delete`](Self::delete).
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
         self.apply(name, Action::Restore, Content::Kept).await
     }
 
-    /// Returns the sorted names of the documents that [`recover`](Self::recover) has a copy for.
+    /// Returns the sorted names of the documents that [`recover`](Self::recover) has a copy for, without purged and revoked ones.
     ///
     /// # Errors
     /// If the data folder cannot be read.
@@ -150,7 +150,20 @@ impl Workspace {
         let prefix = Arc::clone(&self.0.prefix);
         let worker = &self.0.worker;
         worker
-            .call(move |engine| engine.transaction()?.expired(&prefix))
+            .call(move |engine| {
+                let mut names = engine.transaction()?.expired(&prefix)?;
+                let node = engine.node();
+                names.retain(|name| {
+                    let state = node
+                        .workspace_entry(&prefix, name)
+                        .map(WorkspaceEntry::state);
+                    !matches!(
+                        state,
+                        Some(DocumentState::Purged | DocumentState::Forbidden)
+                    )
+                });
+                Ok(names)
+            })
             .await
     }
 
@@ -158,7 +171,7 @@ impl Workspace {
     /// After another device's recovery, it adds what that device's copy lacked. Returns `false` if this device has nothing to add.
     ///
     /// # Errors
-    /// If the document is read-only, or the copy is damaged.
+    /// If the document is read-only or purged, or the copy is damaged.
     pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
         let document = self.open(name).await?;
         let name = document.name().clone();

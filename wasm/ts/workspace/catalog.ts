@@ -13,6 +13,8 @@ export class Catalog {
   /** The deleted documents, including the discarded ones. */
   readonly deleted = new Set<string>();
   readonly discarded = new Set<string>();
+  /** The names that an edit does not list, because they are purged or the user has lost access. */
+  readonly blocked = new Set<string>();
   readonly copies = new Map<string, LocalCopy>();
   /** The number of live documents with a local copy. */
   stored = 0;
@@ -21,8 +23,6 @@ export class Catalog {
   onCopy: ((name: string) => void) | undefined;
   /** For each name that changed, the set that held it at the last event. */
   readonly #previous = new Map<string, Set<string> | undefined>();
-  /** The names that an edit does not list, because they are purged or the user has lost access. */
-  readonly #blocked = new Set<string>();
   /** The names that are shown before the listing has them, each with its state in the listing. */
   readonly #early = new Map<string, string>();
   #names: readonly string[] | undefined;
@@ -45,8 +45,8 @@ export class Catalog {
   /** Applies an entry of the listing. */
   setEntry(name: string, state: string, change: string | undefined): void {
     this.#early.delete(name);
-    if (state === "forbidden" || state === "purged") this.#blocked.add(name);
-    else this.#blocked.delete(name);
+    if (state === "forbidden" || state === "purged") this.blocked.add(name);
+    else this.blocked.delete(name);
     if (state === "discarded") this.discarded.add(name);
     else this.discarded.delete(name);
     const from = this.#setOf(name);
@@ -62,7 +62,7 @@ export class Catalog {
 
   /** Shows the name of an edited document. The listing follows only when the edit is stored. */
   listEarly(name: string): void {
-    if (this.live.has(name) || this.#blocked.has(name)) return;
+    if (this.live.has(name) || this.blocked.has(name)) return;
     const state = this.discarded.has(name) ? "discarded" : this.deleted.has(name) ? "deleted" : "absent";
     this.setEntry(name, "live", undefined);
     this.#early.set(name, state);

@@ -85,7 +85,7 @@ export interface Workspace<S = DocSnapshot, T = never> {
   has(name: string): boolean;
   /** The summaries of the listed documents that are on this device, including this tab's latest edits. Returns the same map until one changes. */
   summaries(): ReadonlyMap<string, T>;
-  /** The content of the local copy, without opening it. A deleted document is downloaded first. `undefined` if there is no copy. */
+  /** The content of the local copy, without opening it. A deleted document is downloaded first, and so is an unknown one until `status.loaded` is true. `undefined` if there is no copy. */
   read(name: string): Promise<Partial<S> | undefined>;
   /** An opaque string that changes with the local copy and survives reloads. `undefined` if there is no copy. */
   revision(name: string): string | undefined;
@@ -105,10 +105,10 @@ export interface Workspace<S = DocSnapshot, T = never> {
    * Deletes a document on all devices, and resolves when the deletion is stored locally. Any edit that this device has not
    * seen restores the document. The content is kept for that purpose, unless `discard` is set.
    *
-   * Rejects with `FORBIDDEN`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
+   * Rejects with `FORBIDDEN` or `PURGED`, with a storage error, or with `OFFLINE` if the document has to be downloaded first.
    */
   delete(name: string, options?: { readonly discard?: boolean }): Promise<void>;
-  /** Reverses {@link delete}, and rejects for the same reasons. */
+  /** Reverses {@link delete}, and rejects for the same reasons. It rejects with `DISCARDED` if the document was discarded or has expired. */
   restore(name: string): Promise<void>;
   /** The sorted names of the documents for which this device has a copy that {@link recover} can use. */
   expiredNames(): Promise<string[]>;

@@ -15,7 +15,7 @@ export interface UpdateHost {
   open(name: string): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
-  /** Emits the workspace's `error` event. */
+  /** Emits the workspace's `error` event, or logs the error if that has no listener. */
   report(error: DriftwoodError): void;
 }
 

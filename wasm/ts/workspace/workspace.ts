@@ -108,7 +108,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
         if ((persistent || unreadable) && !document.status.persistent && !document.status.loaded) throw unreadableError();
       });
     },
-    report: (error) => synchronizer.error(error),
+    report: (error) => (events.error.size > 0 ? synchronizer.error(error) : console.error(error)),
     async close(document) {
       await document.close();
       if (!DocumentFace.sessionOf(document as DocumentFace).closed) await guardedAsync(() => raw.run(document.name, "store"));
@@ -124,7 +124,9 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     revision: (name) => catalog.copies.get(name)?.revision.toString(36),
     async read(name) {
       check(name);
-      await prepareInTime(name, "read");
+      if (catalog.live.has(name) || catalog.deleted.has(name)) await prepareInTime(name, "read");
+      // Before the first listing, the relay may have a document that this device has never heard of.
+      else if (!synchronizer.status.loaded) await prepareInTime(name, "read").catch(() => undefined);
       const { unreadable } = raw.status();
       const copy = await guardedAsync(() => raw.inspect(name, true));
       synchronizer.checkAccount();
@@ -156,7 +158,8 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     },
     async expiredNames() {
       synchronizer.checkOpen();
-      return [...new Set(await guardedAsync(() => raw.expiredNames()))].filter((name) => name.startsWith(prefix)).sort();
+      const names = new Set(await guardedAsync(() => raw.expiredNames()));
+      return [...names].filter((name) => name.startsWith(prefix) && !catalog.blocked.has(name)).sort();
     },
     recover: (name) => run(name, "recover"),
     on(event, listener) {
