@@ -3,18 +3,19 @@
 //! It reads one JSON command per line and runs the commands concurrently. `stories/app.mjs` there has the same
 //! commands for the npm package, and describes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use driftwood_client::crdt::Doc;
+use driftwood_client::crdt::{Doc, MapEdit, Path};
 use driftwood_client::{
-    AttachmentRef, ChangeKind, Connection, Document, DocumentName, Error, Event, Level, Options,
-    Repo, Subscription, Workspace, WorkspaceChange,
+    AttachmentRef, ChangeKind, Connection, Document, DocumentName, DownloadOptions, Error, Event,
+    Level, Options, Repo, Subscription, Workspace, WorkspaceChange,
 };
 use serde::Deserialize;
 use serde_json::{json, Value};
@@ -31,6 +32,8 @@ struct Request {
 #[serde(tag = "op", rename_all = "camelCase")]
 enum Command {
     Start(Login),
+    #[serde(untagged)]
+    Removal(RemovalAction),
     #[serde(untagged)]
     Run(Action),
 }
@@ -49,7 +52,7 @@ struct Login {
 }
 
 #[derive(Deserialize)]
-#[serde(tag = "op", rename_all = "camelCase")]
+#[serde(tag = "op", rename_all = "camelCase", rename_all_fields = "camelCase")]
 enum Action {
     Stop,
     Token {
@@ -60,6 +63,8 @@ enum Action {
     },
     Open {
         name: String,
+        #[serde(default)]
+        is_recorded: bool,
     },
     Close {
         name: String,
@@ -107,14 +112,49 @@ enum Action {
     },
 }
 
+/// The commands that remove content, or look for what is left of it.
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "camelCase")]
+enum RemovalAction {
+    NameVersion {
+        name: String,
+    },
+    NamedVersion {
+        name: String,
+    },
+    KeepBusy {
+        name: String,
+    },
+    Rest,
+    Reconnect,
+    Recover {
+        name: String,
+    },
+    Erase {
+        name: String,
+    },
+    Destroy {
+        name: String,
+    },
+    HasFile {
+        name: String,
+        reference: AttachmentRef,
+    },
+    Stores {
+        names: Vec<String>,
+    },
+}
+
 /// The state of the app while one user is signed in.
 struct Session {
     repo: Repo,
+    relay: String,
     notes: Option<Workspace>,
     token: watch::Sender<String>,
     open: Mutex<BTreeMap<String, Document>>,
     announced: Mutex<Announced>,
     has_storage_failed: Arc<AtomicBool>,
+    is_busy: AtomicBool,
 }
 
 /// The changes that the workspace has announced.
@@ -124,12 +164,12 @@ struct Announced {
 }
 
 impl Announced {
-    /// Returns the sorted names of the changes of one kind.
-    fn names(&mut self, kind: ChangeKind) -> Vec<String> {
+    /// Returns the sorted names of the changes of some kinds.
+    fn names(&mut self, kinds: &[ChangeKind]) -> Vec<String> {
         self.changes.extend(std::iter::from_fn(|| {
             self.subscription.as_mut()?.try_next()
         }));
-        let matching = self.changes.iter().filter(|it| it.kind == kind);
+        let matching = self.changes.iter().filter(|it| kinds.contains(&it.kind));
         let mut names = matching
             .map(|it| it.document.to_string())
             .collect::<Vec<_>>();
@@ -148,6 +188,10 @@ async fn main() -> Result<()> {
             Command::Start(login) => {
                 session = Some(Arc::new(Session::start(login).await?));
                 reply(id, Ok(Value::Null));
+            }
+            Command::Removal(action) => {
+                let session = session.clone().context("send `start` first")?;
+                tokio::spawn(async move { reply(id, session.run_removal(action).await) });
             }
             Command::Run(action) => {
                 let session = session.clone().context("send `start` first")?;
@@ -174,6 +218,7 @@ fn describe(error: &anyhow::Error) -> Value {
         Some(Error::NotFound(_)) => "OFFLINE",
         Some(Error::OutsideWorkspace { .. }) => "INVALID_ARGUMENT",
         Some(Error::Closed) => "CLOSED",
+        Some(Error::Discarded(_)) => "DISCARDED",
         other => other
             .and_then(Error::code)
             .map_or("INTERNAL", |code| code.as_str()),
@@ -223,11 +268,13 @@ impl Session {
         repo.connect(&login.relay).await?;
         Ok(Self {
             repo,
+            relay: login.relay,
             notes,
             token,
             open: Mutex::default(),
             announced,
             has_storage_failed,
+            is_busy: AtomicBool::new(true),
         })
     }
 
@@ -250,8 +297,11 @@ impl Session {
                 self.repo.set_token(token);
             }
             Action::OfferToken { token } => drop(self.token.send_replace(token)),
-            Action::Open { name } => {
+            Action::Open { name, is_recorded } => {
                 let document = self.open_note(&name).await?;
+                if is_recorded {
+                    document.journal().await?;
+                }
                 self.open.lock().await.insert(name, document);
             }
             Action::Close { name } => drop(self.open.lock().await.remove(&name)),
@@ -318,6 +368,87 @@ impl Session {
         Ok(Value::Null)
     }
 
+    async fn run_removal(&self, action: RemovalAction) -> Result<Value> {
+        match action {
+            RemovalAction::NameVersion { name } => {
+                self.open_note(name)
+                    .await?
+                    .journal()
+                    .await?
+                    .name("named")
+                    .await?;
+            }
+            RemovalAction::NamedVersion { name } => {
+                let journal = self.open_note(name).await?.journal().await?;
+                return Ok(match journal.at("named").await {
+                    Err(Error::NotRecorded { .. }) => "".into(),
+                    past => body(&past?).into(),
+                });
+            }
+            RemovalAction::KeepBusy { name } => {
+                let mut codes = BTreeSet::new();
+                while self.is_busy.load(Ordering::Relaxed) {
+                    for (_, error) in self.notes()?.update([&name], |_, _| Ok(())).await.failed {
+                        codes.extend(describe(&error.into())["code"].as_str().map(str::to_owned));
+                    }
+                    tokio::time::sleep(Duration::from_millis(20)).await;
+                }
+                return Ok(codes.into_iter().collect());
+            }
+            RemovalAction::Reconnect => self.repo.connect(&self.relay).await?,
+            RemovalAction::Rest => self.is_busy.store(false, Ordering::Relaxed),
+            RemovalAction::Recover { name } => {
+                return Ok(self.notes()?.recover(name).await?.into())
+            }
+            RemovalAction::Erase { name } => {
+                let document = self.open_note(name).await?;
+                for root in ["files", "body"] {
+                    document.edit(|edit| MapEdit::from(edit.at(&Path::top())).erase(root))?;
+                }
+                document.saved(Level::Local).await?;
+            }
+            RemovalAction::Destroy { name } => {
+                let mut transaction = self.repo.storage().transaction()?;
+                for stored in transaction.documents()? {
+                    if stored.name.as_str() == name {
+                        transaction.remove(&stored)?;
+                    }
+                }
+                drop(transaction);
+                self.open.lock().await.remove(&name);
+            }
+            RemovalAction::HasFile { name, reference } => {
+                let (document, options) = (
+                    self.open_note(name).await?,
+                    DownloadOptions::default().wait(false),
+                );
+                return match document.attachment_with(&reference, options).await {
+                    Err(Error::Attachment(error)) if error.code() == "OFFLINE" => Ok(false.into()),
+                    file => Ok(file.map(|_| true)?.into()),
+                };
+            }
+            RemovalAction::Stores { names } => return self.stores(names).await,
+        }
+        Ok(Value::Null)
+    }
+
+    async fn stores(&self, names: Vec<String>) -> Result<Value> {
+        let (status, recoverable) = (self.repo.status().await?, self.notes()?.expired().await?);
+        let files = self.repo.storage().unsent_attachments()?;
+        let edited = status.documents.iter().filter(|(_, it)| it.unsent > 0);
+        let unsent = edited.map(|(name, _)| name).chain(files.keys());
+        let (transaction, mut copies) = (self.repo.storage().transaction()?, BTreeMap::new());
+        for name in names {
+            let text = body(&transaction.read(&DocumentName::new(&name)?)?);
+            copies.insert(name, text);
+        }
+        Ok(json!({
+            "copies": copies,
+            "recoverable": recoverable.iter().map(DocumentName::as_str).collect::<Vec<_>>(),
+            "unsent": unsent.map(DocumentName::as_str).collect::<Vec<_>>(),
+        }))
+    }
+
     async fn status(&self) -> Result<Value> {
         // The workspace's status comes first, so that the other fields are at least as recent as `isSynced`.
         let (workspace, status) = (self.notes()?.status().await?, self.repo.status().await?);
@@ -340,8 +471,8 @@ impl Session {
             "storedCount": workspace.stored,
             "unsentCount": workspace.unsent,
             "refused": refused.collect::<BTreeMap<_, _>>(),
-            "deleted": announced.names(ChangeKind::Deleted),
-            "restored": announced.names(ChangeKind::Restored),
+            "deleted": announced.names(&[ChangeKind::Deleted, ChangeKind::Purged, ChangeKind::Removed]),
+            "restored": announced.names(&[ChangeKind::Restored]),
             "hasStorageFailed": self.has_storage_failed.load(Ordering::Relaxed),
         }))
     }

@@ -5,13 +5,13 @@ import { cpSync } from "node:fs";
 import { isDeepStrictEqual } from "node:util";
 import { freePort, responds } from "../postgres/support.mjs";
 import { createDevice } from "../stories/device.mjs";
-import { run, scratch, signingKey, startRelay, until } from "../support.mjs";
+import { run, scratch, serveApp, signingKey, startRelay, until } from "../support.mjs";
 
 /** @typedef {import("../support.mjs").Test} Test */
 /** @typedef {import("../stories/app.mjs").Failure} Failure */
 /** @typedef {import("../stories/app.mjs").Status} Status */
-/** @typedef {"node" | "rust"} Profile */
-/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean }} StartOptions */
+/** @typedef {import("../stories/story.mjs").Profile} Profile */
+/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean }} StartOptions */
 /** @typedef {Awaited<ReturnType<typeof startSite>>} Site */
 /** @typedef {Awaited<ReturnType<typeof createApp>>} App */
 
@@ -47,14 +47,15 @@ export async function becomes(read, expected) {
 
 /**
  * Creates a device that is not running yet. Its user is `ada`.
- * @param {Test} t @param {Profile} profile @param {number} port The relay's port.
+ * @param {Test} t @param {Profile} profile @param {number} port The relay's port. @param {string} [origin] The origin of a browser's page.
  */
-async function createApp(t, profile, port) {
+async function createApp(t, profile, port, origin) {
   /** The errors that are not the result of a command. @type {Set<Failure>} */
   const events = new Set();
   let [connections, bytesUntilStall] = [0, Infinity];
   const device = await createDevice(t, { index: 0, profile, user: "ada", relay: 0 }, {
     port,
+    origin,
     onError(error) {
       assert.notEqual(error.code, "CRASH", error.message);
       events.add(error);
@@ -78,6 +79,9 @@ async function createApp(t, profile, port) {
     kill: () => device.kill(),
     /** @param {boolean} isFull */
     setDiskFull: (isFull) => device.setDiskFull(isFull),
+    evictStorage: () => device.evictStorage(),
+    /** Keeps new connections waiting until `action` ends. @param {() => Promise<void>} action */
+    holdConnections: (action) => device.link.holdDuring(action),
     goOffline: () => device.link.cut(),
     goOnline: () => device.link.reconnect(),
     /** Keeps the connection open but silent after this many further bytes from the relay, until `goOnline`. @param {number} bytes */
@@ -124,10 +128,11 @@ async function createApp(t, profile, port) {
 
 /**
  * Starts a relay that requires tokens, and keeps its port when it restarts.
- * @param {Test} t @param {Profile} profile The client of all devices. @param {string[]} flags
+ * @param {Test} t @param {Profile} profile The devices' default client. @param {string[]} flags
  */
 export async function startSite(t, profile, flags) {
   const port = await freePort();
+  const origin = profile === "chromium" ? await serveApp(t, "relay/e2e/stories/app.mjs") : undefined;
   /** @type {import("../support.mjs").Relay | undefined} */
   let relay;
   let data = scratch();
@@ -136,7 +141,7 @@ export async function startSite(t, profile, flags) {
   async function restart(prepare) {
     await relay?.stop();
     data = await prepare();
-    relay = await startRelay(t, ["--listen", `127.0.0.1:${port}`, "--auth-key", key.file, "--data", data, ...flags]);
+    relay = await startRelay(t, ["--listen", `127.0.0.1:${port}`, "--auth-key", key.file, "--data", data, ...(origin ? ["--allow-origin", origin] : []), ...flags]);
     await responds(relay, "/readyz", 200);
   }
 
@@ -150,10 +155,10 @@ export async function startSite(t, profile, flags) {
   await restart(() => data);
   return {
     /** Creates a device without starting it. */
-    newDevice: () => createApp(t, profile, port),
-    /** Starts a new device. @param {StartOptions & { isOffline?: boolean }} [options] */
-    async device({ isOffline, ...options } = {}) {
-      const app = await createApp(t, profile, port);
+    newDevice: () => createApp(t, profile, port, origin),
+    /** Starts a new device. @param {StartOptions & { isOffline?: boolean, client?: Profile }} [options] */
+    async device({ isOffline, client = profile, ...options } = {}) {
+      const app = await createApp(t, client, port, origin);
       if (isOffline) app.goOffline();
       await app.start(options);
       return app;
@@ -166,10 +171,25 @@ export async function startSite(t, profile, flags) {
     },
     /** Returns the hashes of a note's files on the relay. @param {string} name @returns {Promise<string[]>} */
     files: async (name) => ((await get(`/api/attachments?document=${name}`)).attachments ?? []).map(({ sha256 }) => sha256),
+    /** Ends the current version of a note's history, and returns the texts of all versions. @param {string} name @returns {Promise<string[]>} */
+    async history(name) {
+      const { versions = [] } = await get(`/api/history?document=${name}`);
+      return Promise.all(versions.map(async ({ id }) => (await get(`/api/history/versions/${id}?document=${name}`)).body ?? ""));
+    },
+    /** Tries to create a document, and returns whether a quota has refused it. @param {string} name */
+    async isOverQuota(name) {
+      const { status, text } = await relay.write(name, 1, key.admin);
+      assert.ok([200, 507].includes(status), text);
+      return status === 507;
+    },
+    /** @param {"pause" | "resume"} action */
+    expiry: (action) => command("expiry", action, "--data", data),
     /** Creates a document through the HTTP API. @param {string} name */
     create: async (name) => assert.equal((await relay.write(name, 1, key.admin)).status, 200),
     /** @param {string} name */
     purge: (name) => command("purge", name, "--data", data),
+    /** @param {string} name */
+    liftPurge: (name) => command("purge", "--lift", name, "--data", data),
     /** @param {string} user */
     revoke: async (user) => assert.equal((await relay.request("/api/revocations", key.admin, { action: "revoke", user })).status, 200),
     restart: () => restart(() => data),

@@ -25,9 +25,33 @@
  * @property {string[]} restored The same for restored names.
  * @property {boolean} hasStorageFailed Whether an event has reported a failed write since `start`.
  */
+/**
+ * @typedef {object} Stores What a device derives from its notes. Making it opens no document. Only the npm package has the optional fields.
+ * @property {Record<string, string>} copies The text of each local copy.
+ * @property {string[]} recoverable The notes that have a copy from before an expiry.
+ * @property {string[]} unsent The notes with unsent edits or files.
+ * @property {string[]} [trash]
+ * @property {Record<string, string>} [previewed] In a browser, the names and summaries of the workspace's preview.
+ * @property {[section: string, name: string, json: string][]} [rows] In a browser, the stored views and summaries of all users.
+ */
 /** @typedef {{ code: string, message: string }} Failure */
 /** @typedef {{ id?: number, value?: unknown, error?: Failure }} Reply Without `id`, it reports an error event. */
 /** @typedef {typeof import("../../../wasm/dist/index.js") & typeof import("../../../wasm/dist/attachments.js")} Package */
+
+/** Reads the stored views and summaries directly, because a preview hides and deletes outdated ones. @param {string} [namespace] */
+async function cachedRows(namespace) {
+  const result = (/** @type {IDBRequest} */ request) => new Promise((resolve, reject) => {
+    request.addEventListener("success", () => resolve(request.result));
+    request.addEventListener("error", () => reject(request.error));
+  });
+  const name = namespace === undefined ? "driftwood" : `driftwood:${namespace}`;
+  if (!(await indexedDB.databases()).some((database) => database.name === name)) return [];
+  const database = await result(indexedDB.open(name));
+  const store = database.transaction("records").objectStore("records");
+  database.close();
+  const [keys, values] = await Promise.all([result(store.getAllKeys()), result(store.getAll())]);
+  return keys.flatMap(([section, note], index) => (/^(view|idx)/.test(section) ? [[section, note, JSON.stringify(values[index])]] : []));
+}
 
 /**
  * Returns a function that runs one request and replies to it.
@@ -45,13 +69,14 @@ export function createApp(driftwood, storageIn, send) {
   /** @type {import("../../../wasm/dist/index.js").WorkspaceChange[]} */
   let changes = [];
   let hasStorageFailed = false;
+  let busy = new AbortController();
 
   const describe = (/** @type {Failure} */ { code, message }) => ({ code: String(code), message });
   const reportError = (/** @type {Failure} */ error) => send({ error: describe(error) });
 
-  /** @param {string} name */
-  async function openNote(name) {
-    const doc = await notes.open(name);
+  /** @param {string} name @param {object} [options] */
+  async function openNote(name, options) {
+    const doc = await notes.open(name, options);
     doc.on("error", reportError);
     doc.on("storage", ({ code }) => (hasStorageFailed ||= code === "STORAGE_FAILED" || code === "STORAGE_FULL"));
     return doc;
@@ -78,12 +103,14 @@ export function createApp(driftwood, storageIn, send) {
     /**
      * Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their
      * texts as summaries. With `withoutWorkspace`, only `stop`, `synced`, `unsent` and the commands that open one note work.
+     * With `withoutNamespace`, the npm package uses the default namespace.
      */
-    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace }) {
-      account = { namespace: user, storage: storageIn(folder) };
-      tokens.set(user, token);
+    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace, withoutNamespace }) {
+      const namespace = withoutNamespace ? undefined : user;
+      account = { namespace, storage: storageIn(folder) };
+      tokens.set(namespace, token);
       const summarize = summaries ? ({ body = "" }) => body : undefined;
-      const options = { ...account, relay, token: () => tokens.get(user) };
+      const options = { ...account, relay, token: () => tokens.get(namespace) };
       notes = await (withoutWorkspace ? singleDocuments(options) : driftwood.workspace("notes/", { ...options, keepAttachments, summarize }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
@@ -102,8 +129,40 @@ export function createApp(driftwood, storageIn, send) {
     offerToken({ token }) {
       tokens.set(account.namespace, token);
     },
-    async open({ name }) {
-      if (!open.has(name)) open.set(name, await openNote(name));
+    /** With `isRecorded`, the note keeps a journal and a stored view. */
+    async open({ name, isRecorded }) {
+      if (!open.has(name)) open.set(name, await openNote(name, isRecorded ? { journal: true, view: true } : undefined));
+    },
+    /** Names the current version of an open, recorded note. */
+    async nameVersion({ name }) {
+      open.get(name).journal.name("named");
+      await open.get(name).saved("local");
+    },
+    /** Returns the text of that version, or an empty one if the journal lacks it. */
+    async namedVersion({ name }) {
+      const doc = await notes.open(name, { journal: true });
+      const text = doc.journal.names().length > 0 ? doc.journal.at("named").body : "";
+      await doc.close();
+      return text ?? "";
+    },
+    /** Reads a note and passes it through bulk edits that change nothing, until `rest`. Returns the codes of the failures. */
+    async keepBusy({ name }) {
+      const [workspace, codes] = [notes, new Set()];
+      const update = async () => {
+        const { failed } = await workspace.update([name], () => {});
+        if (failed.length > 0) throw failed[0].error;
+      };
+      busy = new AbortController();
+      do {
+        for (const { reason } of await Promise.allSettled([update(), workspace.read(name)])) if (reason) codes.add(reason.code);
+        await new Promise((resolve) => setTimeout(resolve, 20));
+      } while (!busy.signal.aborted);
+      return [...codes];
+    },
+    rest: () => busy.abort(),
+    /** Connects at once, instead of after the backoff. */
+    reconnect() {
+      for (const isOffline of [true, false]) notes.offline(isOffline);
     },
     async close({ name }) {
       const doc = open.get(name);
@@ -128,6 +187,36 @@ export function createApp(driftwood, storageIn, send) {
     delete: ({ name }) => notes.delete(name),
     discard: ({ name }) => notes.delete(name, { discard: true }),
     restore: ({ name }) => notes.restore(name),
+    recover: ({ name }) => notes.recover(name),
+    /** Erases a note's text and references. */
+    erase: ({ name }) => withNote(name, async (doc) => {
+      doc.erase(doc.map("files"));
+      await doc.erase(doc.text("body")).saved("local");
+    }),
+    /** Removes the local copy. */
+    async destroy({ name }) {
+      await driftwood.destroy(name, account);
+      await commands.close({ name });
+    },
+    /** Removes the user's data. Only the npm package has this command. */
+    wipe: () => driftwood.wipe(account),
+    /** Returns whether an offline device has a file. */
+    hasFile: ({ name, reference }) => withNote(name, (doc) => doc.attachment(reference, { wait: false }).then(() => true, (error) => {
+      if (error.code !== "OFFLINE") throw error;
+      return false;
+    })),
+    /** @returns {Promise<Stores>} */
+    async stores({ names }) {
+      const preview = await driftwood.previewWorkspace?.("notes/", account);
+      return {
+        copies: Object.fromEntries(await Promise.all(names.map(async (name) => [name, (await notes.read(name))?.body ?? ""]))),
+        recoverable: await notes.expiredNames(),
+        unsent: await driftwood.unsent(account),
+        trash: notes.deletedNames(),
+        previewed: Object.fromEntries(preview?.names.map((name) => [name, preview.summaries.get(name) ?? ""]) ?? []),
+        rows: globalThis.indexedDB ? await cachedRows(account.namespace) : [],
+      };
+    },
     /** Returns a file's content. */
     fetch: ({ name, reference }) => withNote(name, async (doc) => (await doc.attachment(reference)).text()),
     /** Waits until a note has the relay's changes. */

@@ -70,6 +70,7 @@ export async function createDevice(t, { index, profile, user, relay }, { origin,
       running.clear();
       abandonRequests();
     },
+    evictStorage: () => program.evictStorage(),
     /** @param {boolean} isFull */
     async setDiskFull(isFull) {
       device.faults[isFull ? "add" : "delete"]("diskFull");

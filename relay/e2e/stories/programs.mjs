@@ -12,6 +12,7 @@ import { chromiumPath, program, until } from "../support.mjs";
  * @typedef {object} Program
  * @property {(request: object) => void} send
  * @property {(isFull: boolean) => unknown} setDiskFull
+ * @property {() => Promise<unknown>} [evictStorage] Deletes the site's storage, as a browser does when its disk is full.
  * @property {() => Promise<void>} kill Sends SIGKILL, and waits for the end.
  */
 /** @typedef {(options: { folder: string, origin: string, onReply: (reply: Reply) => void }) => Program | Promise<Program>} Launch */
@@ -71,8 +72,8 @@ async function inChromium({ folder, origin, onReply }) {
   await page.exposeFunction("reply", onReply);
   await page.goto(`${origin}/settings`, { timeout: 120_000 });
   await page.evaluate(async () => {
-    const [driftwood, { createApp }, attachments] = await Promise.all(["/dist/index.js", "/app.mjs", "/dist/attachments.js"].map((path) => import(path)));
-    globalThis.run = createApp({ ...driftwood, ...attachments }, () => undefined, globalThis.reply);
+    const [{ createApp }, ...entries] = await Promise.all(["/app.mjs", "/dist/index.js", "/dist/attachments.js", "/dist/preview.js"].map((path) => import(path)));
+    globalThis.run = createApp(Object.assign({}, ...entries), () => undefined, globalThis.reply);
   });
   const devtools = await context.newCDPSession(page);
   return {
@@ -80,6 +81,7 @@ async function inChromium({ folder, origin, onReply }) {
     // The call fails only if the browser has ended, which is reported above.
     send: (request) => void page.evaluate((it) => globalThis.run(it), request).catch(() => {}),
     setDiskFull: (isFull) => devtools.send("Storage.overrideQuotaForOrigin", { origin, ...(isFull && { quotaSize: 1 }) }),
+    evictStorage: () => devtools.send("Storage.clearDataForOrigin", { origin, storageTypes: "indexeddb,local_storage" }),
   };
 }
 

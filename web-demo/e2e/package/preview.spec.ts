@@ -94,7 +94,7 @@ test("a preview gives up when the database is blocked or the token function fail
   expect(await preview(tab, "note", { timeoutMs: 50 })).toBeUndefined();
 });
 
-test("an erasure, discardUnsent, destroy and wipe delete the stored view", async ({ tab, newTab, relay }) => {
+test("a peer's erasure, discardUnsent, destroy and wipe delete the stored view", async ({ tab, newTab, relay }) => {
   const [peer, options] = [await newTab(), { relay: relay.url }];
   const store = async (name) => {
     await tab.open(name, { ...options, view });
@@ -103,11 +103,6 @@ test("an erasure, discardUnsent, destroy and wipe delete the stored view", async
     expect(await storedViews(tab)).toEqual([`view ${name}`]);
   };
   // These visits store no new view, and `storedViews` runs before any preview, which would delete an outdated one.
-  await store("erased");
-  await tab.open("erased", options);
-  await tab.run(() => doc.erase(doc.text("body")).saved());
-  expect(await storedViews(tab)).toEqual([]);
-
   await store("erased by a peer");
   await peer.open("erased by a peer", options);
   await peer.synced();

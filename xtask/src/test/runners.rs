@@ -329,7 +329,8 @@ pub(super) fn stories(workspace: &Workspace) -> Result<()> {
     let mut test = node_tests(workspace, "relay/e2e/stories", &[])?;
     // The contract suite uses the same devices. The replay of a story leaves it out.
     if std::env::var_os("DRIFTWOOD_SEED").is_none() {
-        test.arg(workspace.path("relay/e2e/contract/contract.test.mjs"));
+        test.arg(workspace.path("relay/e2e/contract/contract.test.mjs"))
+            .arg(workspace.path("relay/e2e/contract/removals.test.mjs"));
     }
     let shard = Shard::current()?;
     if system::is_full_scale() && shard != Shard::WHOLE {
