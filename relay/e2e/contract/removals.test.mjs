@@ -351,7 +351,8 @@ class Scenario {
     await settles(() => site.files(BYSTANDER), [referenceTo(fileOf(BYSTANDER, SECRET)).sha256]);
     await app.synced().catch((error) => assert.ok(this.drafts.length > 0, error));
     assert.deepEqual(await site.texts(...targets), targets.map(() => undefined), "the emptied relay has purged notes");
-    for (const name of targets.filter((target) => !this.drafts.includes(target))) assert.deepEqual(await site.files(name), [], `the emptied relay has files of ${name}`);
+    // Only the Rust client promises to hold back the unsent files of a purged note.
+    for (const name of targets.filter((target) => this.client === "rust" || !this.drafts.includes(target))) assert.deepEqual(await site.files(name), [], `the emptied relay has files of ${name}`);
   }
 }
 
