@@ -140,9 +140,6 @@ pub enum Error {
     /// The operation needs a document's content.
     #[error("`{0}` does not exist, or is not on this device while the relay is unreachable")]
     NotFound(DocumentName),
-    /// A document cannot be restored, because it was discarded or has expired.
-    #[error("`{0}` was discarded or has expired, and has no content to restore")]
-    Discarded(DocumentName),
     /// The operation needs a relay.
     #[error("no relay is configured; call `Repo::connect` first")]
     NoRelay,
@@ -193,7 +190,6 @@ impl From<driver::Error<Self>> for Error {
         use driver::Error as E;
         match error {
             E::NotDownloaded(name) => Self::NotFound(name),
-            E::Discarded(name) => Self::Discarded(name),
             E::Forbidden(_) => Self::Protocol(ProtocolError {
                 code: ErrorCode::Forbidden,
                 value: 0,

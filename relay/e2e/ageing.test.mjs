@@ -42,8 +42,7 @@ await describe("long-lived workspaces", { concurrency: 3 }, () => {
       await ada.notes.delete("notes/a", { discard: round % 2 === 0 });
       await ada.notes.synced();
       await until("the deletion", () => bob.notes.names().length === 0 && bob.notes.deletedNames().length === round % 2);
-      // Only an edit lists a discarded document again.
-      await (round % 2 === 0 ? ada.edit("notes/a", (note) => note.map("m").set("round", -1).saved("relay")) : ada.notes.restore("notes/a"));
+      await ada.notes.restore("notes/a");
       await bob.lists("notes/a");
     }
     const count = await replicaIds(relay, "notes/a");

@@ -21,8 +21,6 @@ pub enum Error<E> {
     NotDownloaded(DocumentName),
     /// The user may not change the document.
     Forbidden(DocumentName),
-    /// The document cannot be restored, because it was discarded or has expired.
-    Discarded(DocumentName),
     /// The stored copy cannot be read.
     Unreadable(E),
     /// The outbox cannot be read.

@@ -137,7 +137,7 @@ impl Workspace {
     /// Undoes a deletion.
     ///
     /// # Errors
-    /// [`Error::Discarded`] if the document was discarded or has expired, and as for [`delete`](Self::delete).
+    /// As for [`delete`](Self::delete).
     pub async fn restore(&self, name: impl AsRef<str>) -> Result<()> {
         self.apply(name, Action::Restore, Content::Kept).await
     }

@@ -218,7 +218,6 @@ fn describe(error: &anyhow::Error) -> Value {
         Some(Error::NotFound(_)) => "OFFLINE",
         Some(Error::OutsideWorkspace { .. }) => "INVALID_ARGUMENT",
         Some(Error::Closed) => "CLOSED",
-        Some(Error::Discarded(_)) => "DISCARDED",
         other => other
             .and_then(Error::code)
             .map_or("INTERNAL", |code| code.as_str()),

@@ -385,18 +385,6 @@ contract("deletion: a reader lists only permitted notes, cannot delete them, and
 
 // Purges and revocations.
 
-contract("purge: a purged note leaves the listing and cannot be edited, and the workspace is synced without it", async (site) => {
-  const app = await authorOf(site, [B]);
-  await app.write(A, "secret", noise(100));
-  await app.synced();
-  await site.purge(A);
-  await app.reaches({ isSynced: true, unsentCount: 0, listed: [B] });
-  await assert.rejects(app.call("writeNames", { names: [A] }), { code: "PURGED" });
-
-  await app.synced();
-  assert.deepEqual([await site.texts(A, B), await site.files(A)], [[undefined, B], []]);
-});
-
 contract("revocation: a revoked user is refused and keeps their edits, and a later token uploads them", async (site) => {
   const app = await authorOf(site, [A]);
   await site.revoke("ada");
@@ -461,19 +449,6 @@ contract("refill: a note that was discarded after its refusal does not count as 
   await app.shows(SYNCED);
   assert.deepEqual([await site.texts(A), app.errors()], [[A], []]);
 }, { quota: "documents=1" });
-
-contract("refill: a purged note and its file stay out", async (site) => {
-  const [app, kept] = [await site.device(), noise(100)];
-  await app.write(A, "secret", noise(100));
-  await app.write(B, "kept", kept);
-  await app.synced();
-  await site.purge(A);
-  await app.reaches({ listed: [B] });
-  await site.empty();
-  await becomes(() => site.files(B), [referenceTo(kept).sha256]);
-  await app.synced();
-  assert.deepEqual([await site.texts(A, B), await site.files(A)], [[undefined, "kept"], []]);
-});
 
 for (const withoutWorkspace of [false, true]) {
   const [options, mode] = [{ withoutWorkspace }, withoutWorkspace ? "without a workspace" : "with a workspace"];

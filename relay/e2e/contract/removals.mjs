@@ -47,7 +47,7 @@ export const COLUMNS = {
   /** How the workspace tells the app: not at all, in the `deleted` field of a change, or with an error that has this code. */
   event: ["none", "deleted", "DESTROYED", "ACCOUNT_CHANGED", "STORAGE_CLEARED"],
   /** The code with which the workspace rejects the calls in `REFUSED_CALLS`, also offline. */
-  refusal: ["none", "DISCARDED", "PURGED", "FORBIDDEN"],
+  refusal: ["none", "PURGED", "FORBIDDEN"],
   /** The versions on the relay. */
   history: [KEPT, GONE],
   /** The note's share of a quota. */
@@ -57,7 +57,6 @@ export const COLUMNS = {
 /** The device's commands that fail with each refusal. `writeNames` is a bulk edit. */
 export const REFUSED_CALLS = {
   none: [],
-  DISCARDED: ["restore"],
   PURGED: ["writeNames", "restore", "recover", "delete", "discard"],
   FORBIDDEN: ["writeNames"],
 };
@@ -77,12 +76,12 @@ export const TABLE = {
   },
   discard: {
     copy: GONE, outbox: CANCELLED, listing: GONE, trash: GONE, summary: GONE, view: GONE, journal: KEPT,
-    recovery: GONE, attachments: KEPT, event: "deleted", refusal: "DISCARDED", history: GONE, quota: GONE,
+    recovery: GONE, attachments: KEPT, event: "deleted", refusal: "none", history: GONE, quota: GONE,
   },
   // An edit that the expiry has not seen lists the note again. Every scenario does that first, to get its copy for recovery.
   expire: {
     copy: GONE, outbox: UPLOADED, listing: GONE, trash: GONE, summary: GONE, view: GONE, journal: KEPT,
-    recovery: GONE, attachments: KEPT, event: "deleted", refusal: "DISCARDED", history: GONE, quota: GONE,
+    recovery: GONE, attachments: KEPT, event: "deleted", refusal: "none", history: GONE, quota: GONE,
   },
   purge: {
     copy: KEPT, outbox: REFUSED, listing: GONE, trash: GONE, summary: GONE, view: KEPT, journal: KEPT,

@@ -10,8 +10,6 @@ const ERRORS = {
   disconnected: ["OFFLINE", "TRANSFER_FAILED"],
   // The Rust client refuses to delete or restore a note that it does not have. Its app reports that with this code.
   absentNote: ["OFFLINE"],
-  // Another device can discard a note at any time, and `restore` then fails.
-  restoring: ["DISCARDED"],
   reducedRight: ["FORBIDDEN"],
   quota: ["QUOTA_BYTES", "QUOTA_DOCUMENTS"],
   expiredToken: ["UNAUTHENTICATED", "TOKEN_FAILED", "OFFLINE"],

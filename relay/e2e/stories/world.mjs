@@ -205,7 +205,6 @@ export class World {
     const action = this.#ledger.begin(device.account, step, seen);
     const { name, text, file } = action;
     if (!text && !seen && device.account.profile === "rust") this.#excuse("absentNote", [device]);
-    if (step.op === "restore") this.#excuse("restoring", [device]);
     const request = device.request(text ? "write" : step.op, { name, text, file: file && fileContent(text, file.size) }).then((reply) => {
       Object.assign(action, { ended: this.#ledger.now, isSaved: !reply.error });
       return reply;

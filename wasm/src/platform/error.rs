@@ -186,10 +186,6 @@ impl From<driver::Error<Self>> for Failure {
                 let message = format!("\"{name}\" must be downloaded first, and no relay is connected");
                 return Self::new("OFFLINE", message);
             }
-            E::Discarded(name) => {
-                let message = format!("\"{name}\" was discarded or has expired, and has no content to restore");
-                return Self::new("DISCARDED", message);
-            }
             E::Forbidden(name) => {
                 let message = format!("this user has no write access to \"{name}\"");
                 return Self::new("FORBIDDEN", message);

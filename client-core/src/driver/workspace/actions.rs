@@ -1,7 +1,7 @@
 //! Deletes, restores, recovers or stores a workspace's document, which is opened in the background if necessary.
 
 use driftwood_crdt::Doc;
-use driftwood_sync::deletion::{is_discarded, Content as Kept};
+use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{expiry, DocumentName, ErrorCode};
 
 use super::Workspace;
@@ -189,9 +189,6 @@ impl<S: Shell> Document<S> {
         let may_count = client.node().may_count_deletions();
         let offline_ms = (!client.node().is_synced(&self.name)).then_some(now_ms);
         content.change(&mut |doc| match (task, copy.take()) {
-            (Task::Mark(Action::Restore, _), _) if is_discarded(doc.version()) => {
-                Err(Error::Discarded(self.name.clone()).into())
-            }
             (Task::Mark(action, kept), _) => action.delta(doc, kept, may_count, now_ms),
             (_, Some(copy)) => expiry::recover_with(doc, copy, offline_ms),
             _ => Ok(None),
