@@ -1,7 +1,7 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 
-import { type Doc, type DocSnapshot, type Workspace, workspace } from "driftwood-sync";
+import { type Doc, type DocSnapshot, type Workspace, destroy, wipe, workspace } from "driftwood-sync";
 import { fileStorage } from "driftwood-sync/node";
 
 import { temporaryFolder } from "./folders.js";
@@ -30,6 +30,17 @@ test("update edits each name once, reports progress, and stores the edits and th
   const reopened = await openIssues(folder);
   expect([...reopened.summaries().values()]).toEqual(names.map(() => "closed"));
   expect(await reopened.read("issues/149")).toEqual({ meta: { state: "closed" } });
+});
+
+test.each(["destroy", "wipe"])("update reports a document as failed if %s removes it during its edit", async (removal) => {
+  const storage = fileStorage(temporaryFolder());
+  const issues = await workspace<Issue>("issues/", { storage });
+  onTestFinished(() => issues.close());
+  const result = await issues.update(["issues/0"], async (doc, name) => {
+    close(doc);
+    await (removal === "wipe" ? wipe({ storage }) : destroy(name, { storage }));
+  });
+  expect(result).toMatchObject({ updated: [], failed: [{ name: "issues/0", error: { code: "DESTROYED" } }] });
 });
 
 test("update keeps at most 64 documents open", async () => {

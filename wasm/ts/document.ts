@@ -117,6 +117,7 @@ export class DocumentFace implements Doc {
 
   #evicted(reason: DriftwoodError): void {
     this.#session.closed = true;
+    this.#session.isDestroyed ||= reason.code === "DESTROYED";
     if (reason.code === "DESTROYED") void this.#session.attachments?.removed();
     this.report(reason);
   }

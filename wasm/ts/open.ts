@@ -194,6 +194,7 @@ async function closeForAll(holding: Holding | undefined): Promise<void> {
 export async function whileRemoving(setup: Setup, name: string | undefined, remove: () => Promise<void>): Promise<void> {
   const database = databaseOf(setup);
   const open = allHoldings().filter((holding) => holding.database === database && holding.name === (name ?? holding.name));
+  for (const { document } of open) document.then((it) => { DocumentFace.sessionOf(it).isDestroyed = true; }, () => undefined);
   const done: Promise<void> = Promise.allSettled(open.map(closeForAll)).then(remove).finally(() => removals.delete(removal));
   const removal: Removal = { database, name, done };
   removals.add(removal);

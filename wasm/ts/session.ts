@@ -42,6 +42,8 @@ export class Session {
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;
+  /** Whether `destroy` or `wipe` has closed the document, and removes its copy. */
+  isDestroyed = false;
   attachments: DocumentAttachments | undefined;
   /** Enforces the document's schema, if it has one. */
   guard: Guard | undefined;

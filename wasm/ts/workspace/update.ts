@@ -38,6 +38,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   const updateOne = async (name: string): Promise<void> => {
     checkSignal();
     const document = await host.open(name);
+    const session = DocumentFace.sessionOf(document as DocumentFace);
     let isEdited = false;
     try {
       // Many documents open in the same task, so slow callbacks would add up to one long task.
@@ -45,8 +46,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
       checkSignal();
       const startMs = performance.now();
       // Inside a transaction, a schema only reports some of the writes that it otherwise refuses.
-      const hasSchema = DocumentFace.sessionOf(document as DocumentFace).guard?.hasSchema;
-      const result = hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
+      const result = session.guard?.hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
       busyMs += performance.now() - startMs;
       await result;
       isEdited = true;
@@ -56,6 +56,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
         throw error;
       });
     }
+    if (session.isDestroyed) throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
   };
   await forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
     await updateOne(name).catch((error: unknown) => errors.set(name, error instanceof Error ? error : asDriftwoodError(error)));
