@@ -1,12 +1,12 @@
 //! The transport-independent side of a connection.
 //!
 //! A *link* is one connection as the protocol sees it. Each link gets an ID and reports [`Event`]s to the task that
-//! owns the node. That task replies through the link's [`Outbox`].
+//! owns the node. That task replies through the link's [`SendQueue`].
 
 mod buffers;
-pub(crate) mod outbox;
-mod outboxes;
 mod redial;
+pub(crate) mod send_queue;
+mod send_queues;
 #[cfg(feature = "simulation")]
 mod simulation;
 mod token;
@@ -20,10 +20,15 @@ use driftwood_sync::{ErrorCode, Input, Limits, LinkId, LinkKind};
 use tokio::sync::{mpsc, OwnedSemaphorePermit, Semaphore};
 
 pub use self::buffers::{BufferBudget, BufferLimit, Charge};
-pub use self::outbox::{Close, Outbox, Transport, GOING_AWAY};
-pub use self::outboxes::Outboxes;
 use self::redial::RedialState;
+pub use self::send_queue::{Close, SendQueue, Transport, GOING_AWAY};
+pub use self::send_queues::SendQueues;
 pub use self::token::{expiry as token_expiry, TokenSource};
+
+/// The former name of [`SendQueue`].
+pub type Outbox = SendQueue;
+/// The former name of [`SendQueues`].
+pub type Outboxes = SendQueues;
 
 /// The memory limit for messages that were received but not yet processed, shared by all connections.
 pub(crate) const INCOMING_BYTES_MAX: usize = 16 << 20;
@@ -43,7 +48,7 @@ pub enum Event {
         /// The kind of connection, such as client to relay or relay to relay.
         kind: LinkKind,
         /// The link's send queue.
-        outbox: Outbox,
+        outbox: SendQueue,
     },
     /// An input for the sync state machine (`Node`). Drop the permit after processing the input.
     Input {
@@ -150,8 +155,8 @@ impl Links {
     }
 
     /// The send queue for a new link.
-    pub(crate) fn outbox(&self, kind: LinkKind, transport: Transport) -> Outbox {
-        let outbox = Outbox::new(self.limits.backlog_bytes, transport);
+    pub(crate) fn outbox(&self, kind: LinkKind, transport: Transport) -> SendQueue {
+        let outbox = SendQueue::new(self.limits.backlog_bytes, transport);
         if let Some(budget) = self.buffers.as_ref().filter(|_| kind == LinkKind::Down) {
             outbox.start_metering(budget.charge(None));
         }
@@ -200,8 +205,8 @@ impl Links {
         &self,
         kind: LinkKind,
         address: Option<IpAddr>,
-        outbox: Outbox,
-    ) -> Option<(LinkId, Outbox)> {
+        outbox: SendQueue,
+    ) -> Option<(LinkId, SendQueue)> {
         let link = LinkId(self.next.fetch_add(1, Ordering::Relaxed));
         let up = Event::Up {
             link,

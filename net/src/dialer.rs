@@ -16,7 +16,7 @@ use tokio_tungstenite::tungstenite::http::Uri;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::{client_async_with_config, WebSocketStream};
 
-use crate::connection::outbox::{Close, Transport, GOING_AWAY};
+use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
 use crate::connection::{Closed, Links};
 use crate::quic::{self, OutgoingConnection};
 use crate::tls::Trust;

@@ -25,7 +25,7 @@ use quinn_proto::HashedConnectionIdGenerator;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout, Instant};
 
-use crate::connection::outbox::{Close, Transport, GOING_AWAY};
+use crate::connection::send_queue::{Close, Transport, GOING_AWAY};
 use crate::connection::{Closed, Links, CLOSE_GRACE};
 use crate::tls::{Identity, ResetKeys, TlsError, Trust};
 

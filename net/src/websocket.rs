@@ -27,7 +27,7 @@ use self::batch::Batch;
 use self::metered::Metered;
 use self::multiplex::Sublinks;
 use self::when_woken::when_woken;
-use crate::connection::outbox::{Close, Next, Outbox, Transport};
+use crate::connection::send_queue::{Close, Next, SendQueue, Transport};
 use crate::connection::{Closed, Event, Links, CLOSE_GRACE, INCOMING_BYTES_MAX};
 
 /// A relay appends this to the `agent` field of its `Hello` message to announce that clients may multiplex several
@@ -111,7 +111,7 @@ impl Links {
     fn run<S>(
         self,
         socket: WebSocketStream<S>,
-        outbox: Outbox,
+        outbox: SendQueue,
         kind: LinkKind,
         address: Option<IpAddr>,
         stop: impl Future<Output = Close>,
@@ -252,7 +252,7 @@ impl Links {
     async fn write<S>(
         &self,
         link: LinkId,
-        outbox: &Outbox,
+        outbox: &SendQueue,
         sublinks: &Sublinks,
         batches: &AtomicBool,
         sink: &mut SplitSink<WebSocketStream<S>, Message>,

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::task::{Context, Wake, Waker};
 
-use driftwood_net::connection::{Event, Outbox};
+use driftwood_net::connection::{Event, SendQueue};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, MemoryLimits, Node, Time};
 use tokio::runtime::{Builder, Runtime};
@@ -70,7 +70,7 @@ pub struct Relay {
     event_loop: EventLoop,
     threads: Inline,
     done: mpsc::UnboundedReceiver<Done>,
-    outboxes: BTreeMap<LinkId, Outbox>,
+    send_queues: BTreeMap<LinkId, SendQueue>,
     access: Arc<Access>,
     attachments: Arc<Attachments>,
     history: Arc<History>,
@@ -191,7 +191,7 @@ impl Relay {
             event_loop,
             threads,
             done,
-            outboxes: BTreeMap::new(),
+            send_queues: BTreeMap::new(),
             access,
             attachments,
             requests,
@@ -211,21 +211,21 @@ impl Relay {
 
     /// Adds a connection.
     pub fn connect(&mut self, link: LinkId, kind: LinkKind) {
-        let outbox = Outbox::simulated(self.node().config().limits.backlog_bytes);
-        self.outboxes.insert(link, outbox.clone());
+        let outbox = SendQueue::simulated(self.node().config().limits.backlog_bytes);
+        self.send_queues.insert(link, outbox.clone());
         self.step(Step::Link(Event::Up { link, kind, outbox }));
     }
 
     /// Removes a connection, unless it is gone already.
     pub fn disconnect(&mut self, link: LinkId) {
-        if self.outboxes.remove(&link).is_some() {
+        if self.send_queues.remove(&link).is_some() {
             self.step(Step::Link(Event::Down { link }));
         }
     }
 
     /// Delivers a message, unless its connection is gone.
     pub fn receive(&mut self, link: LinkId, frame: &[u8]) {
-        if self.outboxes.contains_key(&link) {
+        if self.send_queues.contains_key(&link) {
             let bytes = frame.into();
             self.input(Input::Received { link, bytes });
         }
@@ -239,7 +239,7 @@ impl Relay {
     /// Empties the send queues.
     pub fn take_written(&mut self) -> Vec<Written> {
         let mut all = Vec::new();
-        for (link, outbox) in self.outboxes.clone() {
+        for (link, outbox) in self.send_queues.clone() {
             let mut frames = Vec::new();
             let (has_drained, close) = outbox.drain_into(&mut frames);
             let is_closed = close.is_some();

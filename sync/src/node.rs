@@ -303,7 +303,7 @@ impl Node {
         let version = self.cx.links.get(&link).map_or(0, |it| it.version);
         if self.cx.is_uplink(link) && version >= VERSION_OF_STATED_TIME {
             let statement = (ErrorCode::ClockAhead, None, system_time.as_millis());
-            self.cx.outbox.send_error(link, None, statement);
+            self.cx.outputs.send_error(link, None, statement);
         }
         self.finish_call()
     }
@@ -354,9 +354,9 @@ impl Node {
             access.forget(document);
             if let Some(channel) = access.parked_channel(document) {
                 let code = ErrorCode::ACCESS_UNAVAILABLE;
-                self.cx.outbox.problem(Some(document), Some(link), code, 0);
+                self.cx.outputs.problem(Some(document), Some(link), code, 0);
                 self.cx
-                    .outbox
+                    .outputs
                     .send_error(link, key, (code, Some(channel), 0));
             }
         }
@@ -446,7 +446,7 @@ impl Node {
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
         if payload.len() > NOTICE_BYTES_MAX {
-            self.cx.outbox.problem(
+            self.cx.outputs.problem(
                 None,
                 None,
                 ErrorCode::FrameTooLarge,
@@ -769,7 +769,7 @@ impl Node {
             self.settle_budgets();
         }
         self.workspaces.advance(&mut self.cx);
-        self.cx.outbox.drain()
+        self.cx.outputs.drain()
     }
 
     fn dispatch_input(&mut self, input: Input) {

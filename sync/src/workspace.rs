@@ -84,7 +84,7 @@ impl Workspaces {
         };
         let request = self.open.remove(position).request;
         if let Some(link) = self.link {
-            cx.outbox
+            cx.outputs
                 .send_workspace(link, &WorkspaceMessage::Unsubscribe { request });
         }
         self.open.iter_mut().for_each(Workspace::retry_over_limit);
@@ -210,7 +210,7 @@ impl Workspaces {
             code == ErrorCode::Purged
                 || code == ErrorCode::Forbidden && uplink::is_forbidden(cx, name)
         };
-        for output in cx.outbox.pending() {
+        for output in cx.outputs.pending() {
             match output {
                 Output::Synced { document, link } => record(document, *link, None),
                 Output::Problem {

@@ -182,7 +182,7 @@ impl<H: Host> Client<H> {
                 self.host.notice(Notice::Link { url, state });
             }
         }
-        let (input, permit) = self.connections.outboxes.apply(event);
+        let (input, permit) = self.connections.send_queues.apply(event);
         self.react(input);
         drop(permit);
     }
@@ -262,12 +262,12 @@ impl<H: Host> Client<H> {
                 channel,
                 frame,
             } => {
-                if let Some(input) = self.connections.outboxes.send(link, channel, frame) {
+                if let Some(input) = self.connections.send_queues.send(link, channel, frame) {
                     self.core.handle(input);
                 }
             }
             Command::Disconnect { link, code, reason } => {
-                self.connections.outboxes.close(link, code, reason)
+                self.connections.send_queues.close(link, code, reason)
             }
             Command::Merge {
                 document,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use driftwood_net::connection::{Close, Event, Links, Outboxes, TokenSource};
+use driftwood_net::connection::{Close, Event, Links, SendQueues, TokenSource};
 use driftwood_net::dialer::{
     keep_connected, Address, DialError, DialOptions, LinkState, QUIC_RETRY_INTERVAL,
 };
@@ -30,7 +30,7 @@ struct Dial {
 /// The sending side.
 pub(crate) struct Connections {
     pub(crate) links: Links,
-    pub(crate) outboxes: Outboxes,
+    pub(crate) send_queues: SendQueues,
     report: mpsc::UnboundedSender<(String, LinkState)>,
     dials: BTreeMap<String, Dial>,
     pub(crate) trust: Option<Trust>,
@@ -51,7 +51,7 @@ impl Connections {
         let (report, states) = mpsc::unbounded_channel();
         let connections = Self {
             links,
-            outboxes: Outboxes::default(),
+            send_queues: SendQueues::default(),
             report,
             dials: BTreeMap::new(),
             trust: None,

@@ -91,7 +91,7 @@ fn on_event(shell: &Shell, incoming: &mut Incoming, event: LinkEvent) {
             on_state(shell, url, state);
         }
     }
-    let (input, permit) = shell.connections.borrow_mut().outboxes.apply(event);
+    let (input, permit) = shell.connections.borrow_mut().send_queues.apply(event);
     match input {
         Input::Connected { link, .. } => shell.connected(link, Some(0)),
         Input::Disconnected { link } => shell.disconnected(link),

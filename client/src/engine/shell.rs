@@ -205,7 +205,7 @@ impl io::Network for Shell {
         if let Some(input) = self
             .connections
             .borrow_mut()
-            .outboxes
+            .send_queues
             .send(link, channel, frame)
         {
             self.core_mut().handle(input);
@@ -215,7 +215,7 @@ impl io::Network for Shell {
     fn disconnect(&self, link: LinkId, code: u16, reason: ErrorCode) {
         self.connections
             .borrow_mut()
-            .outboxes
+            .send_queues
             .close(link, code, reason);
     }
 

@@ -3,11 +3,11 @@
 use driftwood_sync::Frame;
 use futures_util::FutureExt as _;
 
-use super::outbox::Next;
-use super::{Close, Outbox, Transport};
+use super::send_queue::Next;
+use super::{Close, SendQueue, Transport};
 
 #[doc(hidden)]
-impl Outbox {
+impl SendQueue {
     /// Creates the send queue of a simulated WebSocket.
     pub fn simulated(backlog_bytes_max: usize) -> Self {
         Self::new(backlog_bytes_max, Transport::WebSocket)

@@ -12,7 +12,7 @@ use futures_util::StreamExt as _;
 use quinn::{Connection, RecvStream};
 use tokio::sync::{watch, Semaphore, SemaphorePermit};
 
-use crate::connection::{Event, Links, Outbox, INCOMING_BYTES_MAX};
+use crate::connection::{Event, Links, SendQueue, INCOMING_BYTES_MAX};
 
 /// Messages up to this length are exempt from the memory limit [`LONG_BYTES_MAX`], so reading them never waits for memory.
 const SHORT_BYTES_MAX: usize = 1 << 10;
@@ -45,7 +45,7 @@ struct Shared {
     link: LinkId,
     control: watch::Sender<ControlStream>,
     long: Semaphore,
-    outbox: Outbox,
+    outbox: SendQueue,
 }
 
 impl Links {
@@ -53,7 +53,7 @@ impl Links {
     pub(super) async fn read_streams(
         &self,
         link: LinkId,
-        outbox: &Outbox,
+        outbox: &SendQueue,
         connection: &Connection,
     ) {
         let (control, _) = watch::channel(ControlStream {

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use quinn::{Connection, SendStream, WriteError};
 
 use super::LANES;
-use crate::connection::outbox::{Close, Next, Outbox, Queued};
+use crate::connection::send_queue::{Close, Next, Queued, SendQueue};
 use crate::connection::{Event, Links};
 
 /// The size up to which short messages for one stream are batched.
@@ -92,12 +92,12 @@ struct Writer<'a> {
 }
 
 impl Links {
-    /// Writes queued frames until the outbox yields a close frame, and returns that frame. Returns `None` if
+    /// Writes queued frames until the send queue yields a close frame, and returns that frame. Returns `None` if
     /// a write fails or the node has stopped.
     pub(super) async fn write_streams(
         &self,
         link: LinkId,
-        outbox: &Outbox,
+        outbox: &SendQueue,
         connection: &Connection,
     ) -> Option<Close> {
         let mut writer = Writer {

@@ -11,14 +11,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::OpCode;
 use tokio_tungstenite::tungstenite::protocol::frame::FrameHeader;
 
-use crate::connection::Outbox;
+use crate::connection::SendQueue;
 
 const HEADER_BYTES_MAX: usize = 14;
 
 /// A stream wrapper that stops reading and closes the connection when an incoming message would exceed a memory limit.
 pub(super) struct Metered<S> {
     stream: S,
-    outbox: Outbox,
+    outbox: SendQueue,
     frames: FrameScanner,
     is_refused: bool,
 }
@@ -78,7 +78,7 @@ impl FrameScanner {
 }
 
 impl<S> Metered<S> {
-    pub(super) fn new(stream: S, outbox: Outbox, frame_bytes_max: usize) -> Self {
+    pub(super) fn new(stream: S, outbox: SendQueue, frame_bytes_max: usize) -> Self {
         let frames = FrameScanner {
             frame_bytes_max: frame_bytes_max as u64,
             ..FrameScanner::default()

@@ -16,7 +16,7 @@ use futures_util::{Sink, SinkExt as _};
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::Message;
 
-use crate::connection::outbox::{Close, Next, Outbox, Transport};
+use crate::connection::send_queue::{Close, Next, SendQueue, Transport};
 use crate::connection::{Closed, Links};
 
 const ATTACH: u8 = 0x80;
@@ -30,7 +30,7 @@ const SUBLINKS_MAX: usize = 64;
 pub(super) struct Sublink {
     number: u16,
     link: LinkId,
-    outbox: Outbox,
+    outbox: SendQueue,
     started: Instant,
 }
 
@@ -197,13 +197,13 @@ mod tests {
     use tokio_tungstenite::WebSocketStream;
 
     use super::*;
-    use crate::connection::{Event, Outboxes};
+    use crate::connection::{Event, SendQueues};
 
     /// An accepted test connection: the client's WebSocket, and the relay side's event queue and send queues.
     struct Connection {
         client: WebSocketStream<DuplexStream>,
         events: Receiver<Event>,
-        outboxes: Outboxes,
+        send_queues: SendQueues,
     }
 
     impl Connection {
@@ -215,7 +215,7 @@ mod tests {
             let mut connection = Self {
                 client: WebSocketStream::from_raw_socket(near, Role::Client, None).await,
                 events,
-                outboxes: Outboxes::default(),
+                send_queues: SendQueues::default(),
             };
             let carrier = connection.connected().await;
             (connection, carrier)
@@ -223,7 +223,7 @@ mod tests {
 
         async fn input(&mut self) -> Input {
             let event = self.events.recv().await.expect("the connection runs");
-            self.outboxes.apply(event).0
+            self.send_queues.apply(event).0
         }
 
         async fn connected(&mut self) -> LinkId {
@@ -270,8 +270,9 @@ mod tests {
         it.send(&[CARRY, 2, 0, 7, 8]).await;
         assert_eq!(it.received().await, (second, vec![7, 8]));
 
-        it.outboxes.send(first, None, [9].into());
-        it.outboxes.close(first, 4401, ErrorCode::Unauthenticated);
+        it.send_queues.send(first, None, [9].into());
+        it.send_queues
+            .close(first, 4401, ErrorCode::Unauthenticated);
         assert_eq!(it.frame().await, [CARRY, 1, 0, 9]);
         assert_eq!(it.frame().await, [DETACH, 1, 0]);
         assert_eq!(it.disconnected().await, first);
@@ -293,7 +294,7 @@ mod tests {
         let (mut it, _) = Connection::accept().await;
         let sublink = it.attach(1).await;
         let frame = vec![0; Limits::default().backlog_bytes + 1];
-        let pressure = it.outboxes.send(sublink, None, frame.into());
+        let pressure = it.send_queues.send(sublink, None, frame.into());
         assert!(matches!(pressure, Some(Input::Congested { link }) if link == sublink));
         it.frame().await;
         assert!(matches!(it.input().await, Input::Drained { link } if link == sublink));

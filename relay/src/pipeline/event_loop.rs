@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_crdt::VersionVector;
-use driftwood_net::connection::{BufferBudget, Event, Outboxes};
+use driftwood_net::connection::{BufferBudget, Event, SendQueues};
 use driftwood_store::StoreError;
 use driftwood_sync::{
     deletion, Capacity, DocumentName, ErrorCode, Event as NodeEvent, Input, Level, LinkKind, Node,
@@ -94,7 +94,7 @@ pub(crate) struct Budgets {
 /// The sync state machine (`Node`) with its connections and its store.
 pub(crate) struct EventLoop {
     node: Node,
-    links: Outboxes,
+    links: SendQueues,
     storage: Storage,
     budgets: Budgets,
     /// The logins of all connections; `None` when authentication is off.
@@ -131,7 +131,7 @@ impl EventLoop {
         node.check_anchors();
         Self {
             node,
-            links: Outboxes::default(),
+            links: SendQueues::default(),
             storage,
             budgets,
             sessions,

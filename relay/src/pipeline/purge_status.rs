@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use driftwood_net::connection::Outboxes;
+use driftwood_net::connection::SendQueues;
 use driftwood_store::Store;
 use driftwood_sync::{DocumentName, LinkKind, Node, PurgeId, PurgeRecord, RelayId};
 use serde_json::json;
@@ -86,7 +86,7 @@ impl PurgeStatus {
     pub(crate) fn of(
         node: &Node,
         mark: &PurgeRecord,
-        links: &Outboxes,
+        links: &SendQueues,
         peer_states: &PeerStates,
     ) -> Self {
         let own = node.config().relay;

@@ -62,7 +62,7 @@ impl Node {
             token: dialled.then(|| self.cx.config.token.clone()).flatten(),
             agent: shorten(&self.cx.config.agent, AGENT_BYTES_MAX).to_owned(),
         };
-        self.cx.outbox.send(link, &Message::Hello(hello));
+        self.cx.outputs.send(link, &Message::Hello(hello));
         self.cx.arm_link(link);
     }
 
@@ -120,7 +120,7 @@ impl Node {
                 self.on_hello(link, hello);
             }
             (false, Message::Login { token }) if session.remote.is_some() => {
-                self.cx.outbox.push(Output::Login { link, token });
+                self.cx.outputs.push(Output::Login { link, token });
             }
             (false, _) => self.fail(link, ErrorCode::Unauthenticated, 0),
             (true, Message::Hello(_)) => self.fail(link, ErrorCode::BadFrame, 0),
@@ -165,7 +165,7 @@ impl Node {
         session.agent = hello.agent;
         match hello.token {
             _ if !self.cx.config.is_guarded() => self.complete_handshake(link),
-            Some(token) => self.cx.outbox.push(Output::Login {
+            Some(token) => self.cx.outputs.push(Output::Login {
                 link,
                 token: Token(token),
             }),
@@ -192,7 +192,7 @@ impl Node {
             .as_ref()
             .filter(|_| session.token_is_stale)
         {
-            self.cx.outbox.send(
+            self.cx.outputs.send(
                 link,
                 &Message::Login {
                     token: Token(token.clone()),
@@ -207,7 +207,7 @@ impl Node {
         } else if self.cx.config.role() == Role::Client {
             if self.cx.confirms_login && self.cx.is_uplink(link) {
                 let number = LOGIN_PING;
-                self.cx.outbox.send(link, &Message::Ping { number });
+                self.cx.outputs.send(link, &Message::Ping { number });
             }
             self.ask_for_loans(link);
             // The link may be short-lived, so open the documents with unsent changes first.
@@ -379,7 +379,7 @@ impl Node {
                 presence::on_presence(&mut self.cx, link, channel, peer, count, state);
             }
             Message::Login { token } => self.on_login(link, token),
-            Message::Ping { number } => self.cx.outbox.send(link, &Message::Pong { number }),
+            Message::Ping { number } => self.cx.outputs.send(link, &Message::Pong { number }),
         }
     }
 
@@ -396,7 +396,7 @@ impl Node {
             value,
             reporter: Reporter::Peer,
         };
-        self.cx.outbox.push(Output::Problem {
+        self.cx.outputs.push(Output::Problem {
             document,
             link: Some(link),
             error,
@@ -537,7 +537,7 @@ impl Node {
         if session.pinged.is_none() && self.cx.now >= session.ping_due(limits) {
             session.pinged = Some(self.cx.now);
             self.cx
-                .outbox
+                .outputs
                 .send(link, &Message::Ping { number: HEARTBEAT });
         }
         if session.paused.is_some_and(|until| self.cx.now >= until) {
@@ -601,8 +601,10 @@ impl Node {
                     session.throttled_until =
                         self.cx.now + Duration::from_millis(wait_ms.min(PAUSE_MS_MAX));
                     let code = ErrorCode::RateLimited;
-                    self.cx.outbox.problem(None, Some(link), code, wait_ms);
-                    self.cx.outbox.send_error(link, None, (code, None, wait_ms));
+                    self.cx.outputs.problem(None, Some(link), code, wait_ms);
+                    self.cx
+                        .outputs
+                        .send_error(link, None, (code, None, wait_ms));
                 }
             }
             Balance::Exhausted { wait_ms } => {
@@ -615,7 +617,7 @@ impl Node {
 
     /// Reports an error to the I/O layer and the peer, and closes the link.
     pub(super) fn fail(&mut self, link: LinkId, code: ErrorCode, value: u64) {
-        self.cx.outbox.problem(None, Some(link), code, value);
+        self.cx.outputs.problem(None, Some(link), code, value);
         self.end(link, code, None, value);
     }
 
@@ -627,9 +629,9 @@ impl Node {
         about: Option<Channel>,
         value: u64,
     ) {
-        self.cx.outbox.send_error(link, None, (code, about, value));
+        self.cx.outputs.send_error(link, None, (code, about, value));
         let close = code.close_code().unwrap_or(4400);
-        self.cx.outbox.push(Output::Disconnect {
+        self.cx.outputs.push(Output::Disconnect {
             link,
             code: close,
             reason: code,
@@ -685,7 +687,7 @@ impl Node {
     /// Handles a renewed token. It is ignored if authentication is off.
     fn on_login(&mut self, link: LinkId, token: Token) {
         if self.cx.config.is_guarded() {
-            self.cx.outbox.push(Output::Login { link, token });
+            self.cx.outputs.push(Output::Login { link, token });
         }
     }
 
@@ -723,7 +725,7 @@ impl Node {
         if session.is_mesh() && !session.dialled {
             // The connecting peer has proved that it is a relay, so it may see this relay's token.
             if let Some(token) = self.cx.config.token.clone().map(Token) {
-                self.cx.outbox.send(link, &Message::Login { token });
+                self.cx.outputs.send(link, &Message::Login { token });
             }
         }
         self.complete_handshake(link);
@@ -761,7 +763,7 @@ impl Node {
         let up: Vec<(LinkId, LinkKind)> = up.map(|(&link, session)| (link, session.kind)).collect();
         for (link, kind) in up {
             let token = token.clone();
-            self.cx.outbox.send(link, &Message::Login { token });
+            self.cx.outputs.send(link, &Message::Login { token });
             if kind == LinkKind::Up {
                 opens::retry_refused(&mut self.cx, link);
             }

@@ -35,7 +35,7 @@ impl Node {
             self.resync(now);
             let told = self.cx.links.iter().filter(|(_, it)| takes_epoch(it));
             for link in told.map(|(&link, _)| link).collect::<Vec<LinkId>>() {
-                self.cx.outbox.push(Output::Disconnect {
+                self.cx.outputs.push(Output::Disconnect {
                     link,
                     code: CLOSE_RESTART,
                     reason: ErrorCode::Timeout,
@@ -85,11 +85,11 @@ impl Node {
             cx.purge_epochs.remove(name);
             return false;
         }
-        cx.outbox.send(link, &Message::Shut { channel: key });
+        cx.outputs.send(link, &Message::Shut { channel: key });
         self.leave(link, key);
         opens::keep_refused(&mut self.cx, link, key, ErrorCode::Purged);
         self.cx
-            .outbox
+            .outputs
             .problem(Some(name), Some(link), ErrorCode::Purged, 0);
         true
     }
@@ -105,7 +105,7 @@ impl Node {
             .filter(|_| RELAY && takes_epoch(session))
         {
             let frame = Control::Epoch { epoch }.encode();
-            self.cx.outbox.send_frame(link, None, frame);
+            self.cx.outputs.send_frame(link, None, frame);
         } else if session.version < VERSION_OF_EPOCHS {
             self.report_epoch(link, None);
         }

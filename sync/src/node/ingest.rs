@@ -283,7 +283,7 @@ impl Node {
         } else {
             if let Some(document) = self.cx.documents.get(key).filter(|_| RELAY) {
                 for (replica, principal) in credits {
-                    self.cx.outbox.push(Output::Bind {
+                    self.cx.outputs.push(Output::Bind {
                         document: document.name.clone(),
                         replica,
                         principal,
@@ -319,7 +319,7 @@ impl Node {
         let Some(document) = self.cx.documents.get_mut(key) else {
             return;
         };
-        self.cx.outbox.push(Output::Store {
+        self.cx.outputs.push(Output::Store {
             document: document.name.clone(),
             delta: Arc::clone(&bytes),
             from: from.clone(),
@@ -384,7 +384,7 @@ impl Node {
         let Ok((from, to)) = span else {
             return self
                 .cx
-                .outbox
+                .outputs
                 .problem(Some(name), None, ErrorCode::BadFrame, 0);
         };
         if to.is_empty() {
@@ -441,7 +441,7 @@ impl Node {
         }
         document.version.merge(version);
         if self.cx.config.role() == Role::Client {
-            self.cx.outbox.push(Output::Saved {
+            self.cx.outputs.push(Output::Saved {
                 document: name.clone(),
                 level: Level::Local,
                 version: document.durable.clone(),
@@ -499,7 +499,7 @@ impl Node {
     /// Handles a failed write. A relay rolls back to the durable version and suspends the document. A client keeps
     /// it in memory, and its I/O layer retries.
     pub(super) fn store_failed(&mut self, name: &DocumentName, code: ErrorCode) {
-        self.cx.outbox.problem(Some(name), None, code, 0);
+        self.cx.outputs.problem(Some(name), None, code, 0);
         let Some(key) = self.cx.documents.key(name) else {
             return;
         };
@@ -528,7 +528,9 @@ impl Node {
         for (&link, peer) in &document.peers {
             let about = peer.their_channel;
             if about.is_some() {
-                self.cx.outbox.send_error(link, Some(key), (code, about, 0));
+                self.cx
+                    .outputs
+                    .send_error(link, Some(key), (code, about, 0));
             }
         }
         self.admission.recount(&mut self.cx, key);
@@ -571,7 +573,7 @@ impl Node {
         document.version = version;
         document.unsent.clear();
         let Some(link) = link else {
-            return self.cx.outbox.problem(Some(name), None, code, 0);
+            return self.cx.outputs.problem(Some(name), None, code, 0);
         };
         match code {
             ErrorCode::Gap => self.cx.report_gap(link, key),
@@ -635,7 +637,7 @@ impl Node {
                     it.claim = Some((replica, principal));
                 });
             } else {
-                self.cx.outbox.push(Output::Bind {
+                self.cx.outputs.push(Output::Bind {
                     document: name,
                     replica,
                     principal,
@@ -706,7 +708,7 @@ impl Node {
                     hash: part.hash,
                     offset: held,
                 };
-                self.cx.outbox.send(link, &want);
+                self.cx.outputs.send(link, &want);
                 uplink::count_download(&mut self.cx, link, key, held, part.total);
             }
             Assembled::Whole(bytes) => {

@@ -399,8 +399,8 @@ impl Node {
         if let Some(session) = session.filter(|it| now >= it.next_memory_error) {
             session.next_memory_error = now + RETRY_PAUSE;
             let code = ErrorCode::LIMIT_MEMORY;
-            self.cx.outbox.problem(None, Some(link), code, limit);
-            self.cx.outbox.send_error(link, None, (code, None, limit));
+            self.cx.outputs.problem(None, Some(link), code, limit);
+            self.cx.outputs.send_error(link, None, (code, None, limit));
         }
     }
 

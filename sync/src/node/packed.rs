@@ -50,7 +50,7 @@ impl Node {
         let mut links = self.cx.links.iter();
         if let Some((&link, _)) = links.find(|(_, it)| it.kind == LinkKind::Up && it.packs()) {
             let frame = Packed::Return(document, last).encode();
-            self.cx.outbox.send_frame(link, None, frame);
+            self.cx.outputs.send_frame(link, None, frame);
         }
         self.finish_call()
     }
@@ -76,7 +76,7 @@ impl Node {
         let session = self.cx.links.get(&link).filter(|_| self.cx.borrows);
         if session.is_some_and(|it| it.kind == LinkKind::Up && it.packs()) {
             self.cx
-                .outbox
+                .outputs
                 .send_frame(link, None, Packed::Borrow.encode());
         }
     }
@@ -219,7 +219,7 @@ impl Node {
             self.fail(link, ErrorCode::BadFrame, 0);
         } else if is_relay {
             let frame = Packed::Restate(open.channel).encode();
-            self.cx.outbox.send_frame(link, key, frame);
+            self.cx.outputs.send_frame(link, key, frame);
             access::forget_unless_open(&mut self.cx, link, name);
         }
         Err(())

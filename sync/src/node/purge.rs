@@ -73,7 +73,7 @@ impl Node {
             self.reassembly.forget(&name);
         }
         let ids = ids.iter().copied().collect();
-        self.cx.outbox.push(Output::Purge { ids });
+        self.cx.outputs.push(Output::Purge { ids });
     }
 
     /// Sends `PURGED` to a document's subscribers and removes it.
@@ -93,10 +93,10 @@ impl Node {
             if about.is_some() {
                 let channel = open_sent.then_some(key);
                 let error = (ErrorCode::Purged, about, 0);
-                self.cx.outbox.send_error(link, channel, error);
+                self.cx.outputs.send_error(link, channel, error);
             }
             if open_sent {
-                self.cx.outbox.send(link, &Message::Shut { channel: key });
+                self.cx.outputs.send(link, &Message::Shut { channel: key });
             }
         }
         for (link, ..) in peers {

@@ -96,7 +96,7 @@ impl Node {
         document.version = VersionVector::new();
         for (link, open_sent, made_room) in peers {
             if open_sent {
-                self.cx.outbox.send(link, &Message::Shut { channel: key });
+                self.cx.outputs.send(link, &Message::Shut { channel: key });
             }
             self.leave(link, key);
             if made_room {
@@ -210,7 +210,7 @@ impl Node {
             return idle::arm_if_abandoned(&mut self.cx, key);
         }
         for link in document.peers.keys().copied().collect::<Vec<LinkId>>() {
-            self.cx.outbox.send(link, &Message::Shut { channel: key });
+            self.cx.outputs.send(link, &Message::Shut { channel: key });
             self.leave(link, key);
         }
     }
@@ -522,7 +522,7 @@ impl Node {
     /// Closes a link that uses another principal's replica ID. An honest client then takes a new ID.
     pub(super) fn forged(&mut self, link: LinkId, name: &DocumentName, about: Option<Channel>) {
         let code = ErrorCode::ForgedReplica;
-        self.cx.outbox.problem(Some(name), Some(link), code, 0);
+        self.cx.outputs.problem(Some(name), Some(link), code, 0);
         self.end(link, code, about, 0);
     }
 }

@@ -91,6 +91,6 @@ pub(crate) fn send_status(cx: &mut Context, link: LinkId, name: &DocumentName, a
         right,
         bytes,
     };
-    cx.outbox
+    cx.outputs
         .send_frame(link, cx.documents.key(name), status.encode());
 }

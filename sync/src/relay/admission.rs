@@ -380,7 +380,7 @@ impl Admission {
                     used: gauge.used,
                     limit: gauge.limit,
                 };
-                cx.outbox.send_frame(link, Some(key), warning.encode());
+                cx.outputs.send_frame(link, Some(key), warning.encode());
             }
         }
     }

@@ -98,7 +98,7 @@ fn start_reconciliation(cx: &mut Context, feed: &Feed, link: LinkId) {
         session.exchange().survey_due = None;
         session.exchange().survey = Some(Box::default());
         let (from, number) = (0, 0);
-        cx.outbox.send(link, &Message::Survey { from, number });
+        cx.outputs.send(link, &Message::Survey { from, number });
     }
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn request_feed(cx: &mut Context, feed: &Feed, link: LinkId, after: u
     session.exchange().due = None;
     session.exchange().asked = Some(after);
     session.exchange().differed = None;
-    cx.outbox.send(link, &Message::Since { after });
+    cx.outputs.send(link, &Message::Since { after });
 }
 
 pub(crate) fn on_since(cx: &mut Context, feed: &Feed, link: LinkId, after: u64) {
@@ -148,7 +148,7 @@ pub(crate) fn send_feed(cx: &mut Context, feed: &Feed, link: LinkId) {
     let exchange = session.exchange.as_mut();
     if let Some(after) = exchange.and_then(|it| it.to_answer.take()) {
         let changes = feed.changes(cx, after);
-        cx.outbox.send(link, &Message::Changes(changes));
+        cx.outputs.send(link, &Message::Changes(changes));
     }
 }
 
@@ -216,7 +216,7 @@ pub(crate) fn on_changes(
     if changes.more {
         let after = changes.upto;
         session.exchange().asked = Some(after);
-        cx.outbox.send(link, &Message::Since { after });
+        cx.outputs.send(link, &Message::Since { after });
         return Ok(());
     }
     session.exchange().asked = None;

@@ -358,7 +358,7 @@ impl Listings {
                 && take_room(&mut room, bytes)
         });
         let request = subscription.request;
-        cx.outbox
+        cx.outputs
             .send_workspace(link, &WorkspaceMessage::Documents { request, documents });
     }
 }
@@ -472,7 +472,7 @@ impl Subscription {
             ListingStatus::Partial
         };
         let stale = backlog.stale.take().unwrap_or_default();
-        cx.outbox.send_workspace(
+        cx.outputs.send_workspace(
             link,
             &WorkspaceMessage::Listing {
                 request: self.request,
@@ -632,7 +632,7 @@ fn take_room(room: &mut u64, bytes: u64) -> bool {
 }
 
 pub(crate) fn send_status(cx: &mut Context, link: LinkId, request: u64, status: ListingStatus) {
-    cx.outbox.send_workspace(
+    cx.outputs.send_workspace(
         link,
         &WorkspaceMessage::Listing {
             request,

@@ -71,7 +71,7 @@ impl Loans {
         };
         if let Some(last) = self.remove(&(document.name.clone(), user.clone()), is_usable) {
             let frame = Packed::Lend(about, last).encode();
-            cx.outbox.send_frame(link, Some(key), frame);
+            cx.outputs.send_frame(link, Some(key), frame);
         }
     }
 

@@ -74,7 +74,7 @@ impl Notices {
         let frame = notice.encode(cx.now);
         for &link in &cx.mesh {
             if Some(link) != origin && cx.knows_control(link) {
-                cx.outbox.send_frame(link, None, Arc::clone(&frame));
+                cx.outputs.send_frame(link, None, Arc::clone(&frame));
             }
         }
         if self.recent.len() == NOTICES_MAX {
@@ -90,7 +90,7 @@ impl Notices {
             return;
         }
         for notice in self.recent.iter().filter(|it| it.expires > cx.now) {
-            cx.outbox.send_frame(link, None, notice.encode(cx.now));
+            cx.outputs.send_frame(link, None, notice.encode(cx.now));
         }
     }
 }

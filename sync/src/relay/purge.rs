@@ -100,7 +100,7 @@ impl Purges {
                 to_remove.extend(now.is_purged().then_some(now.id));
             }
             lifted.extend((!now.is_purged()).then_some(now.id));
-            cx.outbox.push(Output::Mark { mark: now.clone() });
+            cx.outputs.push(Output::Mark { mark: now.clone() });
             self.put(now.clone());
             answer.extend((now != mark).then(|| now.clone()));
             news.push(now);
@@ -155,11 +155,11 @@ impl Purges {
         if mark.is_purged() && open {
             self.removing.insert(mark.id);
             let ids = vec![mark.id];
-            cx.outbox.push(Output::Purge { ids });
+            cx.outputs.push(Output::Purge { ids });
         } else if open {
             // The purge was undone, so remove nothing: a stored document with this name may be a new one.
             mark.note(own, true);
-            cx.outbox.push(Output::Mark { mark: mark.clone() });
+            cx.outputs.push(Output::Mark { mark: mark.clone() });
         }
         self.put(mark);
     }
@@ -181,7 +181,7 @@ impl Purges {
             digest: self.digest,
             marks,
         });
-        cx.outbox.send(link, &message);
+        cx.outputs.send(link, &message);
     }
 }
 

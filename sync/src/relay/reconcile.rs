@@ -50,7 +50,7 @@ pub(crate) fn on_survey(cx: &mut Context, feed: &mut Feed, link: LinkId, from: u
             all[start..end].to_vec()
         },
     };
-    cx.outbox.send(link, &Message::Symbols(symbols));
+    cx.outputs.send(link, &Message::Symbols(symbols));
 }
 
 pub(crate) fn on_symbols(cx: &mut Context, feed: &mut Feed, link: LinkId, symbols: &Symbols) {
@@ -83,7 +83,7 @@ pub(crate) fn on_symbols(cx: &mut Context, feed: &mut Feed, link: LinkId, symbol
     if let Some(session) = cx.links.get_mut(&link) {
         session.exchange().survey = Some(survey);
     }
-    cx.outbox.send(link, &Message::Survey { from, number });
+    cx.outputs.send(link, &Message::Survey { from, number });
 }
 
 fn local_sketch(cx: &Context, feed: &Feed, secret: HashKey) -> LocalSketch {
@@ -114,7 +114,7 @@ fn compared(
         head: ours.head,
         items: items.copied().collect(),
     };
-    cx.outbox.send(link, &message);
+    cx.outputs.send(link, &message);
     let found = differ.iter().filter_map(|item| find(item).ok());
     let keys: Vec<DocumentKey> = found.map(|at| ours.items[at].1).collect();
     matched(cx, feed, link, (ours.head, &keys), number);

@@ -153,7 +153,7 @@ pub(crate) fn store_notes(cx: &mut Context, key: DocumentKey) {
         // Beyond `TESTIMONY_NOTES_MAX`, a client's report of lost changes is not stored. It stays in memory until the
         // relay restarts.
         if !note.is_testimony() || stored.testimony_count <= TESTIMONY_NOTES_MAX {
-            cx.outbox.push(Output::Bind {
+            cx.outputs.push(Output::Bind {
                 document: document.name.clone(),
                 replica: id,
                 principal: note.encode(),

@@ -74,7 +74,7 @@ impl Revocations {
         entries.retain(|entry| {
             if entry.subject.len() > SUBJECT_BYTES_MAX {
                 let limit = SUBJECT_BYTES_MAX as u64;
-                cx.outbox
+                cx.outputs
                     .problem(None, origin, ErrorCode::FrameTooLarge, limit);
                 return false;
             }
@@ -103,7 +103,7 @@ impl Revocations {
                 self.compare(cx, link, &theirs, is_answer);
             }
             Err(error) => {
-                cx.outbox
+                cx.outputs
                     .problem(None, Some(link), ErrorCode::BadFrame, error.offset() as u64);
             }
         }
@@ -167,7 +167,7 @@ impl Revocations {
         let frame = notice.encode();
         for &link in links {
             if cx.knows_control(link) {
-                cx.outbox.send_frame(link, None, Arc::clone(&frame));
+                cx.outputs.send_frame(link, None, Arc::clone(&frame));
             }
         }
     }

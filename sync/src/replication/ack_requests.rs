@@ -70,7 +70,7 @@ pub(crate) fn request(cx: &mut Context, key: DocumentKey) {
                 peer.headers_sent.note(step);
             }
             uplink.next_ack_request = (cx.now + cx.config.limits.news_pause, own_seq);
-            cx.outbox
+            cx.outputs
                 .send_frame(link, Some(key), cx.frames.of(key, &delta));
         }
     }

@@ -38,7 +38,7 @@ pub(crate) fn send_first_acks(cx: &mut Context, link: LinkId, key: DocumentKey) 
         let version = document.saved_version(Role::Relay, level);
         if let Some(peer) = document.peers.get(&link).filter(|_| !version.is_empty()) {
             let frame = packing::ack(peer, key, level, version);
-            cx.outbox.send_frame(link, Some(key), frame);
+            cx.outputs.send_frame(link, Some(key), frame);
         }
     }
 }
@@ -113,7 +113,7 @@ pub(crate) fn send_owed(cx: &mut Context, key: DocumentKey) {
                 peer.told.note(own, level, &version);
             }
             let frame = packing::ack(peer, key, level, version);
-            cx.outbox.send_frame(link, Some(key), frame);
+            cx.outputs.send_frame(link, Some(key), frame);
         }
     }
 }
@@ -164,7 +164,7 @@ pub(crate) fn saved_elsewhere(cx: &mut Context, key: DocumentKey, version: &Vers
         let raised: Vec<ReplicaId> = raised.map(|(replica, _)| replica).collect();
         document.elsewhere.merge(version);
         if cx.config.role() == Role::Relay && !raised.is_empty() {
-            cx.outbox.push(Output::Saved {
+            cx.outputs.push(Output::Saved {
                 document: document.name.clone(),
                 level: Level::Replicated,
                 version: version.clone(),
@@ -193,7 +193,7 @@ pub(crate) fn report_copies(cx: &mut Context, key: DocumentKey, is_single: bool)
                 used: if is_single { 1 } else { 2 },
                 limit: 2,
             };
-            cx.outbox.send_frame(link, Some(key), warning.encode());
+            cx.outputs.send_frame(link, Some(key), warning.encode());
         }
     }
 }
@@ -267,7 +267,7 @@ fn send_batch_if_due(cx: &mut Context, key: DocumentKey, early: Duration) {
                 .own
                 .is_some_and(|own| peer.told.has(own, level, &version));
             if !mesh && !told && peer.is_subscribed() {
-                cx.outbox.send_frame(link, Some(key), Arc::clone(&frame));
+                cx.outputs.send_frame(link, Some(key), Arc::clone(&frame));
             }
         }
     }
@@ -308,7 +308,7 @@ fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVect
     document
         .resumable_upload
         .take_if(|it| known.includes(&it.to));
-    cx.outbox.push(Output::Saved {
+    cx.outputs.push(Output::Saved {
         document: document.name.clone(),
         level,
         version: version.clone(),
@@ -328,7 +328,7 @@ fn raise(cx: &mut Context, key: DocumentKey, level: Level, version: &VersionVect
                 level,
                 version: version.clone(),
             };
-            cx.outbox.send(link, &ack);
+            cx.outputs.send(link, &ack);
         }
     }
 }

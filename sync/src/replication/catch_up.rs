@@ -86,7 +86,7 @@ pub(crate) fn start_loads(cx: &mut Context, link: LinkId) {
         let anchors = std::mem::take(&mut peer.anchors);
         peer.loading = Some(Loading::Fresh);
         session.loads += 1;
-        cx.outbox.push(Output::Load {
+        cx.outputs.push(Output::Load {
             link,
             document: document.name.clone(),
             since,
@@ -135,7 +135,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         };
         // Decode only the delta's version range: it was validated before it was stored, and storage has checksums.
         let Ok((from, to)) = Delta::span(bytes) else {
-            cx.outbox
+            cx.outputs
                 .problem(Some(name), None, ErrorCode::StoreCorrupt, 0);
             break;
         };
@@ -152,7 +152,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
         progress = true;
         let mut outgoing = Outgoing::new(bytes, &from, cx.config.limits.chunk_bytes);
         if let Some(frame) = outgoing.pack(peer, key) {
-            cx.outbox.send_frame(link, Some(key), frame);
+            cx.outputs.send_frame(link, Some(key), frame);
             peer.sent(&to, false);
             continue;
         }
@@ -174,7 +174,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
             peer.headers_sent.note(step);
         }
         let frame = cx.frames.of(key, bytes);
-        cx.outbox.send_frame(link, Some(key), frame);
+        cx.outputs.send_frame(link, Some(key), frame);
         peer.sent(&to, session.is_mesh());
     }
     // If the read returned nothing that the peer needs, wait for the next flush. An immediate retry would loop.
@@ -182,7 +182,7 @@ fn send_loaded(cx: &mut Context, link: LinkId, name: &DocumentName, deltas: &[Ar
     if too_large && cx.config.role() == Role::Relay {
         undeliverable(cx, link, key, max as u64);
     } else if too_large {
-        cx.outbox
+        cx.outputs
             .problem(Some(name), None, ErrorCode::LimitDelta, max as u64);
     }
     if progress {
@@ -275,7 +275,7 @@ pub(crate) fn request_tombstones(cx: &mut Context, link: LinkId, key: DocumentKe
     asked.extend(dots);
     if peer.may_report(cx.now, cx.config.limits.gap_time) {
         let (channel, dots) = (key, peer.asked.clone());
-        cx.outbox
+        cx.outputs
             .send(link, &Message::NeedSkeleton { channel, dots });
         cx.report_gap(link, key);
     }

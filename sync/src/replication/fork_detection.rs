@@ -47,7 +47,7 @@ pub(crate) fn forked(cx: &mut Context, key: DocumentKey) {
         return;
     };
     if let Some(replica) = document.own.take() {
-        cx.outbox.push(Output::Forked {
+        cx.outputs.push(Output::Forked {
             document: document.name.clone(),
             replica,
         });

@@ -63,7 +63,7 @@ pub(crate) fn broadcast(
         }
         peer.sent(to, session.is_mesh());
         if let Some(frame) = packed {
-            cx.outbox.send_frame(link, Some(key), frame);
+            cx.outputs.send_frame(link, Some(key), frame);
             continue;
         }
         let step = step.filter(|_| session.compresses_headers());
@@ -72,7 +72,7 @@ pub(crate) fn broadcast(
         } else {
             with_header.get_or_insert_with(|| cx.frames.of(key, delta))
         };
-        cx.outbox.send_frame(link, Some(key), Arc::clone(frame));
+        cx.outputs.send_frame(link, Some(key), Arc::clone(frame));
     }
     for link in late {
         catch_up::schedule(cx, link, key);

@@ -127,7 +127,7 @@ pub(crate) fn send_queued_opens(cx: &mut Context, link: LinkId) {
         let ends_batch = window.in_flight % BATCH_OPENS == 0;
         open_once(cx, link, key);
         if ends_batch {
-            cx.outbox.send(link, &Message::Ping { number: BATCH_PING });
+            cx.outputs.send(link, &Message::Ping { number: BATCH_PING });
         }
     }
 }

@@ -77,7 +77,7 @@ pub(crate) fn send_open(cx: &mut Context, link: LinkId, key: DocumentKey) {
         }
         .encode(),
     };
-    cx.outbox.send_frame(link, Some(key), frame);
+    cx.outputs.send_frame(link, Some(key), frame);
 }
 
 pub(crate) fn ack(

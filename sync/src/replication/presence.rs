@@ -25,7 +25,7 @@ pub(crate) fn announce(cx: &mut Context, name: &DocumentName, state: Option<Arc<
     let max = limits.presence_bytes;
     if state.as_ref().is_some_and(|state| state.len() > max) {
         let code = ErrorCode::LimitPresence;
-        return cx.outbox.problem(Some(name), None, code, max as u64);
+        return cx.outputs.problem(Some(name), None, code, max as u64);
     }
     let Some(key) = cx.documents.key(name) else {
         return;
@@ -195,7 +195,7 @@ pub(crate) fn send_presences(cx: &mut Context, link: LinkId, key: DocumentKey) {
     let relay = cx.config.role() == Role::Relay && !is_busy;
     for (peer, count, state) in own.chain(others.filter(|_| relay)) {
         let state = Some(Arc::clone(state));
-        cx.outbox.send(
+        cx.outputs.send(
             link,
             &Message::Presence {
                 channel: key,
@@ -263,7 +263,7 @@ fn pass_on(
     match cx.config.role() {
         Role::Client => {
             let document = document.name.clone();
-            cx.outbox.push(Output::Presence {
+            cx.outputs.push(Output::Presence {
                 document,
                 peer,
                 state,
@@ -314,7 +314,7 @@ fn spread(
         // A peer whose writes were refused still takes part in presence.
         let is_open = subscriber.open_sent && subscriber.their_channel.is_some();
         if Some(link) != via && is_open && may {
-            cx.outbox.send_frame(link, Some(key), Arc::clone(&frame));
+            cx.outputs.send_frame(link, Some(key), Arc::clone(&frame));
         }
     }
 }

@@ -84,7 +84,7 @@ fn send_part(cx: &mut Context, link: LinkId, key: DocumentKey) -> Option<usize> 
         offset: start as u64,
         bytes: transfer.bytes[start..end].into(),
     };
-    cx.outbox.send(link, &Message::Part(part));
+    cx.outputs.send(link, &Message::Part(part));
     transfer.sent = end;
     if end < total {
         // The small first part of a transfer does not count towards the congestion window, because the receiver

@@ -97,7 +97,7 @@ pub(crate) fn check_synced(cx: &mut Context, key: DocumentKey) {
                     .as_mut()
                     .and_then(|it| it.finish_download(name)),
             );
-            cx.outbox.push(Output::Synced {
+            cx.outputs.push(Output::Synced {
                 document: name.clone(),
                 link,
             });

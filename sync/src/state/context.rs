@@ -23,7 +23,7 @@ use crate::state::download_budget::DownloadBudget;
 use crate::state::frame_cache::FrameCache;
 use crate::state::link::Link;
 use crate::state::link_access::LinkAccess;
-use crate::state::outbox::Outbox;
+use crate::state::outputs::Outputs;
 use crate::state::peer::Peer;
 use crate::state::shared::SharedStore;
 
@@ -42,7 +42,7 @@ pub(crate) struct Context {
     pub(crate) callers: Vec<RelayId>,
     pub(crate) timers: Timers,
     pub(crate) frames: FrameCache,
-    pub(crate) outbox: Outbox,
+    pub(crate) outputs: Outputs,
     pub(crate) events: Vec<Event>,
     /// Whether an `Open` message that the client's token does not fully permit waits for an access decision from the I/O
     /// layer.
@@ -82,7 +82,7 @@ impl Context {
             callers: Vec::new(),
             timers: Timers::default(),
             frames: FrameCache::default(),
-            outbox: Outbox::default(),
+            outputs: Outputs::default(),
             events: Vec::new(),
             defers_opens: false,
             credited: Vec::new(),
@@ -169,9 +169,9 @@ impl Context {
             .peers
             .get(&link)
             .and_then(|peer| peer.their_channel);
-        self.outbox
+        self.outputs
             .problem(Some(&document.name), Some(link), code, value);
-        self.outbox
+        self.outputs
             .send_error(link, Some(key), (code, about, value));
     }
 
@@ -215,9 +215,9 @@ impl Context {
         code: ErrorCode,
         value: u64,
     ) {
-        self.outbox.problem(Some(name), Some(link), code, value);
+        self.outputs.problem(Some(name), Some(link), code, value);
         let key = self.documents.key(name);
-        self.outbox
+        self.outputs
             .send_error(link, key, (code, Some(channel), value));
     }
 
@@ -302,7 +302,7 @@ impl Context {
             Some(packed) => Packed::Gap(channel, packed).encode(),
             None => Message::Gap { channel, version }.encode(),
         };
-        self.outbox.send_frame(link, Some(key), frame);
+        self.outputs.send_frame(link, Some(key), frame);
     }
 
     pub(crate) fn clear_gap(&mut self, link: LinkId, key: DocumentKey) {

@@ -82,7 +82,7 @@ impl Context {
             link.check.liveness = link.check.liveness.max(liveness);
             link.check.unanswered += 1;
             link.pinged.get_or_insert(self.now);
-            self.outbox.send(id, &Message::Ping { number: CHECK_PING });
+            self.outputs.send(id, &Message::Ping { number: CHECK_PING });
             self.events.push(Event::Liveness);
             self.arm_link(id);
         }

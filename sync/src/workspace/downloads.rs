@@ -129,7 +129,7 @@ impl Downloads {
                 break;
             }
             self.requests.push((cx.now, names.clone()));
-            cx.outbox
+            cx.outputs
                 .send_workspace(link, &WorkspaceMessage::Fetch { request, names });
         }
         while self.refreshing.len() < REFRESHES_MAX {

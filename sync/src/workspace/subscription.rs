@@ -210,7 +210,7 @@ impl Workspace {
             key,
             symbols: sketch.symbols().to_vec(),
         };
-        cx.outbox.send_workspace(link, &message);
+        cx.outputs.send_workspace(link, &message);
     }
 
     fn unconfirm(&mut self, key: u64, is_stale: &dyn Fn(u64) -> bool) {

@@ -8,13 +8,13 @@ use crate::protocol::workspace::WorkspaceMessage;
 
 /// Outputs in execution order.
 #[derive(Debug, Default)]
-pub(crate) struct Outbox {
-    outputs: Vec<Output>,
+pub(crate) struct Outputs {
+    list: Vec<Output>,
 }
 
-impl Outbox {
+impl Outputs {
     pub(crate) fn push(&mut self, output: Output) {
-        self.outputs.push(output);
+        self.list.push(output);
     }
 
     pub(crate) fn send(&mut self, link: LinkId, message: &Message) {
@@ -66,10 +66,10 @@ impl Outbox {
     }
 
     pub(crate) fn pending(&self) -> &[Output] {
-        &self.outputs
+        &self.list
     }
 
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Output> + '_ {
-        self.outputs.drain(..)
+        self.list.drain(..)
     }
 }

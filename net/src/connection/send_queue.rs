@@ -58,7 +58,7 @@ pub(crate) type Queued = (Option<Channel>, Frame);
 
 /// A link's send queue. Clones share it.
 #[derive(Clone)]
-pub struct Outbox {
+pub struct SendQueue {
     shared: Arc<Shared>,
 }
 
@@ -160,13 +160,13 @@ pub const GOING_AWAY: Close = Close {
 
 /// The next write of a connection.
 pub(crate) enum Next {
-    /// Frames to write as one batch. Afterwards, call [`Outbox::sent`] with their total length.
+    /// Frames to write as one batch. Afterwards, call [`SendQueue::sent`] with their total length.
     Frames(Vec<Queued>),
     /// A close frame; nothing follows.
     Close(Close),
 }
 
-impl Outbox {
+impl SendQueue {
     /// Creates a queue that is congested above `backlog_bytes_max`.
     pub(crate) fn new(backlog_bytes_max: usize, transport: Transport) -> Self {
         let shared = Shared {
@@ -367,11 +367,11 @@ mod tests {
         (None, vec![0; bytes].into())
     }
 
-    fn outbox(backlog_bytes_max: usize) -> Outbox {
-        Outbox::new(backlog_bytes_max, Transport::WebSocket)
+    fn outbox(backlog_bytes_max: usize) -> SendQueue {
+        SendQueue::new(backlog_bytes_max, Transport::WebSocket)
     }
 
-    async fn frames(outbox: &Outbox) -> usize {
+    async fn frames(outbox: &SendQueue) -> usize {
         match outbox.next().await {
             Next::Frames(frames) => frames.len(),
             Next::Close(close) => panic!("{close:?}"),
@@ -409,7 +409,7 @@ mod tests {
 
     #[test]
     fn quic_reports_congestion_per_document() {
-        let outbox = Outbox::new(100, Transport::Quic);
+        let outbox = SendQueue::new(100, Transport::Quic);
         let about = |channel, bytes| (Some(channel), frame(bytes).1);
         assert_eq!(outbox.push(about(1, 25)), Backpressure::None);
         assert_eq!(outbox.push(about(1, 1)), Backpressure::ChannelCongested(1));

@@ -6,23 +6,23 @@ use std::net::IpAddr;
 use driftwood_sync::{Channel, ErrorCode, Frame, Input, LinkId, Rights};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::outbox::{Backpressure, Close, Outbox, Transport};
+use super::send_queue::{Backpressure, Close, SendQueue, Transport};
 use super::Event;
 
 /// The send queues of all open connections. Owned by the task that runs the sync `Node`.
 #[derive(Default)]
-pub struct Outboxes {
-    outboxes: BTreeMap<LinkId, Outbox>,
+pub struct SendQueues {
+    send_queues: BTreeMap<LinkId, SendQueue>,
     addresses: BTreeMap<LinkId, IpAddr>,
 }
 
-impl Outboxes {
+impl SendQueues {
     /// Adds or removes a send queue if the event opens or closes a connection. Returns the event as an input for
     /// the sync `Node`, with a memory permit to drop after processing the input.
     pub fn apply(&mut self, event: Event) -> (Input, Option<OwnedSemaphorePermit>) {
         match event {
             Event::Up { link, kind, outbox } => {
-                self.outboxes.insert(link, outbox);
+                self.send_queues.insert(link, outbox);
                 (Input::Connected { link, kind }, None)
             }
             Event::Input { input, permit } => {
@@ -32,7 +32,7 @@ impl Outboxes {
                 (input, permit)
             }
             Event::Down { link } => {
-                self.outboxes.remove(&link);
+                self.send_queues.remove(&link);
                 self.addresses.remove(&link);
                 (Input::Disconnected { link }, None)
             }
@@ -41,7 +41,7 @@ impl Outboxes {
 
     /// Counts a connection's buffers towards the memory limit of the user who has logged in on it. Peer relays are exempt.
     pub fn admit(&self, link: LinkId, rights: &Rights) {
-        if let Some(outbox) = self.outboxes.get(&link) {
+        if let Some(outbox) = self.send_queues.get(&link) {
             outbox.charge_to((!rights.relay).then_some(&rights.principal));
         }
     }
@@ -53,7 +53,7 @@ impl Outboxes {
 
     /// The total queued bytes and the number of congested links.
     pub fn backlog(&self) -> (usize, usize) {
-        let queues = self.outboxes.values().map(Outbox::backlog);
+        let queues = self.send_queues.values().map(SendQueue::backlog);
         queues.fold((0, 0), |(bytes, congested), (more, is_congested)| {
             (bytes + more, congested + usize::from(is_congested))
         })
@@ -61,13 +61,13 @@ impl Outboxes {
 
     /// The number of QUIC links.
     pub fn over_quic(&self) -> usize {
-        let all = self.outboxes.values();
+        let all = self.send_queues.values();
         all.filter(|it| it.transport() == Transport::Quic).count()
     }
 
     /// Queues a frame. If that causes congestion, returns an input that the caller must pass to the sync `Node` immediately.
     pub fn send(&self, link: LinkId, channel: Option<Channel>, frame: Frame) -> Option<Input> {
-        match self.outboxes.get(&link)?.push((channel, frame)) {
+        match self.send_queues.get(&link)?.push((channel, frame)) {
             Backpressure::None => None,
             Backpressure::Congested => Some(Input::Congested { link }),
             Backpressure::ChannelCongested(channel) => Some(Input::Crowded { link, channel }),
@@ -76,7 +76,7 @@ impl Outboxes {
 
     /// Closes a link after its queued frames.
     pub fn close(&mut self, link: LinkId, code: u16, reason: ErrorCode) {
-        if let Some(outbox) = self.outboxes.remove(&link) {
+        if let Some(outbox) = self.send_queues.remove(&link) {
             outbox.close(Close {
                 code,
                 reason: reason.as_str(),
