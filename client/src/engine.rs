@@ -103,7 +103,7 @@ impl Engine {
     /// Keeps a document in sync in the background.
     pub(crate) fn track(&mut self, name: &DocumentName, level: Level) {
         self.with_copy(name, |shell, copy| {
-            shell.update(|core| core.follow(name, level, copy))
+            shell.update(|core| core.follow(name, level, copy));
         });
     }
 
@@ -210,7 +210,9 @@ impl Engine {
             self.report_connection();
             self.note_commits();
             let reports = take(&mut self.shell.cache.borrow_mut().reports);
-            reports.into_iter().for_each(|it| self.on_report(it));
+            for report in reports {
+                self.on_report(report);
+            }
             self.store_downloads();
             self.shell.settle(&self.shell.tasks);
             self.workspaces.publish();
@@ -310,7 +312,7 @@ impl Engine {
                 self.on_stored(name);
             }
             External::Removed => {
-                self.with_copy(&name, |shell, copy| shell.copy_removed(&name, copy))
+                self.with_copy(&name, |shell, copy| shell.copy_removed(&name, copy));
             }
         }
     }

@@ -267,7 +267,7 @@ impl<H: Host> Client<H> {
                 }
             }
             Command::Disconnect { link, code, reason } => {
-                self.connections.send_queues.close(link, code, reason)
+                self.connections.send_queues.close(link, code, reason);
             }
             Command::Merge {
                 document,

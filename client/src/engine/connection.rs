@@ -46,7 +46,7 @@ impl Engine {
 
     pub(super) fn report_connection(&mut self) {
         let mut uplink = self.shell.uplink.borrow_mut();
-        uplink.update(self.shell.refusal());
+        uplink.update(self.shell.refusal().as_ref());
         if self.reported_connection != uplink.state {
             self.reported_connection = uplink.state.clone();
             self.events.send(&Event::Connection(uplink.state.clone()));

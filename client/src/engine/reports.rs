@@ -73,7 +73,8 @@ impl Engine {
                 used,
                 limit,
             }) => {
-                if self.tracked(&document).warned.insert(code) {
+                let is_first = self.tracked(&document).warned.insert(code);
+                if is_first {
                     self.events.send(&Event::NearLimit {
                         document,
                         code,

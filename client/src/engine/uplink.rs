@@ -25,9 +25,9 @@ impl Uplink {
     }
 
     /// Brings `state` up to date with the link and the driver's refusal.
-    pub(super) fn update(&mut self, refusal: Option<Error>) {
+    pub(super) fn update(&mut self, refusal: Option<&Error>) {
         self.state = match refusal {
-            Some(Error::Protocol(error)) if self.url.is_some() => Connection::Refused(error),
+            Some(Error::Protocol(error)) if self.url.is_some() => Connection::Refused(*error),
             _ => self.link.clone(),
         };
     }

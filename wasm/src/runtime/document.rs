@@ -84,6 +84,7 @@ pub(crate) struct Stored {
 
 /// The content of a stored copy, before it is decoded.
 #[derive(Default)]
+#[allow(clippy::struct_field_names, reason = "the driver names the whole")]
 pub(crate) struct Records {
     pub(crate) records: loading::Records,
     /// See [`Stored::revision`].

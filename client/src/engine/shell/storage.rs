@@ -12,7 +12,7 @@ use driftwood_sync::{DocumentName, WorkspaceEntry};
 use super::Shell;
 use crate::engine::cache::{External, Report};
 use crate::error::{Error, Result};
-use crate::storage::{Lease, Storage};
+use crate::storage::{Lease, Storage, Transaction};
 
 /// The replica ID under which all documents are edited. No relay has to confirm that it is unused, because the folder's pool of IDs
 /// detects a copied folder.
@@ -153,7 +153,7 @@ impl io::Storage for Shell {
     async fn lease(&self, _: Option<ReplicaId>) -> driver::Lease<()> {
         let mut pool = self.pool.borrow_mut();
         if pool.next.is_none() {
-            let leased = (self.cache.borrow_mut().disk.open()).and_then(|it| it.lease());
+            let leased = (self.cache.borrow_mut().disk.open()).and_then(Transaction::lease);
             pool.lease = leased
                 .map_err(|error| self.report(Report::Error(error)))
                 .ok();

@@ -37,7 +37,7 @@ pub(super) fn on_socket_event(client: &Client, index: usize, event: socket::Even
         socket::Event::Message(bytes) => client.inbox.push(endpoint, Message::Binary(bytes)),
         socket::Event::Text => client.inbox.push(endpoint, Message::Text),
         socket::Event::Congested => {
-            on_link(client, &endpoint, &mut |link| Input::Congested { link })
+            on_link(client, &endpoint, &mut |link| Input::Congested { link });
         }
         socket::Event::Drained => on_link(client, &endpoint, &mut |link| Input::Drained { link }),
     }

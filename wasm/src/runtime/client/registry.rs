@@ -129,11 +129,9 @@ pub(crate) async fn find_or_start(selection: Selection) -> Result<Rc<Client>, Fa
     }
     tokens::adopt_login(&client, selection);
     let starting = client.retain();
-    let mut ready = client.ready.borrow_mut();
-    let promise = ready
+    let promise = (client.ready.borrow_mut())
         .get_or_insert_with(|| host::promise(start(starting)))
         .clone();
-    drop(ready);
     match JsFuture::from(promise).await {
         Ok(_) => Ok(client),
         Err(error) => Err(Failure::from_js(&error)),

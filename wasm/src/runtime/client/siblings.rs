@@ -102,7 +102,7 @@ fn tab_event(client: &Client, event: tabs::Event) {
             .inbox
             .push(Endpoint::Tab(tab), Message::Early(change)),
         tabs::Event::Challenged(tab, challenge) => {
-            early_changes::answer_challenge(client, &tab, challenge)
+            early_changes::answer_challenge(client, &tab, challenge);
         }
         tabs::Event::Confirmed(challenge) => client.guards.confirm(challenge),
         tabs::Event::Notice(notice) => on_notice(client, notice),

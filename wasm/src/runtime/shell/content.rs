@@ -131,7 +131,7 @@ impl Content<Client> for Document {
         };
         match write {
             Write::Delta { delta, from, to } => {
-                self.put(&store, record::Kind::Delta, (from, to), delta)
+                self.put(&store, record::Kind::Delta, (from, to), delta);
             }
             Write::Snapshot => self.put_snapshot(&store),
             Write::Metadata { is_first, .. } => {
@@ -141,7 +141,7 @@ impl Content<Client> for Document {
                 store.put(Key::Document(name), self.metadata());
             }
             Write::Outbox(key, Some(entry)) => {
-                store.put(Key::Outbox(name, key.clone()), outbox_entry::encode(entry))
+                store.put(Key::Outbox(name, key.clone()), outbox_entry::encode(entry));
             }
             Write::Outbox(key, None) => store.delete(Key::Outbox(name, key.clone())),
             Write::Origin(origin) => store.put(Key::Origin(name), outbox_entry::encode(origin)),

@@ -1,4 +1,4 @@
-//! The driver's links, on WebSockets and a `BroadcastChannel`.
+//! The driver's links, on relay sockets and a `BroadcastChannel`.
 
 use driftwood_client_core::driver::io::Network;
 use driftwood_sync::{Channel, ErrorCode, Frame, LinkId};
@@ -32,7 +32,7 @@ impl Network for Client {
         let endpoint = self.links.endpoints.borrow_mut().remove(&link);
         match (endpoint, self.tabs()) {
             (Some(Endpoint::Relay(index)), _) => {
-                self.links.sockets[index].disconnect(code, reason.as_str())
+                self.links.sockets[index].disconnect(code, reason.as_str());
             }
             (Some(Endpoint::Tab(tab)), Some(tabs)) => tabs.drop_link(&tab),
             _ => {}
