@@ -92,7 +92,7 @@ impl Workspaces {
 
     pub(crate) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
         for workspace in self.containing(name) {
-            workspace.set_stored(name, version);
+            workspace.set_closed(name, version);
         }
     }
 

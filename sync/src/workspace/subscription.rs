@@ -336,6 +336,13 @@ impl Workspace {
         }
     }
 
+    /// Records the stored version of a closed document. It can be older than the one that the document had in memory.
+    pub(super) fn set_closed(&mut self, name: &DocumentName, version: &VersionVector) {
+        if self.update(name, &|entry| entry.set_stored(version)) {
+            self.schedule(name);
+        }
+    }
+
     pub(super) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
         self.changed = true;
         if !self.downloads.end_job(name) || !self.is_stale(name) {
