@@ -199,12 +199,13 @@ impl From<driver::Error<Self>> for Error {
             | E::OutboxUnreadable(cause)
             | E::UploadFailed(_, cause)
             | E::DownloadFailed(_, cause) => cause,
-            // A repo has one user, and no other client removes its open documents.
+            // A repo has one user and no documents in memory, and no other client removes its open documents.
             E::WorkspaceClosed
             | E::AlreadyOpen
             | E::AccountChanged
             | E::OtherUsersToken
             | E::Destroyed
+            | E::Incomplete
             | E::Wiped => Self::Closed,
         }
     }

@@ -57,8 +57,14 @@ impl<S: Shell> Driver<S> {
         if shell.is_connected() && self.options.has_outbox() {
             self.commit_unless_failing();
             match shell.read_outbox(owner.clone()).await {
-                Ok(stored) => entries = stored,
-                Err(error) => self.report(Error::OutboxUnreadable(error)),
+                Ok(stored) => {
+                    entries = stored;
+                    self.storage.hides_unsent.set(false);
+                }
+                Err(error) => {
+                    self.on_read_failure();
+                    self.report(Error::OutboxUnreadable(error));
+                }
             }
         }
         // The user may have changed during the read.

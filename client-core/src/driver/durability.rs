@@ -36,6 +36,8 @@ pub(super) struct StorageState<S: Shell> {
     pub(super) open_failure: RefCell<Option<S::Error>>,
     /// The delay before the last attempt to open it, and whether an attempt is planned or running.
     pub(super) recovery: Cell<(Duration, bool)>,
+    /// Whether a failed read may have hidden unsent changes from the core, since the outbox was last read.
+    pub(super) hides_unsent: Cell<bool>,
     /// The number of writes that have ever failed.
     failures: Cell<u32>,
     /// The delay before the last failed write is repeated.
@@ -50,6 +52,7 @@ impl<S: Shell> Default for StorageState<S> {
         Self {
             open_failure: RefCell::default(),
             recovery: Cell::default(),
+            hides_unsent: Cell::default(),
             failures: Cell::default(),
             retry_delay: Cell::default(),
             lease: RefCell::default(),

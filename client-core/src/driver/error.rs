@@ -23,6 +23,8 @@ pub enum Error<E> {
     Forbidden(DocumentName),
     /// The stored copy cannot be read.
     Unreadable(E),
+    /// The device may have a copy that it cannot read, so the document in memory may lack its content.
+    Incomplete,
     /// The outbox cannot be read.
     OutboxUnreadable(E),
     /// The changes of a closed document remain unsent.

@@ -198,6 +198,11 @@ pub trait Storage: Host {
         false
     }
 
+    /// Returns whether an error of [`Self::open_storage`] shows that the host has no storage for this app, and thus no copies.
+    fn is_denial(error: &Self::Error) -> bool {
+        false
+    }
+
     /// Starts to write the queue soon, unless a write has failed.
     fn commit(&self);
 

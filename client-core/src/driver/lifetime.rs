@@ -171,6 +171,8 @@ impl<S: Shell> Driver<S> {
         // Space may have been freed, and the next scheduled retry of a failed write may be far off.
         client.commit_now();
         client.rejoin_tabs();
+        // The notices of other tabs have not reached this one.
+        self.rescan_workspaces();
         self.set_lease(None);
         if client.is_connected() {
             self.spawn(async move {

@@ -22,12 +22,20 @@ impl<S: Shell> Driver<S> {
         handle: Option<S::Handle>,
     ) -> Result<Rc<S::Content>, S::Error> {
         let (copy, failure) = self.find_copy(&name).await?;
-        match self.document(&name) {
+        let replaced = self.document(&name);
+        match &replaced {
             Some(open) if open.is_background && handle.is_some() => open.close_background(),
             Some(_) => return Err(Error::AlreadyOpen.into()),
             None => {}
         }
-        self.open_copy(name, copy, failure, handle)
+        let document = self.open_copy(name, copy, failure, handle)?;
+        // The background document may have changed since the read began.
+        if let Some(newer) = replaced.filter(|it| !document.version().includes(&it.version())) {
+            // After a failure, the changes still arrive with their write.
+            let _ = document.merge_retained(&newer.encode_whole());
+            document.commit();
+        }
+        Ok(document)
     }
 
     /// Returns the current user's stored copy, and the failure that keeps the document in memory, if there is one.
@@ -282,6 +290,9 @@ impl<S: Shell> Document<S> {
             return;
         }
         client.documents.borrow_mut().remove(&self.name);
+        if self.is_unread() {
+            client.on_read_failure();
+        }
         client.update(|core| {
             if let Some(last) = self.ids.borrow_mut().take_loan() {
                 core.return_replica_id(&self.name, last);

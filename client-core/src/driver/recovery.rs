@@ -38,6 +38,12 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    /// Keeps the workspaces from counting as synced until the outbox has been read again.
+    pub(super) fn on_read_failure(&self) {
+        self.storage.hides_unsent.set(true);
+        self.schedule_recovery();
+    }
+
     /// Tries to reach storage, and to store the documents that have worked in memory so far.
     pub(super) fn recover(&self) {
         let client = self.shell();
@@ -68,6 +74,11 @@ impl<S: Shell> Document<S> {
     /// Returns whether the document should be stored, and is not yet.
     pub(super) fn awaits_storage(&self) -> bool {
         !self.persistent.get() && !self.client.setup.borrow().memory && self.client.may_connect()
+    }
+
+    /// Returns whether the storage is open, and the document's copy could not be read.
+    pub(super) fn is_unread(&self) -> bool {
+        !self.persistent.get() && self.client.is_connected()
     }
 
     /// Merges the stored copy into a document that has worked in memory so far, and stores the result.

@@ -72,6 +72,13 @@ impl<S: Shell> Workspace<S> {
         self.persistent.get() && !self.has_ended.get() && self.client.is_connected()
     }
 
+    /// Returns whether this device may have stored documents that the workspace cannot read yet.
+    pub fn is_unreadable(&self) -> bool {
+        let client = &self.client;
+        !self.persistent.get()
+            && (client.is_connected() || client.open_failure().is_some_and(|it| !S::is_denial(&it)))
+    }
+
     /// Connects to the storage if there is one. Returns whether a listing from an earlier session was loaded. After a failure, the
     /// client tries to reach the storage in the background.
     pub async fn attach(&self) -> Result<bool, S::Error> {
@@ -245,7 +252,7 @@ impl<S: Shell> Driver<S> {
     pub(super) fn remove_from_workspaces(&self, kind: RemovalKind, persistent: bool) {
         for workspace in self.workspaces() {
             match kind {
-                _ if workspace.persistent.get() != persistent => {}
+                RemovalKind::Wipe if workspace.persistent.get() != persistent => {}
                 RemovalKind::Wipe => workspace.evict(Error::Wiped),
                 RemovalKind::Destroy | RemovalKind::DiscardUnsent => workspace.listener.rescan(),
             }

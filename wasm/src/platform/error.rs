@@ -181,6 +181,7 @@ impl From<driver::Error<Self>> for Failure {
             E::OtherUsersToken => ("TOKEN_FAILED", "the token function returned another user's token; open the documents in that user's namespace"),
             E::Destroyed => ("DESTROYED", "the document was closed because destroy() or wipe() deleted it from this device"),
             E::Wiped => ("DESTROYED", "the workspace was closed because wipe() deleted it from this device"),
+            E::Incomplete => ("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later"),
             E::WorkspaceClosed => ("CLOSED", "the workspace was closed"),
             E::NotDownloaded(name) => {
                 let message = format!("\"{name}\" must be downloaded first, and no relay is connected");

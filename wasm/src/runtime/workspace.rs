@@ -12,7 +12,7 @@ use wasm_bindgen::prelude::*;
 use crate::platform::error::Failure;
 use crate::runtime::client::Client;
 use crate::storage::store::Store;
-use crate::storage::{indexeddb, layout, listing};
+use crate::storage::{layout, listing};
 
 #[wasm_bindgen]
 extern "C" {
@@ -81,14 +81,6 @@ impl Deref for Workspace {
 impl Workspace {
     pub(crate) fn store(&self) -> Option<Rc<Store>> {
         self.client.store().filter(|_| self.is_stored())
-    }
-
-    /// Whether this device may have stored documents that the workspace cannot read yet.
-    pub(crate) fn is_unreadable(&self) -> bool {
-        let failure = self.client.open_failure();
-        !self.is_persistent()
-            && (self.client.store().is_some()
-                || failure.is_some_and(|it| !indexeddb::is_denial(&it)))
     }
 
     /// The database key and value that store the workspace's current list of documents.

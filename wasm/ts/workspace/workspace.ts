@@ -104,8 +104,6 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
       return openChecked(name, undefined, async (document) => {
         await prepare(name, "edit");
         synchronizer.checkAccount();
-        const { persistent, unreadable } = raw.status();
-        if ((persistent || unreadable) && !document.status.persistent && !document.status.loaded) throw unreadableError();
       });
     },
     report: (error) => (events.error.size > 0 ? synchronizer.error(error) : console.error(error)),

@@ -1,5 +1,7 @@
 //! Deletes, restores, recovers or stores a workspace's document, which is opened in the background if necessary.
 
+use std::rc::Rc;
+
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{expiry, DocumentName, ErrorCode};
@@ -47,8 +49,18 @@ impl<S: Shell> Workspace<S> {
                 Err(Error::Forbidden(name.clone()).into())
             }
             Some(error) => Err(error.into()),
+            None if purpose == Purpose::Edit && self.is_incomplete(name) => {
+                Err(Error::Incomplete.into())
+            }
             None => Ok(false),
         }
+    }
+
+    /// Returns whether an open document has neither its stored copy nor a relay's.
+    fn is_incomplete(&self, name: &DocumentName) -> bool {
+        let lacks_copy = |it: Rc<S::Content>| !it.persistent.get() && !it.progress().is_loaded;
+        (self.is_persistent() || self.is_unreadable())
+            && self.client.document(name).is_some_and(lacks_copy)
     }
 
     fn wait_before(&self, name: &DocumentName, purpose: Purpose) -> Option<Deletion> {

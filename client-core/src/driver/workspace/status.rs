@@ -98,10 +98,15 @@ impl<S: Shell> Driver<S> {
                 outcome = outcome.and(Outcome::Pending);
             }
         }
+        let documents = self.documents.borrow();
+        let is_unreadable = backlog.is_unreadable
+            || self.storage.hides_unsent.get()
+            || (documents.values())
+                .any(|it| it.name.as_str().starts_with(prefix) && it.is_unread());
         match outcome {
             Outcome::Refused(error) => SyncState::Refused(error.into()),
             Outcome::Pending => SyncState::Pending,
-            _ if backlog.is_unreadable => SyncState::Unreadable,
+            _ if is_unreadable => SyncState::Unreadable,
             Outcome::Failed(name) => SyncState::Failed(name),
             Outcome::DownloadsFailed(count) => SyncState::DownloadsFailed(count),
             Outcome::Synced if liveness == Liveness::Confirmed => SyncState::Synced,

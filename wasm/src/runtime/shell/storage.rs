@@ -23,7 +23,7 @@ use crate::storage::layout::{self, Key, StoredCopy};
 use crate::storage::loading::{self, Metadata};
 use crate::storage::replica_pool::{self, Lease};
 use crate::storage::store::{Store, StoreEvent};
-use crate::storage::{comparison, copy_reads, listing, outbox_entry, stash};
+use crate::storage::{comparison, copy_reads, indexeddb, listing, outbox_entry, stash};
 
 type Copy = io::StoredCopy<Records>;
 
@@ -110,6 +110,10 @@ impl Storage for Client {
 
     fn is_permanent(failure: &Failure) -> bool {
         failure.code == "FORMAT_TOO_NEW"
+    }
+
+    fn is_denial(failure: &Failure) -> bool {
+        indexeddb::is_denial(failure)
     }
 
     fn commit(&self) {
