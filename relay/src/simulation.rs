@@ -16,7 +16,9 @@ use std::task::{Context, Wake, Waker};
 
 use driftwood_net::connection::{Event, SendQueue};
 use driftwood_store::{Store, StoreError};
-use driftwood_sync::{Config, Frame, Input, LinkId, LinkKind, MemoryLimits, Node, Time};
+use driftwood_sync::{
+    Config, DocumentName, Frame, Input, LinkId, LinkKind, MemoryLimits, Node, Time,
+};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 
@@ -229,6 +231,12 @@ impl Relay {
             let bytes = frame.into();
             self.input(Input::Received { link, bytes });
         }
+    }
+
+    /// Starts to purge a document, as the `purge` command does.
+    pub fn purge(&mut self, document: DocumentName) {
+        let lift = false;
+        self.input(Input::Purge { document, lift });
     }
 
     /// Runs the timers that are due; see [`Node::next_deadline`].

@@ -5,6 +5,8 @@ mod copies;
 mod ending;
 mod files;
 mod history;
+mod purges;
+mod removals;
 mod status;
 mod versions;
 
@@ -14,6 +16,8 @@ use driftwood_client_core::attachments::{FileId, FileState};
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_sync::{DocumentName, LinkId};
 
+use self::purges::Purge;
+use self::removals::Removed;
 use crate::ledger::Ledger;
 use crate::search::Tally;
 use crate::server::{Server, Versions};
@@ -55,6 +59,8 @@ pub(crate) struct Monitor {
     references: BTreeMap<(usize, User, FileId), Dot>,
     /// The files about which an app has got an error.
     pub(crate) reported_files: BTreeSet<FileId>,
+    removed: Vec<Removed>,
+    purges: BTreeMap<DocumentName, Purge>,
     pub(crate) tally: Tally,
 }
 
@@ -71,12 +77,25 @@ impl Monitor {
             freed: BTreeMap::new(),
             references: BTreeMap::new(),
             reported_files: BTreeSet::new(),
+            removed: Vec::new(),
+            purges: BTreeMap::new(),
             tally: Tally::default(),
         }
     }
 
     pub(crate) fn setup(&self, device: usize) -> DeviceSetup {
         self.setup.devices[device]
+    }
+
+    /// Returns the other tab on a device's disk.
+    pub(crate) fn sibling(&self, device: usize) -> Option<usize> {
+        let mut all = self.setup.devices.iter();
+        (self.setup(device).tab_of).or_else(|| all.position(|it| it.tab_of == Some(device)))
+    }
+
+    /// Returns all devices that use a device's disk.
+    pub(crate) fn tabs(&self, device: usize) -> impl Iterator<Item = usize> {
+        self.sibling(device).into_iter().chain([device])
     }
 
     /// Records that a device has just dialled this relay.
@@ -96,6 +115,13 @@ impl Monitor {
     /// Records that a device's client has ended.
     pub(crate) fn killed(&mut self, device: usize) {
         self.watches[device] = Watch::default();
+    }
+
+    /// As [`Self::killed`], but the client had the time to store its journals.
+    pub(crate) fn reloaded(&mut self, device: usize) {
+        let journaled = std::mem::take(&mut self.watches[device].journaled);
+        self.killed(device);
+        self.watches[device].journaled = journaled;
     }
 
     /// Returns whether two changes have one dot. Copies then differ in ways that say nothing new.

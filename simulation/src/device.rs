@@ -11,9 +11,10 @@ use driftwood_relay::simulation::{sha256, FileResponse};
 use driftwood_sync::{Backoff, DocumentName, Frame, Input, LinkId};
 
 pub(crate) use self::app::Shell;
+pub(crate) use self::disk::Removal;
 use self::disk::Write;
 pub(crate) use self::files::{Code, Files, LocalFile, Request};
-pub(crate) use self::host::{Effect, Host};
+pub(crate) use self::host::{Effect, Host, TabNotice};
 use crate::content::{self, Edit};
 use crate::dialler::Dialler;
 use crate::rng::Rng;
@@ -31,6 +32,10 @@ pub(crate) struct Device {
     pub(crate) down_until: u64,
     pub(crate) offline_until: u64,
     pub(crate) is_asleep: bool,
+    /// Until when the page is in the back/forward cache.
+    pub(crate) cached_until: Option<u64>,
+    /// When an app that has wiped its storage loads its page again.
+    pub(crate) signed_out_until: Option<u64>,
 }
 
 impl Device {
@@ -41,6 +46,8 @@ impl Device {
             down_until: 0,
             offline_until: 0,
             is_asleep: false,
+            cached_until: None,
+            signed_out_until: None,
         }
     }
 
@@ -87,6 +94,7 @@ impl Device {
     fn start(&mut self) {
         let host = &mut self.host;
         host.reset_clock();
+        host.disk.open();
         let shell = Shell::start(host);
         let dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
         self.process = Some(Process {
@@ -99,16 +107,62 @@ impl Device {
     /// Ends the client at once. The transaction that was under way may have completed.
     pub(crate) fn cut_power(&mut self) {
         let host = &mut self.host;
-        if let Some(link) = self.process.take().and_then(|process| process.dialler.link) {
-            host.effects.push(Effect::Send(link, None));
+        if let Some(Process { shell, dialler, .. }) = self.process.take() {
+            let (relay, tab) = (dialler.link, shell.tab_link());
+            host.effects.extend(relay.map(|it| Effect::Send(it, None)));
+            host.effects
+                .extend(tab.map(|it| Effect::SendToTab(it, None)));
         }
+        (self.cached_until, self.signed_out_until) = (None, None);
         if host.rng.one_in(3) {
             host.disk.commit(host.now);
         }
         host.disk.cut_power();
     }
 
+    /// Leaves the page, which the browser either keeps until a time or loads again.
+    pub(crate) fn leave_page(&mut self, cached_until: Option<u64>) {
+        if self.process.is_none() {
+            return;
+        }
+        self.with(Shell::suspend);
+        self.cached_until = cached_until;
+        if cached_until.is_none() {
+            self.host.disk.cut_power();
+            self.cut_power();
+        }
+    }
+
+    /// Returns to a page in the back/forward cache.
+    pub(crate) fn show_page(&mut self) {
+        if self.cached_until.take().is_some() {
+            self.with(Shell::resume);
+        }
+    }
+
+    /// Removes stored copies. Returns `false` if that fails, or the app does not run.
+    pub(crate) fn remove(&mut self, removal: &Removal) -> bool {
+        let host = &self.host;
+        let is_running = self.shell().is_some_and(|it| !it.is_signed_out);
+        let succeeds = is_running && !host.disk.is_broken(host.now);
+        if succeeds {
+            self.with(|shell, host| shell.remove(host, removal));
+        }
+        succeeds
+    }
+
+    /// Keeps the app from opening anything until a time.
+    pub(crate) fn sign_out(&mut self, until: u64) {
+        match &mut self.process {
+            Some(process) => {
+                (process.shell.is_signed_out, self.signed_out_until) = (true, Some(until))
+            }
+            None => self.down_until = self.down_until.max(until),
+        }
+    }
+
     pub(crate) fn switch_user(&mut self) {
+        let was_guest = std::mem::take(&mut self.host.is_guest);
         let Some(process) = &mut self.process else {
             return;
         };
@@ -118,6 +172,9 @@ impl Device {
             process.shell.disconnected(host, link);
         }
         process.dialler = Dialler::new(Backoff::new(host.rng.next()), host.now);
+        if was_guest {
+            return process.shell.sign_in(host);
+        }
         process.files = Files::default();
         host.user = host.user.other();
         if !process.shell.switch_user(host) {
@@ -162,20 +219,23 @@ impl Device {
         if self.is_asleep {
             return None;
         }
-        let Some(Process {
-            shell,
-            dialler,
-            files,
-        }) = &self.process
-        else {
+        let Some(Process { shell, files, .. }) = &self.process else {
             return Some(self.down_until);
         };
         let all = [
             shell.next_timer(&self.host),
-            dialler.due,
+            self.next_dial(),
+            self.cached_until,
+            self.signed_out_until,
             files.next_wake(&self.host),
         ];
         all.into_iter().flatten().min()
+    }
+
+    /// Returns when the client next dials its relay.
+    pub(crate) fn next_dial(&self) -> Option<u64> {
+        let process = self.process.as_ref()?;
+        process.dialler.due.filter(|_| process.shell.is_dialling())
     }
 
     /// Does the work that is due, except dialling.
@@ -183,7 +243,13 @@ impl Device {
         if self.process.is_none() {
             return self.start();
         }
-
+        let now = self.host.now;
+        if self.signed_out_until.is_some_and(|it| it <= now) {
+            return self.leave_page(None);
+        }
+        if self.cached_until.is_some_and(|it| it <= now) {
+            self.show_page();
+        }
         self.with(|shell, host| shell.run_timers(host));
     }
 }

@@ -125,10 +125,19 @@ impl Ledger {
         all.map(|it| (it.change.last, it.user)).collect()
     }
 
-    /// Returns whether a user made the change which ends with this dot. A marker can have several authors.
+    /// Returns the last dot of each insertion so far.
+    pub(crate) fn all_insertions(&self, name: &DocumentName) -> Vec<Dot> {
+        let changes = self.0.get(name).into_iter().flatten().map(|it| &it.change);
+        let all = changes.filter(|it| matches!(it.edit, Edit::Insert(..)));
+        all.map(|it| it.last).collect()
+    }
+
+    /// Returns whether a user made the change which ends with this dot. A marker can have several authors, and any user may adopt a
+    /// guest's change.
     pub(crate) fn is_author(&self, name: &DocumentName, last: Dot, user: User) -> bool {
         let mut entries = self.0.get(name).into_iter().flatten();
-        entries.any(|entry| entry.change.last == last && entry.user == Some(user))
+        entries
+            .any(|it| it.change.last == last && [Some(user), Some(User::Guest)].contains(&it.user))
     }
 }
 

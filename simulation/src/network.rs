@@ -12,6 +12,8 @@ const LATENCY_MAX_MS: u64 = 40;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
     Device(usize),
+    /// A device's end of the link to its sibling tab.
+    Tab(usize),
     Relay(usize),
     Visitor(usize),
 }

@@ -43,6 +43,20 @@ pub struct Tally {
     pub overtaken_restores: usize,
     /// A backup of a running relay was finished.
     pub live_backups: usize,
+    /// A bulk edit changed a document.
+    pub updates: usize,
+    /// A guest changed a document.
+    pub guest_edits: usize,
+    /// A device destroyed or wiped copies.
+    pub removals: usize,
+    /// A page was left with an open document.
+    pub closed_pages: usize,
+    /// A document that had worked in memory was stored.
+    pub reattachments: usize,
+    /// A story ended with a user who has only shares.
+    pub shares: usize,
+    /// A relay lost a purge record that every device knew of.
+    pub upheld_purges: usize,
 }
 
 /// Plays a story and checks the promises. `prints_trace` prints each step and message.

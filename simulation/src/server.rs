@@ -110,6 +110,10 @@ pub(crate) struct Server {
     pub(crate) holds: Versions,
     /// `holds`, and the changes that a restore or a wipe has removed.
     pub(crate) has_held: Versions,
+    /// The documents that any relay has purged.
+    pub(crate) purgeable: BTreeSet<DocumentName>,
+    /// Those for which this relay has a purge record.
+    pub(crate) purged: BTreeSet<DocumentName>,
     pub(crate) files: Files,
     pub(crate) histories: Histories,
     pub(crate) ages: Ages,
@@ -143,6 +147,8 @@ impl Server {
             full_until: 0,
             holds: Versions::default(),
             has_held: Versions::default(),
+            purgeable: BTreeSet::new(),
+            purged: BTreeSet::new(),
             files: Files::default(),
             histories: Histories::default(),
             ages: Ages::default(),
@@ -190,20 +196,51 @@ impl Server {
             sweep_due: None,
         });
         let before = std::mem::take(&mut self.holds);
+        self.purged.clear();
         self.read_versions();
         for (name, version) in &before.0 {
-            let is_kept = self.holds.of(name).includes(version);
+            let is_kept = self.purged.contains(name) || self.holds.of(name).includes(version);
             assert!(is_kept, "a power cut lost durable changes of {name}");
         }
         self.start_histories();
     }
 
     pub(crate) fn read_versions(&mut self) {
-        let store = &self.process.as_ref().expect("the relay runs").store;
+        let Process { store, relay, .. } = self.process.as_ref().expect("the relay runs");
         for stored in store.documents().expect("the log is intact") {
             self.holds.add(&stored.name, &stored.version);
             self.has_held.add(&stored.name, &stored.version);
         }
+        for name in &self.purgeable {
+            if relay.node().purge_record(name).is_some() {
+                self.holds.0.remove(name);
+                self.purged.insert(name.clone());
+            }
+        }
+    }
+
+    fn finish_storage_work(&mut self, now: u64) {
+        let relay = &mut self.process.as_mut().expect("the relay runs").relay;
+        self.disk.set_full(now < self.full_until);
+        while relay.has_storage_work() {
+            let result = relay.do_storage_work(self.rng.next() as usize);
+            result.expect("a full disk does not break the store");
+        }
+        self.read_versions();
+    }
+
+    /// Purges a document and waits until that is stored. Returns `false` if the relay is down, or its disk is full.
+    pub(crate) fn purge(&mut self, now: u64, name: &DocumentName) -> bool {
+        if self.process.is_none() || now < self.full_until {
+            return false;
+        }
+        self.finish_storage_work(now);
+        self.purgeable.insert(name.clone());
+        if let Some(process) = &mut self.process {
+            process.relay.purge(name.clone());
+        }
+        self.finish_storage_work(now);
+        true
     }
 
     /// Cuts the power at a random point of the next group commit.
@@ -334,12 +371,7 @@ impl Server {
     pub(crate) fn sweep(&mut self, now: u64) -> Option<Sweep> {
         let process = self.process.as_mut()?;
         process.sweep_due.take_if(|due| *due <= now)?;
-        self.disk.set_full(now < self.full_until);
-        while process.relay.has_storage_work() {
-            let result = process.relay.do_storage_work(self.rng.next() as usize);
-            result.expect("a full disk does not break the store");
-        }
-        self.read_versions();
+        self.finish_storage_work(now);
         let (versions, files) = (self.holds.clone(), self.files.holds.clone());
         self.record_ages(now);
         let relay = &mut self.process.as_mut()?.relay;

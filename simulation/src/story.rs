@@ -3,6 +3,7 @@
 //! Every step is valid in any state, and a fault carries its own duration. Any subset of the steps is therefore a story too.
 
 mod ageing;
+mod apps;
 mod display;
 mod generate;
 mod history;
@@ -20,22 +21,26 @@ pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 pub(crate) enum User {
     Ann,
     Bob,
+    /// The owner of the copies that an app makes before anybody has signed in.
+    Guest,
 }
 
 impl User {
+    /// The users who can sign in.
     pub(crate) const ALL: [Self; 2] = [Self::Ann, Self::Bob];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Ann => "ann",
             Self::Bob => "bob",
+            Self::Guest => "guest",
         }
     }
 
     pub(crate) fn other(self) -> Self {
         match self {
             Self::Ann => Self::Bob,
-            Self::Bob => Self::Ann,
+            Self::Bob | Self::Guest => Self::Ann,
         }
     }
 }
@@ -65,6 +70,10 @@ pub(crate) enum Profile {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[allow(
+    clippy::struct_excessive_bools,
+    reason = "an app has its features independently"
+)]
 pub(crate) struct DeviceSetup {
     pub(crate) profile: Profile,
     /// The user who is signed in at first.
@@ -74,6 +83,10 @@ pub(crate) struct DeviceSetup {
     pub(crate) has_journal: bool,
     /// Whether the window of background documents is smaller than the workspace, as it is in a large one.
     pub(crate) has_narrow_window: bool,
+    /// Whether the app starts without a login. `user` signs in later.
+    pub(crate) is_guest: bool,
+    /// The earlier device whose disk this one shares, because both are tabs of one browser.
+    pub(crate) tab_of: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -122,6 +135,12 @@ pub(crate) enum Use {
     Close,
     /// Inserts a letter and this many bytes of other content. A closed document is opened, or created, and closed again.
     Write(usize),
+    /// Inserts a letter with a workspace's bulk edit.
+    Update,
+    /// Removes the document from a browser's storage.
+    Destroy,
+    /// Purges the document on the device's relay.
+    Purge,
     /// Attaches a small file, and writes its reference.
     Attach,
     /// Removes a reference.
@@ -160,7 +179,14 @@ pub(crate) enum DiskFault {
 /// What happens to a device. Each number is a duration in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeviceEvent {
+    /// The other user signs in, or the first one if the app has no login.
     SwitchUser,
+    /// A browser's app wipes its storage, and stays signed out for this long.
+    Wipe(u64),
+    /// A browser closes the page and loads it again.
+    Reload,
+    /// A browser keeps the page in its back/forward cache, until the user returns to it.
+    Cached(u64),
     Offline(u64),
     /// As `Offline`, but neither end sees the connection close.
     SilentlyOffline(u64),
@@ -216,6 +242,8 @@ pub(crate) enum Op {
     Relay(usize, RelayEvent),
     /// Changes what a user's next tokens grant.
     Right(User, Option<Right>),
+    /// Changes what a user's next tokens grant for the document with this index.
+    Share(User, usize, Option<Right>),
     /// Restarts the relays with another quota.
     Quota(Option<Quota>),
     /// Everything sleeps for longer than tombstones are kept.

@@ -22,6 +22,8 @@ pub enum Promise {
     NamedVersionsStay,
     /// Erased content is in no version, and in no backup that begins after the next version has ended.
     ErasedContentGoes,
+    /// A destroyed or wiped copy is not stored again, and a purged or revoked document leaves the listings for good.
+    RemovalsLast,
     /// Nothing expires unless it has really been deleted, or unreferenced, for the whole period.
     NothingExpiresEarly,
 }
@@ -106,6 +108,18 @@ pub(crate) enum Kind {
     /// A named version is gone, or has another name or other content.
     NamedVersionChanged(String),
     ErasedContentStays(String),
+    /// A destroyed or wiped change is stored again without a relay's help, or a signed-out app has stored a document.
+    RemovedCopyReturns,
+    /// A workspace lists a purged document, or a relay has got it back.
+    PurgedDocumentReturns,
+    /// A purged document counts as unsent, although the relay had all its changes or the app was not told of the purge.
+    PurgedButUnsent,
+    /// A workspace lists a document to which the user has no access.
+    RevokedButListed,
+    /// A bulk edit saw an existing document as empty.
+    UpdatedAsEmpty,
+    /// A document that the app has just opened lacks changes that the client had.
+    OpenedBehind,
     DotReused,
     /// The text is not the one that the version stands for.
     WrongContent(String),
@@ -153,6 +167,7 @@ impl Violation {
             | Kind::LingeringError
             | Kind::LingeringLoginRefusal
             | Kind::NotReplicated
+            | Kind::PurgedButUnsent
             | Kind::StaleRefusal(_)
             | Kind::RefusedAfterDiscard(_)
             | Kind::SlowAcknowledgement => Promise::NothingIsStuck,
@@ -165,7 +180,12 @@ impl Violation {
             Kind::DotReused
             | Kind::WrongContent(_)
             | Kind::WrongListing
+            | Kind::UpdatedAsEmpty
+            | Kind::OpenedBehind
             | Kind::CrossedAccounts => Promise::CopiesAgree,
+            Kind::RemovedCopyReturns | Kind::PurgedDocumentReturns | Kind::RevokedButListed => {
+                Promise::RemovalsLast
+            }
             Kind::NamedVersionChanged(_) => Promise::NamedVersionsStay,
             Kind::ErasedContentStays(_) => Promise::ErasedContentGoes,
         }

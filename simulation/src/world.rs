@@ -3,6 +3,7 @@
 mod files;
 mod restores;
 mod steps;
+mod tabs;
 mod visitors;
 
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -63,6 +64,9 @@ impl World {
             events: 0,
             rng: rng.fork(),
         };
+        for index in 0..world.devices.len() {
+            world.devices[index].host.has_sibling = world.monitor.sibling(index).is_some();
+        }
         world.set_time(START_MS);
         world
     }
@@ -109,7 +113,7 @@ impl World {
                     self.visitors[index].end(self.now);
                     self.after_visitor(index);
                 }
-                None => self.deliver(),
+                Some(End::Tab(_)) | None => self.deliver(),
             }
         }
     }
@@ -125,6 +129,11 @@ impl World {
         match to {
             End::Device(index) => {
                 self.devices[index].receive(link, frame.as_ref());
+                self.after_device(index);
+            }
+            End::Tab(index) => {
+                let device = &mut self.devices[index];
+                device.with(|shell, host| shell.receive_from_tab(host, link, frame.as_ref()));
                 self.after_device(index);
             }
             End::Visitor(index) => {
@@ -161,8 +170,9 @@ impl World {
     fn wake_device(&mut self, index: usize) {
         let (now, device) = (self.now, &mut self.devices[index]);
         device.wake();
-        let due = device.process.as_ref().and_then(|it| it.dialler.due);
-        if due.is_some_and(|due| due <= now) {
+        if device.process.is_none() {
+            self.monitor.killed(index);
+        } else if device.next_dial().is_some_and(|due| due <= now) {
             device.with(|shell, host| shell.renew_token(host));
             let (relay, is_online) = (device.host.setup.relay, now >= device.offline_until);
             let link = is_online
@@ -235,6 +245,7 @@ impl World {
 
     /// Carries out a device's effects, and checks what it now tells its app.
     fn after_device(&mut self, index: usize) {
+        let mut notices = Vec::new();
         loop {
             self.devices[index].drive_files();
             if self.devices[index].host.effects.is_empty() {
@@ -248,6 +259,10 @@ impl World {
                         }
                         self.network.send(self.now, link, End::Device(index), frame);
                     }
+                    Effect::SendToTab(link, frame) => {
+                        self.network.send(self.now, link, End::Tab(index), frame);
+                    }
+                    Effect::Notify(notice) => notices.push(notice),
                     Effect::Request(request) => self.serve(index, &request),
                     effect => self.observe(index, effect),
                 }
@@ -258,6 +273,7 @@ impl World {
                 .reported_files
                 .append(&mut process.files.reported);
         }
+        self.update_sibling(index, &notices);
         self.check_status(index);
     }
 }

@@ -60,7 +60,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 11] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 18] {
     let Tally {
         collections,
         loans,
@@ -73,6 +73,13 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 11] {
         restores,
         overtaken_restores,
         live_backups,
+        updates,
+        guest_edits,
+        removals,
+        closed_pages,
+        reattachments,
+        shares,
+        upheld_purges,
     } = *tally;
     [
         ("a collection of tombstones", collections > 0),
@@ -86,6 +93,13 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 11] {
         ("a restored version", restores > 0),
         ("an overtaken restore", overtaken_restores > 0),
         ("a live backup", live_backups > 0),
+        ("a bulk edit", updates > 0),
+        ("a guest's edit", guest_edits > 0),
+        ("a removal", removals > 0),
+        ("a page that is left", closed_pages > 0),
+        ("a recovery of the storage", reattachments > 0),
+        ("a user with only shares", shares > 0),
+        ("an upheld purge", upheld_purges > 0),
     ]
 }
 

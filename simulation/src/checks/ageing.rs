@@ -99,6 +99,7 @@ impl World {
     pub(crate) fn check_visitors_edit(&mut self, user: User, name: &DocumentName, change: Change) {
         self.log(format_args!("a visitor changes {name}: {change:?}"));
         self.monitor.tally.loans += usize::from(change.base.get(change.last.replica) > 0);
+        self.monitor.on_changed(name, &change);
         let user = Some(user);
         if self
             .monitor

@@ -18,6 +18,8 @@ impl World {
         match effect {
             Effect::Changed(user, name, change) => {
                 self.log(format_args!("Device({device}) changes {name}: {change:?}"));
+                self.monitor.on_changed(&name, &change);
+                self.monitor.tally.guest_edits += usize::from(user == User::Guest);
                 let entry = Entry {
                     user: Some(user),
                     change,
@@ -37,11 +39,33 @@ impl World {
                 }
             }
             Effect::Abandoned(user, name, version) => {
-                self.monitor.abandoned.insert((device, user, name), version);
+                for tab in self.monitor.tabs(device) {
+                    let key = (tab, user, name.clone());
+                    self.monitor.abandoned.insert(key, version.clone());
+                }
             }
+            Effect::Updated { name, was_hidden } => self.check_update(device, &name, was_hidden),
+            Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
+            Effect::Reattached => self.monitor.tally.reattachments += 1,
             Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),
-            Effect::Send(..) | Effect::Request(_) => unreachable!("the world sends messages"),
+            Effect::Send(..) | Effect::SendToTab(..) | Effect::Notify(_) | Effect::Request(_) => {
+                unreachable!("the world sends messages")
+            }
+        }
+    }
+
+    /// Checks a bulk edit. A listing can be out of date, so the edit may see a document as empty if no copy has content.
+    fn check_update(&mut self, index: usize, name: &DocumentName, was_hidden: bool) {
+        let host = &self.devices[index].host;
+        let (stored, held) = (
+            host.disk.version(host.user, name),
+            self.server_of(index).holds.of(name),
+        );
+        let has_lost_data = self.server_of(index).held_before_loss.is_some();
+        self.monitor.tally.updates += 1;
+        if was_hidden && !(stored.is_empty() && (held.is_empty() || has_lost_data)) {
+            self.report_on(Kind::UpdatedAsEmpty, index, name);
         }
     }
 
@@ -63,7 +87,7 @@ impl World {
         let mut found = Vec::from_iter(self.wrong_content(name, &doc));
         if let Some(journal) = shell
             .journal(name)
-            .filter(|_| device.host.disk.fault.is_none())
+            .filter(|_| device.host.disk.fault.is_none() && shell.is_persistent(name))
         {
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {
@@ -107,7 +131,12 @@ impl World {
             .copies
             .iter()
             .map(|((user, name), copy)| (*user, name, &copy.version));
-        let crossed = open.chain(stored).find(|&(user, name, version)| {
+        let crossed = open.chain(stored).find(|&(owner, name, version)| {
+            let user = if owner == User::Guest {
+                host.user
+            } else {
+                owner
+            };
             let prefix = self.monitor.notebooks[user as usize].prefix;
             let is_foreign = |(replica, seq)| !ledger.is_author(name, Dot::new(replica, seq), user);
             !version.is_empty() && !name.as_str().starts_with(prefix)
@@ -151,6 +180,20 @@ impl World {
                 }
             }
         }
+    }
+
+    /// Returns whether a device's workspace lists a document, or has it in the trash.
+    pub(super) fn is_listed(&self, index: usize, name: &DocumentName) -> bool {
+        let device = &self.devices[index];
+        device.shell().is_some_and(|shell| {
+            let core = shell.core();
+            let entry = core
+                .node()
+                .workspace_entry(device.host.notebook().prefix, name);
+            entry.is_some_and(|it| {
+                matches!(it.state(), DocumentState::Live | DocumentState::Deleted)
+            })
+        })
     }
 
     /// Returns whether a device's workspace lists a stored document in the wrong state.

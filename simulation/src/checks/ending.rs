@@ -10,7 +10,7 @@ use driftwood_sync::{DocumentName, ErrorCode, Right};
 
 use crate::content::text;
 use crate::network::End;
-use crate::story::{DeviceEvent, Op, Profile, User};
+use crate::story::{DeviceEvent, Op, Profile, User, NOTES};
 use crate::violation::{Kind, Violation};
 use crate::world::World;
 
@@ -46,6 +46,10 @@ impl World {
         self.log(format_args!("END of the faults"));
         self.heal();
         self.wait_for_visitors();
+        let hosts = self.devices.iter().map(|it| &it.host);
+        let shared =
+            hosts.filter(|it| it.right().is_none() && it.shares[it.user as usize] != [None; NOTES]);
+        self.monitor.tally.shares += shared.count();
         let (refused, stuck): (Vec<_>, _) = self
             .settle(SETTLE_MAX_MS)
             .into_iter()
@@ -64,7 +68,9 @@ impl World {
             });
             has_files
                 || copies.any(|((user, name), copy)| {
-                    *user != host.user && !holds.of(name).includes(&copy.version)
+                    *user != host.user
+                        && !holds.of(name).includes(&copy.version)
+                        && !self.monitor.is_purged(name)
                 })
         };
         let switching: Vec<_> = (0..self.devices.len())
@@ -189,15 +195,23 @@ impl World {
             );
             let unsent = shell.unsent(host);
             for name in &host.notebook().notes {
+                if self.monitor.is_purged(name) {
+                    let kind = self.remaining_of_purged(index, name);
+                    all.extend(kind.map(|kind| self.violation(kind, Some(index), Some(name))));
+                    continue;
+                }
                 let kind = self.remaining_of(index, name);
                 // Without access, a client cannot learn that the relay has its changes.
-                let is_listed = unsent.contains(name) && host.right().is_some();
+                let is_listed = unsent.contains(name) && host.right_to(name).is_some();
                 let kind = kind.or(is_listed.then_some(Kind::NeverSynced));
                 let kinds = kind.into_iter().chain(self.remaining_files(index, name));
                 all.extend(kinds.map(|kind| self.violation(kind, Some(index), Some(name))));
             }
-            if all.len() == before && host.right().is_some() && shell.is_synced(host) == Some(false)
-            {
+            let mut notes = host.notebook().notes.iter();
+            let must_sync = all.len() == before
+                && host.right().is_some()
+                && !notes.any(|name| self.may_stay_unsent(index, name));
+            if must_sync && shell.is_synced(host) == Some(false) {
                 let failed = host.notebook().notes.iter().find(|name| {
                     shell
                         .core()
@@ -232,8 +246,8 @@ impl World {
         );
         let open = shell.document(name).map(|it| it.version().clone());
         let is_followed = host.setup.profile == Profile::Native && !stored.is_empty();
-        let downloads =
-            host.right().is_some() && (host.setup.has_workspace || open.is_some() || is_followed);
+        let may_read = host.right_to(name).is_some();
+        let downloads = may_read && (host.setup.has_workspace || open.is_some() || is_followed);
         if open
             .as_ref()
             .is_some_and(|version| !stored.includes(version))
@@ -250,8 +264,10 @@ impl World {
         {
             // A workspace lists a deleted document without downloading it.
             None
-        } else if downloads && !stored.includes(&held) {
+        } else if downloads && !open.as_ref().unwrap_or(&stored).includes(&held) {
             Some(Kind::NotDownloaded)
+        } else if !may_read && self.is_listed(index, name) {
+            Some(Kind::RevokedButListed)
         } else {
             (downloads && self.is_listed_wrongly(index, name)).then_some(Kind::WrongListing)
         }

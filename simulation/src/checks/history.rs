@@ -51,7 +51,9 @@ impl World {
         let mut insertions = self.monitor.ledger.insertions(name, &version).into_iter();
         insertions.find_map(|(dot, user)| {
             let author = authors.of(dot);
-            let is_named = author.map(|it| &*it.user) == user.map(User::name);
+            // A guest's change belongs to the user who adopts it.
+            let is_named = author.map(|it| &*it.user) == user.map(User::name)
+                || author.is_some() && user == Some(User::Guest);
             let is_right = match author {
                 Some(it) if it.verified => is_named,
                 _ => !is_direct || is_named && !server.is_owned(name, dot.replica),

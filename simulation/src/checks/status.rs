@@ -27,7 +27,11 @@ impl World {
         for name in &names {
             let claims = [
                 (Claim::NotUnsent, !unsent.contains(name)),
-                (Claim::Synced, is_synced == Some(true)),
+                // A purged document can never sync, so it must not make every later call fail.
+                (
+                    Claim::Synced,
+                    is_synced == Some(true) && !self.monitor.is_purged(name),
+                ),
             ];
             let kinds = self.false_claims(index, shell, name, claims);
             found.extend(kinds.into_iter().map(|kind| (kind, name)));
@@ -39,6 +43,8 @@ impl World {
             self.check_acknowledgement(index, name);
         }
         self.check_accounts(index);
+        self.check_removals(index);
+        self.check_purges(index);
     }
 
     fn is_connected(&self, index: usize) -> bool {
@@ -57,13 +63,18 @@ impl World {
         let (host, watch) = (&self.devices[index].host, &self.monitor.watches[index]);
         let has_heard = self.is_connected(index) && self.now >= watch.connected_at + HEARD_AFTER_MS;
         let server = self.server_of(index);
-        let held = if has_heard {
+        let is_purged = self.monitor.is_purged(name);
+        let held = if has_heard && !is_purged {
             &server.holds
         } else {
             &server.has_held
         }
         .of(name);
         let (stored, mut found) = (host.disk.version(host.user, name), Vec::new());
+        // A tab learns of a removal with its next read.
+        if host.disk.has_new_removals() {
+            return found;
+        }
         if !stored.includes(&shell.saved(host, name, Level::Local)) {
             found.push(Kind::NotStored);
         }
@@ -72,7 +83,14 @@ impl World {
         let made = claims
             .into_iter()
             .filter(|(_, is_made)| *is_made && is_owed);
-        let made = made.map(|(claim, _)| (claim, &stored));
+        // A tab learns only after a while that its sibling has stored a change.
+        let known = host
+            .has_sibling
+            .then(|| host.disk.known_version(host.user, name));
+        let made = made.map(|(claim, _)| match (claim, &known) {
+            (Claim::Synced, Some(known)) => (claim, known),
+            _ => (claim, &stored),
+        });
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
             if !held.includes(version) {
                 found.push(Kind::FalseClaim(claim, self.lack(index, name, version)));
@@ -107,7 +125,9 @@ impl World {
             None => (host.setup.has_workspace && claims.contains(&(Claim::Synced, true)))
                 .then_some(&downloaded),
         };
-        if present.is_some_and(|it| !it.includes(&at_connection)) {
+        // A workspace that consists of shares is synced without the other documents.
+        let is_readable = !is_purged && (document.is_some() || !host.is_left_out(name));
+        if present.is_some_and(|it| !it.includes(&at_connection)) && is_readable {
             found.push(Kind::SyncedTooEarly);
         }
         let is_stale = watch.stale_link.is_some() && watch.stale_link == self.devices[index].link();

@@ -1,19 +1,24 @@
 //! An app on the driver: what it does when a story tells it to, and what it sees of the client's state.
 
+mod index;
+mod page;
+mod updates;
+
 use std::cell::{Cell, Ref};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::io::{Content as _, Storage as _};
-use driftwood_client_core::driver::{Backlog, DownloadResult, State, SyncState, Task, Workspace};
+use driftwood_client_core::driver::io::{Content as _, Listener as _, Storage as _};
+use driftwood_client_core::driver::{State, SyncState, Task, Workspace};
 use driftwood_client_core::{Action, Core, Fault, LocalCopy};
 use driftwood_crdt::{Doc, Journal, ReplicaId, VersionVector};
 use driftwood_sync::deletion::Content as Kept;
 use driftwood_sync::{DocumentName, ErrorCode, Input, Keep, Level, LinkId, Time};
 
+use self::updates::Update;
 use super::client::{login, Client, Content, Failure, Listener};
-use super::disk::Write;
+use super::disk::StoredCopy;
 use super::Host;
 use crate::content::Edit;
 use crate::story::{DiskFault, Profile};
@@ -24,8 +29,14 @@ pub(crate) struct Shell {
     /// The documents that the app has open.
     handles: BTreeMap<DocumentName, Rc<Content>>,
     workspace: Option<Rc<Workspace<Client>>>,
-    /// Whether [`update_index`] is running.
+    /// Whether [`index::update`] is running.
     is_indexing: Rc<Cell<bool>>,
+    /// The lock of the tab that downloads, if this one has it.
+    leadership: Option<Rc<()>>,
+    /// The documents that a bulk edit is working on.
+    updates: BTreeMap<DocumentName, Update>,
+    /// Whether the app has wiped its storage. It then opens nothing.
+    pub(super) is_signed_out: bool,
 }
 
 impl Drop for Shell {
@@ -35,61 +46,35 @@ impl Drop for Shell {
     }
 }
 
-/// Stores a workspace's downloads and its listing, and tells it the versions of the local copies.
-async fn update_index(workspace: &Workspace<Client>) {
-    let (client, listener) = (&workspace.client, &workspace.listener);
-    client.wait_for_disk().await;
-    if !workspace.is_stored() {
-        return;
-    }
-    listener.is_awake.set(false);
-    let (user, host) = (client.user(), client.host());
-    let is_writable = host.disk.fault(host.now).is_none();
-    drop(host);
-    while let Some(download) = workspace.take_download() {
-        let (name, version) = (&download.name, download.doc.version());
-        let result = match client.profile {
-            _ if is_writable && client.write_failure().is_none() => DownloadResult::Stored(version),
-            Profile::Browser => DownloadResult::Failed,
-            Profile::Native => DownloadResult::Superseded,
-        };
-        if let DownloadResult::Stored(_) = result {
-            let mut host = client.host();
-            let salt = Write::Salt(host.rng.next());
-            let deltas = download
-                .deltas
-                .iter()
-                .map(|it| Write::Delta(it.clone(), version.clone()));
-            for write in deltas.chain([Write::Acks(download.acks.clone()), salt]) {
-                host.disk.put(user, name, write);
+/// Opens a document for a browser's app.
+async fn open_in_browser(client: Rc<Client>, name: DocumentName) -> Result<Rc<Content>, Failure> {
+    let result = client.retain().open(name, Some(())).await;
+    let document = result.inspect_err(|_| client.release())?;
+    client.check_replacement(&document);
+    Ok(document)
+}
+
+/// Opens the copies of the first release that no relay has acknowledged, as the manual tells an app to. They may have been meant
+/// to stay on the device.
+async fn open_first_release_copies(client: Rc<Client>) {
+    let user = client.user();
+    let find = || {
+        let disk = &client.host().disk;
+        let mut names = disk.names(user);
+        names.retain(|name| {
+            let copy = disk.copy(user, name).expect("it is listed");
+            copy.is_from_first_release && copy.acks.relay.is_empty()
+        });
+        names
+    };
+    while client.user() == user && !client.has_ended() && !find().is_empty() {
+        for name in find() {
+            if let Ok(document) = open_in_browser(client.clone(), name).await {
+                let _repeated_below = document.close().await;
             }
-            drop(host);
-            client.commit();
-            client.finish_commit();
         }
-        workspace.download_ended(name, result);
-    }
-    let mut written = listener.written.take();
-    if listener.needs_scan.take() {
-        written.extend(client.host().notebook().notes.clone());
-    }
-    if client.profile == Profile::Browser {
-        for name in written {
-            let version = client.host().disk.version(user, &name);
-            workspace.set_stored(&name, &version);
-        }
-        client.observe_outbox().await;
-    }
-    if workspace.is_stored() {
-        workspace.emit_changes();
-        if is_writable && listener.has_new_listing.take() {
-            let entries = client
-                .node()
-                .workspace_entries(&workspace.prefix)
-                .cloned()
-                .collect();
-            client.host().disk.listings.insert(user, entries);
-        }
+        let due = client.host().now + index::RETRY_MS;
+        client.sleep_until(due, false).await;
     }
 }
 
@@ -100,6 +85,9 @@ impl Shell {
             handles: BTreeMap::new(),
             workspace: None,
             is_indexing: Rc::default(),
+            leadership: None,
+            updates: BTreeMap::new(),
+            is_signed_out: false,
         };
         shell.call(host, |shell| {
             let client = shell.client.retain();
@@ -123,6 +111,9 @@ impl Shell {
                 for name in client.unreadable.take() {
                     client.update(|core| core.fail(&name));
                 }
+                self.close_evicted();
+                self.continue_updates();
+                self.elect();
                 self.start_indexing();
                 if !client.tasks.has_due() {
                     client.run_tasks();
@@ -132,27 +123,32 @@ impl Shell {
         })
     }
 
-    fn start_indexing(&self) {
-        let workspace = self
-            .workspace
-            .clone()
-            .filter(|it| it.listener.is_awake.get() && it.is_stored());
-        if let Some(workspace) = workspace.filter(|_| !self.is_indexing.replace(true)) {
-            let is_indexing = self.is_indexing.clone();
-            self.client.tasks.spawn(Box::pin(async move {
-                update_index(&workspace).await;
-                is_indexing.set(false);
-            }));
+    /// Closes the documents and the workspace that the driver has ended.
+    fn close_evicted(&mut self) {
+        let evicted = self.handles.iter().filter(|(_, it)| !it.is_open());
+        for name in evicted.map(|it| it.0.clone()).collect::<Vec<_>>() {
+            self.close_document(&name);
         }
+        if let Some(workspace) = self.workspace.take_if(|it| it.listener.is_evicted.get()) {
+            workspace.close();
+        }
+    }
+
+    /// Starts an operation, and returns the place where its result will be.
+    fn spawn<T: 'static>(
+        &self,
+        operation: impl Future<Output = T> + 'static,
+    ) -> Rc<Cell<Option<T>>> {
+        let result = Rc::new(Cell::new(None));
+        let slot = result.clone();
+        let task = async move { slot.set(Some(operation.await)) };
+        self.client.tasks.spawn(Box::pin(task));
+        result
     }
 
     /// Runs an operation whose result the next step needs, on a disk that answers at once. Returns `None` if it has to wait.
     fn hurry<T: 'static>(&self, operation: impl Future<Output = T> + 'static) -> Option<T> {
-        let (client, result) = (&self.client, Rc::new(Cell::new(None)));
-        let slot = result.clone();
-        client
-            .tasks
-            .spawn(Box::pin(async move { slot.set(Some(operation.await)) }));
+        let (client, result) = (&self.client, self.spawn(operation));
         client.is_hurried.set(true);
         client.run_tasks();
         client.is_hurried.set(false);
@@ -170,7 +166,9 @@ impl Shell {
                 name,
             )
         };
-        let copies: Vec<_> = host.disk.names(user).into_iter().map(copy).collect();
+        let is_native = client.profile == Profile::Native;
+        let names = host.disk.names(user).into_iter().filter(|_| is_native);
+        let copies: Vec<_> = names.map(copy).collect();
         drop(host);
         if has_workspace {
             let listener = Listener {
@@ -179,16 +177,14 @@ impl Shell {
             };
             let workspace = Workspace::new(client.retain(), prefix.to_owned(), listener);
             self.workspace = Some(workspace.clone());
-            let attaching = workspace.clone();
-            self.hurry(async move {
-                let _retried_by_the_driver = attaching.attach().await;
-                attaching.client.observe_outbox().await;
-            });
-            for (copy, name) in &copies {
-                workspace.set_stored(name, &copy.version);
+            let scanned = workspace.clone();
+            let scan = self.hurry(async move { index::scan(&scanned).await });
+            if scan.is_none_or(|it| it.is_err()) {
+                workspace.listener.rescan();
             }
             workspace.start();
-            workspace.set_leading(Some(Keep::All));
+            let is_alone = !client.host().has_sibling;
+            workspace.set_leading(is_alone.then_some(Keep::All));
             if !client.unsent(prefix).is_empty() {
                 client.update(Core::upload);
             }
@@ -196,21 +192,17 @@ impl Shell {
             self.open_document(&DocumentName::new(&format!("{prefix}home")).expect("a valid name"));
         }
         for (copy, name) in copies {
-            if client.profile == Profile::Native {
-                let (version, acks) = (copy.version, copy.acks);
-                client.found_copy(
-                    &name,
-                    &LocalCopy {
-                        version,
-                        acks,
-                        is_volatile: false,
-                    },
-                );
-            } else if copy.is_from_first_release && copy.acks.relay.is_empty() {
-                // The manual tells an app to open these. They may have been meant to stay on the device.
-                self.open_document(&name);
-                self.close_document(&name);
-            }
+            let local = LocalCopy {
+                version: copy.version,
+                acks: copy.acks,
+                is_volatile: false,
+            };
+            client.found_copy(&name, &local);
+        }
+        if !is_native {
+            client
+                .tasks
+                .spawn(Box::pin(open_first_release_copies(client.clone())));
         }
     }
 
@@ -285,11 +277,12 @@ impl Shell {
     /// Continues as the user of `host`. Returns `false` if that takes a new client.
     pub(crate) fn switch_user(&mut self, host: &mut Host) -> bool {
         self.client.profile == Profile::Browser
+            && !self.is_signed_out
             && self.call(host, |shell| {
                 let client = shell.client.clone();
                 let login = login(&mut client.host());
-                client.is_first_attempt.set(true);
                 client.set_login(login);
+                shell.updates.values_mut().for_each(Update::cancel);
                 for name in shell.handles.keys().cloned().collect::<Vec<_>>() {
                     shell.close_document(&name);
                 }
@@ -302,9 +295,18 @@ impl Shell {
             })
     }
 
+    /// Gives an app without a login the user of `host`. Its documents and its workspace stay open.
+    pub(super) fn sign_in(&mut self, host: &mut Host) {
+        self.call(host, |Self { client, .. }| {
+            let login = login(&mut client.host());
+            client.has_token_source.set(true);
+            client.set_login(login);
+        });
+    }
+
     fn open_document(&mut self, name: &DocumentName) {
         let (client, opened) = (self.client.clone(), name.clone());
-        if self.handles.contains_key(name) {
+        if self.handles.contains_key(name) || self.is_signed_out {
             return;
         }
         let document = if client.profile == Profile::Native {
@@ -323,10 +325,7 @@ impl Shell {
             // The app's `open()` waits for its own `close()`.
             client.finish_commit();
             client.run_tasks();
-            self.hurry(async move {
-                let result = client.retain().open(opened, Some(())).await;
-                result.inspect_err(|_| client.release())
-            })
+            self.hurry(open_in_browser(client, opened))
         };
         if let Ok(document) = document.expect("opening waits only for the disk") {
             self.handles.insert(name.clone(), document);
@@ -347,11 +346,16 @@ impl Shell {
 
     /// Opens a document for the app, unless it is open or still closing.
     pub(crate) fn open(&mut self, host: &mut Host, name: &DocumentName) {
-        self.call(host, |it| it.open_document(name));
+        if self.updates.get(name).is_none_or(Update::is_open) {
+            self.call(host, |it| it.open_document(name));
+        }
     }
 
     pub(crate) fn close(&mut self, host: &mut Host, name: &DocumentName) {
-        self.call(host, |it| it.close_document(name));
+        match self.updates.get_mut(name) {
+            Some(update) => update.closes = true,
+            None => self.call(host, |it| it.close_document(name)),
+        }
     }
 
     /// Returns the replica ID that an open document shows to the app.
@@ -385,7 +389,9 @@ impl Shell {
     pub(crate) fn act(&mut self, host: &mut Host, name: &DocumentName, action: Action, kept: Kept) {
         self.call(host, |shell| {
             let (client, name) = (shell.client.clone(), name.clone());
-            let workspace = shell.workspace.clone().expect("the app has a workspace");
+            let Some(workspace) = shell.workspace.clone().filter(|_| !shell.is_signed_out) else {
+                return;
+            };
             if client.profile == Profile::Native && !shell.handles.contains_key(&name) {
                 let host = client.host();
                 if host.disk.fault(host.now) == Some(DiskFault::Broken) {
@@ -413,6 +419,15 @@ impl Shell {
                 client.marks.borrow_mut().remove(&name);
             }));
         });
+    }
+
+    /// Returns whether a document that the app has open works with its stored copy.
+    pub(crate) fn is_persistent(&self, name: &DocumentName) -> bool {
+        self.handles.get(name).is_some_and(|it| it.persistent.get())
+    }
+
+    pub(super) fn is_dialling(&self) -> bool {
+        self.client.is_dialling.get()
     }
 
     /// Returns a document that the app has open.
@@ -452,16 +467,17 @@ impl Shell {
         if client.profile == Profile::Native {
             return client.unsent(host.notebook().prefix);
         }
-        let mut names = disk.names(user);
-        names.retain(|name| {
-            let copy = disk.copy(user, name).expect("it is listed");
-            !copy.outbox.is_empty()
-                || copy.is_from_first_release && !copy.acks.relay.includes(&copy.version)
-                || disk
-                    .comparisons
-                    .get(&user)
-                    .is_some_and(|it| it.is_pending(name))
-        });
+        let mut names = Vec::new();
+        if let Some(state) = disk.comparisons.get(&user) {
+            names = disk.copies_for(user, &client.setup.borrow().destination(), false);
+            names.retain(|name| state.is_pending(name));
+        }
+        names.extend(disk.outbox(user).into_iter().map(|it| it.0));
+        let is_old = |name: &_| {
+            disk.copy(user, name)
+                .is_some_and(StoredCopy::has_unsent_of_first_release)
+        };
+        names.extend(disk.names(user).into_iter().filter(is_old));
         names.extend(client.unsent_in_memory());
         names
     }
@@ -474,10 +490,8 @@ impl Shell {
             return None;
         }
         client.read_clocks(host);
-        let backlog = Backlog {
-            is_indexing: self.is_indexing.get(),
-            ..Backlog::default()
-        };
+        let backlog = self.workspace.as_ref().map(|it| self.backlog(host, it));
+        let backlog = backlog.unwrap_or_default();
         let state = client.sync_state(host.notebook().prefix, &[], backlog);
         Some(matches!(state, SyncState::Synced) && (is_browser || client.write_failure().is_none()))
     }

@@ -13,7 +13,7 @@ use std::task::{Poll, Waker};
 
 use driftwood_client_core::driver::{self, io, Driver, Login, Options, Setup, Tasks};
 use driftwood_client_core::{Impact, Notice};
-use driftwood_crdt::{EditError, MergeError};
+use driftwood_crdt::{EditError, MergeError, VersionVector};
 use driftwood_sync::{
     ChangeKind, Channel, DocumentName, ErrorCode, Event, Frame, LinkId, ProtocolError, Time,
     WorkspaceEntry,
@@ -21,7 +21,7 @@ use driftwood_sync::{
 
 pub(super) use self::content::Content;
 use super::disk::StoredCopy;
-use super::{Effect, Host};
+use super::{Effect, Host, TabNotice};
 use crate::content::Edit;
 use crate::rng::Rng;
 use crate::story::Profile;
@@ -91,6 +91,8 @@ pub(super) struct Listener {
     pub(super) is_awake: Cell<bool>,
     pub(super) needs_scan: Cell<bool>,
     pub(super) has_new_listing: Cell<bool>,
+    /// Whether the driver has ended the workspace.
+    pub(super) is_evicted: Cell<bool>,
     pub(super) errors: Rc<Errors>,
 }
 
@@ -114,7 +116,8 @@ impl io::Listener<Failure> for Listener {
         self.wake();
     }
 
-    fn error(&self, error: Failure, _: bool) {
+    fn error(&self, error: Failure, is_fatal: bool) {
+        self.is_evicted.set(self.is_evicted.get() || is_fatal);
         self.errors.tell(&error);
     }
 }
@@ -137,6 +140,14 @@ pub(super) struct Client {
     /// When the running transaction ends.
     commit_due: Cell<Option<u64>>,
     is_failing: Cell<bool>,
+    is_storage_open: Cell<bool>,
+    pub(super) has_token_source: Cell<bool>,
+    pub(super) is_dialling: Cell<bool>,
+    /// Whether the client is on the channel between the tabs.
+    pub(super) has_joined: Cell<bool>,
+    pub(super) tab_link: Cell<Option<LinkId>>,
+    /// The last background document that was closed since a copy was read, and its version.
+    replaced: RefCell<Option<(DocumentName, VersionVector)>>,
     pub(super) link: Cell<Option<LinkId>>,
     pub(super) is_first_attempt: Cell<bool>,
     pub(super) errors: Rc<Errors>,
@@ -156,7 +167,7 @@ impl Client {
         options.settings = host.settings();
         let setup = Setup {
             relays: vec!["relay".to_owned()],
-            login: Some(login(host)),
+            login: (!host.is_guest).then(|| login(host)),
             ..Setup::default()
         };
         Rc::new_cyclic(|me| Self {
@@ -171,6 +182,12 @@ impl Client {
             is_hurried: Cell::new(false),
             commit_due: Cell::new(None),
             is_failing: Cell::new(false),
+            is_storage_open: Cell::new(profile == Profile::Native),
+            has_token_source: Cell::new(!host.is_guest),
+            is_dialling: Cell::new(false),
+            has_joined: Cell::new(true),
+            tab_link: Cell::new(None),
+            replaced: RefCell::default(),
             link: Cell::new(None),
             is_first_attempt: Cell::new(true),
             errors: Rc::default(),
@@ -208,14 +225,11 @@ impl Client {
         }
     }
 
-    /// Waits for as long as a read takes. The native client's reads block.
-    pub(super) async fn wait_for_disk(&self) {
-        let due = self.host().after_disk_latency();
+    /// Waits until a true time, or with `is_read` for a read that ends then. The native client's reads block.
+    pub(super) async fn sleep_until(&self, due: u64, is_read: bool) {
         poll_fn(|context| {
-            if self.profile == Profile::Native
-                || self.is_hurried.get()
-                || self.clocks.get().0 >= due
-            {
+            let is_instant = self.profile == Profile::Native || self.is_hurried.get();
+            if is_read && is_instant || self.clocks.get().0 >= due {
                 return Poll::Ready(());
             }
             self.sleepers
@@ -224,8 +238,43 @@ impl Client {
             Poll::Pending
         })
         .await;
-        // A read sees the transactions that began before it.
-        self.finish_commit();
+    }
+
+    fn post(&self, link: LinkId, frame: Option<Frame>) {
+        self.host()
+            .effects
+            .push(if self.tab_link.get() == Some(link) {
+                Effect::SendToTab(link, frame)
+            } else {
+                Effect::Send(link, frame)
+            });
+    }
+
+    /// Leaves the channel between the tabs.
+    pub(super) fn leave_tabs(&self) {
+        self.has_joined.set(false);
+        if let Some(link) = self.tab_link.take() {
+            self.host().effects.push(Effect::SendToTab(link, None));
+            self.disconnected(link);
+        }
+    }
+
+    pub(super) fn notify(&self, notice: TabNotice) {
+        let mut host = self.host();
+        if host.has_sibling && self.has_joined.get() {
+            host.effects.push(Effect::Notify(notice));
+        }
+    }
+
+    /// Reports a document that has just been opened, if it lacks changes of the background document that it has replaced.
+    pub(super) fn check_replacement(&self, document: &Content) {
+        let is_behind = self.replaced.take().is_some_and(|(name, version)| {
+            name == document.name && !document.doc.borrow().version().includes(&version)
+        });
+        if is_behind && document.persistent.get() {
+            let effect = Effect::OpenedBehind(document.name.clone());
+            self.host().effects.push(effect);
+        }
     }
 
     /// Returns the true time at which the disk next answers.
@@ -260,7 +309,7 @@ pub(super) fn login(host: &mut Host) -> Login {
     Login {
         token: String::from_utf8(issued.token).expect("a token is text"),
         user: is_browser.then(|| issued.user.name().to_owned()),
-        identity: format!("{} {:?}", issued.user.name(), issued.right),
+        identity: format!("{:?}", (issued.user, issued.right, issued.shares)),
         expires: Some(issued.expires),
     }
 }
@@ -314,7 +363,7 @@ impl io::Host for Client {
     }
 
     fn has_token_source(&self) -> bool {
-        true
+        self.has_token_source.get()
     }
 
     async fn request_login(&self) -> Result<Option<Login>, Failure> {
@@ -355,6 +404,14 @@ impl io::Host for Client {
         }
     }
 
+    fn on_written(&self, name: &DocumentName) {
+        self.notify(TabNotice::Written(name.clone()));
+    }
+
+    fn on_end(&self) {
+        self.leave_tabs();
+    }
+
     fn on_upload_round(&self) {
         self.host().retries_files = true;
     }
@@ -363,17 +420,38 @@ impl io::Host for Client {
 /// The world dials, with the protocol's backoff.
 impl io::Network for Client {
     fn send(&self, link: LinkId, _: Option<Channel>, frame: Frame) {
-        self.host().effects.push(Effect::Send(link, Some(frame)));
+        self.post(link, Some(frame));
     }
 
     fn disconnect(&self, link: LinkId, _: u16, _: ErrorCode) {
-        self.is_first_attempt.set(false);
-        self.host().effects.push(Effect::Send(link, None));
+        self.post(link, None);
+        if self.tab_link.get() == Some(link) {
+            self.tab_link.set(None);
+        } else {
+            self.is_first_attempt.set(false);
+        }
     }
 
-    fn dial(&self) {}
+    fn dial(&self) {
+        if !self.is_dialling.replace(true) {
+            self.is_first_attempt.set(true);
+        }
+    }
+
+    fn rejoin_tabs(&self) {
+        self.leave_tabs();
+        let client = self.shell();
+        self.tasks.spawn(Box::pin(async move {
+            let _every_write_is_fenced_too = client.wait_for_read().await;
+            if !client.is_suspended() {
+                client.has_joined.set(true);
+                client.dial_relays();
+            }
+        }));
+    }
 
     fn hang_up(&self) {
+        self.is_dialling.set(false);
         if let Some(link) = self.link.take() {
             self.host().effects.push(Effect::Send(link, None));
             self.disconnected(link);
@@ -381,6 +459,6 @@ impl io::Network for Client {
     }
 
     fn is_first_attempt(&self) -> bool {
-        self.is_first_attempt.get()
+        self.is_dialling.get() && self.is_first_attempt.get()
     }
 }

@@ -1,14 +1,17 @@
 //! The durable storage of a device. Writes are queued, and become durable together or not at all.
 
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::attachments::FileId;
+use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{journal, Acks, ComparisonState};
 use driftwood_crdt::{Doc, ReplicaId, VersionVector};
-use driftwood_sync::{DocumentName, WorkspaceEntry};
+use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
 use super::LocalFile;
 use crate::story::{DiskFault, User};
@@ -19,7 +22,7 @@ pub(crate) struct StoredCopy {
     snapshot: Option<Vec<u8>>,
     deltas: Vec<Arc<[u8]>>,
     pub(crate) version: VersionVector,
-    pub(super) acks: Acks,
+    pub(crate) acks: Acks,
     /// The salt of the replica IDs. Only the browser stores one.
     pub(super) salt: Option<u64>,
     pub(super) outbox: BTreeMap<String, Destination>,
@@ -57,6 +60,19 @@ impl StoredCopy {
         (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
     }
 
+    pub(super) fn has_unsent_of_first_release(&self) -> bool {
+        self.is_from_first_release && !self.acks.relay.includes(&self.version)
+    }
+
+    /// Adds the content of another copy.
+    pub(super) fn combine(&mut self, other: &Self) {
+        if !self.version.includes(&other.version) {
+            let whole = other.load(ReplicaId::new(0)).encode_whole();
+            self.deltas.push(whole.into());
+            self.version.merge(&other.version);
+        }
+    }
+
     pub(crate) fn load(&self, replica: ReplicaId) -> Doc {
         let mut doc = match &self.snapshot {
             Some(snapshot) => Doc::load(replica, snapshot).expect("a stored snapshot loads"),
@@ -74,8 +90,10 @@ impl StoredCopy {
 pub(super) enum Write {
     /// A delta, and the version entries that it raises.
     Delta(Arc<[u8]>, VersionVector),
-    /// A saved document that replaces all earlier records.
-    Snapshot(Vec<u8>),
+    /// A saved document that replaces all earlier records, unless another tab has added to this version.
+    Snapshot(Vec<u8>, VersionVector),
+    /// Moves a guest copy to a user, with a new salt. It is not repeated after a failure.
+    Adopt(User, u64),
     Acks(Acks),
     Salt(u64),
     Outbox(String, Option<Destination>),
@@ -88,20 +106,108 @@ pub(super) enum Write {
 /// The changes that a commit has made durable.
 pub(super) type Flushed = BTreeMap<(User, DocumentName), VersionVector>;
 
-#[derive(Default)]
-pub(crate) struct Disk {
+/// An entry of a browser's removal log.
+#[derive(Clone, Debug)]
+pub(crate) enum Removal {
+    /// A user's copy of a document, and the guest copy.
+    Destroy(User, DocumentName),
+    Wipe,
+}
+
+impl Removal {
+    pub(crate) fn removes(&self, owner: User, name: &DocumentName) -> bool {
+        match self {
+            Self::Destroy(user, document) => {
+                document == name && [*user, User::Guest].contains(&owner)
+            }
+            Self::Wipe => true,
+        }
+    }
+}
+
+impl driver::Removal for Removal {
+    fn kind(&self) -> RemovalKind {
+        match self {
+            Self::Destroy(..) => RemovalKind::Destroy,
+            Self::Wipe => RemovalKind::Wipe,
+        }
+    }
+
+    fn covers(&self, name: &DocumentName, owner: Option<&str>) -> bool {
+        let user = User::ALL.into_iter().find(|it| Some(it.name()) == owner);
+        self.removes(user.unwrap_or(User::Guest), name)
+    }
+}
+
+/// A lock, which is held while a client has a strong reference to it.
+pub(super) type Lock = Weak<()>;
+
+/// Takes a lock, unless it is held.
+pub(super) fn try_lock(lock: &mut Lock) -> Option<Rc<()>> {
+    let guard = (lock.strong_count() == 0).then(Rc::default)?;
+    *lock = Rc::downgrade(&guard);
+    Some(guard)
+}
+
+/// What all tabs of a device share.
+#[derive(Clone, Default)]
+pub(crate) struct Shared {
     pub(crate) copies: BTreeMap<(User, DocumentName), StoredCopy>,
-    /// The reusable replica ID of a user's folder, or with `None` of the browser's database.
-    pub(super) pool: BTreeMap<Option<User>, ReplicaId>,
-    pub(super) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
+    /// The reusable replica IDs of a user's folder, or with `None` of the browser's database.
+    pub(super) pool: Vec<(Option<User>, ReplicaId, Lock)>,
+    /// The lock of the tab that downloads for the workspace.
+    pub(super) leader: Lock,
+    pub(crate) listings: BTreeMap<User, Vec<WorkspaceEntry>>,
     pub(super) comparisons: BTreeMap<User, ComparisonState>,
-    /// The comparison states that become durable together with `queue`.
-    pub(super) queued_comparisons: BTreeMap<User, ComparisonState>,
     /// The attachments. Each write to them is a transaction of its own.
     pub(crate) files: BTreeMap<(User, FileId), LocalFile>,
-    queue: Vec<(User, DocumentName, Write)>,
+    removals: Vec<Removal>,
     /// The last fault and when it ends, until a commit succeeds after that time.
     pub(crate) fault: Option<(DiskFault, u64)>,
+}
+
+impl Shared {
+    fn adopt(&mut self, name: DocumentName, heir: User, salt: u64) {
+        let guest = self.copies.remove(&(User::Guest, name.clone()));
+        let Some(mut guest) = guest.filter(|it| !it.version.is_empty()) else {
+            return;
+        };
+        if let Some(own) = self.copies.get_mut(&(heir, name.clone())) {
+            own.combine(&guest);
+            own.outbox.append(&mut guest.outbox);
+        } else {
+            guest.salt = Some(salt);
+            self.copies.insert((heir, name), guest);
+        }
+    }
+}
+
+/// One tab's view of the disk, and its write queue.
+#[derive(Default)]
+pub(crate) struct Disk {
+    /// A write makes a new value, which the world hands to the sibling tab before that tab runs.
+    pub(crate) shared: Rc<Shared>,
+    queue: Vec<(User, DocumentName, Write)>,
+    /// The comparison states that become durable together with `queue`.
+    pub(super) queued_comparisons: BTreeMap<User, ComparisonState>,
+    /// The number of removals that the client has applied.
+    removals_seen: usize,
+    /// The changes that were stored when the client started, or that it has stored itself.
+    known: Flushed,
+}
+
+impl Deref for Disk {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl DerefMut for Disk {
+    fn deref_mut(&mut self) -> &mut Shared {
+        Rc::make_mut(&mut self.shared)
+    }
 }
 
 impl Disk {
@@ -110,13 +216,40 @@ impl Disk {
         (now < until).then_some(fault)
     }
 
-    pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<&StoredCopy> {
-        self.copies.get(&(user, name.clone()))
+    pub(crate) fn is_broken(&self, now: u64) -> bool {
+        self.fault(now) == Some(DiskFault::Broken)
     }
 
+    pub(super) fn own_copy(&self, owner: User, name: &DocumentName) -> Option<&StoredCopy> {
+        self.copies.get(&(owner, name.clone()))
+    }
+
+    /// Returns a user's copy, or else the guest copy that the user would adopt.
+    pub(crate) fn copy(&self, user: User, name: &DocumentName) -> Option<&StoredCopy> {
+        (self.own_copy(user, name)).or_else(|| self.own_copy(User::Guest, name))
+    }
+
+    /// Returns the changes in a user's copy and in the guest copy.
     pub(crate) fn version(&self, user: User, name: &DocumentName) -> VersionVector {
-        let copy = self.copy(user, name);
-        copy.map(|copy| copy.version.clone()).unwrap_or_default()
+        let mut version = VersionVector::new();
+        for ((owner, other), copy) in &self.copies {
+            if [user, User::Guest].contains(owner) && other == name {
+                version.merge(&copy.version);
+            }
+        }
+        version
+    }
+
+    /// As [`Self::version`], but without the changes that only a sibling tab has stored since the client started.
+    pub(crate) fn known_version(&self, user: User, name: &DocumentName) -> VersionVector {
+        let known = self.known.get(&(user, name.clone()));
+        let seen = |(replica, seq): (_, u64)| Some((replica, seq.min(known?.get(replica))));
+        let stored = self.version(user, name);
+        stored
+            .iter()
+            .filter_map(seen)
+            .filter(|it| it.1 > 0)
+            .collect()
     }
 
     /// Returns the version that a copy will have once the queued writes have succeeded.
@@ -133,19 +266,91 @@ impl Disk {
         version
     }
 
-    /// Returns the documents of which a user has content.
-    pub(super) fn names(&self, user: User) -> Vec<DocumentName> {
+    fn visible_to(&self, user: User) -> impl Iterator<Item = (&DocumentName, &StoredCopy)> {
         let all = self.copies.iter();
-        let own = all.filter(|((owner, _), copy)| *owner == user && !copy.version.is_empty());
-        own.map(|((_, name), _)| name.clone()).collect()
+        all.filter(move |((owner, _), _)| [user, User::Guest].contains(owner))
+            .map(|((_, name), copy)| (name, copy))
+    }
+
+    /// Returns the documents of which a user or the guest has content.
+    pub(crate) fn names(&self, user: User) -> Vec<DocumentName> {
+        let filled = self.visible_to(user).filter(|it| !it.1.version.is_empty());
+        filled.map(|(name, _)| name.clone()).collect()
     }
 
     pub(super) fn outbox(&self, user: User) -> Vec<(DocumentName, Destination)> {
-        let own = self.copies.iter().filter(|((owner, _), _)| *owner == user);
-        let entries = own.flat_map(|((_, name), copy)| {
-            copy.outbox.values().map(|it| (name.clone(), it.clone()))
-        });
+        let entries = self
+            .visible_to(user)
+            .flat_map(|(name, copy)| copy.outbox.values().map(|it| (name.clone(), it.clone())));
         entries.collect()
+    }
+
+    /// Returns whether a user's stored listing shows a purge.
+    pub(crate) fn lists_as_purged(&self, user: User, name: &DocumentName) -> bool {
+        let mut entries = self.listings.get(&user).into_iter().flatten();
+        entries.any(|it| {
+            let mut entry = it.clone();
+            // An entry shows a purge only while it has a local copy.
+            entry.set_stored(&[(ReplicaId::new(0), 1)].into_iter().collect());
+            entry.name() == name && entry.state() == DocumentState::Purged
+        })
+    }
+
+    /// Returns the copies that a browser compares with a relay, as `wasm/src/storage/comparison.rs` selects them.
+    pub(super) fn copies_for(
+        &self,
+        user: User,
+        connection: &Destination,
+        is_first: bool,
+    ) -> Vec<DocumentName> {
+        let belongs = |copy: &StoredCopy| match &copy.origin {
+            Some(origin) => origin.is_for(connection),
+            None => {
+                !copy.acks.relay.is_empty() && (!is_first || copy.has_unsent_of_first_release())
+            }
+        };
+        let mut names = self.names(user);
+        names.retain(|name| {
+            self.own_copy(user, name).is_some_and(belongs) && !self.lists_as_purged(user, name)
+        });
+        names
+    }
+
+    /// Deletes copies and logs that, in one transaction.
+    pub(super) fn remove(&mut self, removal: Removal) {
+        self.copies
+            .retain(|(owner, name), _| !removal.removes(*owner, name));
+        if let Removal::Wipe = removal {
+            self.listings.clear();
+            self.comparisons.clear();
+            self.pool.clear();
+        }
+        self.removals.push(removal);
+    }
+
+    pub(crate) fn has_new_removals(&self) -> bool {
+        self.removals_seen < self.removals.len()
+    }
+
+    /// Returns the next removal that the client has not applied, and drops its queued writes to those copies.
+    pub(super) fn next_removal(&mut self) -> Option<Removal> {
+        let removal = self.removals.get(self.removals_seen)?.clone();
+        self.removals_seen += 1;
+        self.queue
+            .retain(|(owner, name, _)| !removal.removes(*owner, name));
+        if let Removal::Wipe = removal {
+            self.queued_comparisons.clear();
+        }
+        Some(removal)
+    }
+
+    /// Prepares the view of a new client.
+    pub(super) fn open(&mut self) {
+        self.removals_seen = self.removals.len();
+        let copies = self.copies.iter();
+        self.known = copies
+            .map(|(key, copy)| (key.clone(), copy.version.clone()))
+            .collect();
     }
 
     /// Returns the last acknowledgements that wait to be written.
@@ -167,20 +372,28 @@ impl Disk {
     /// Makes the queued writes durable. After a failure they stay queued.
     pub(super) fn commit(&mut self, now: u64) -> Option<Flushed> {
         if self.fault(now).is_some() && !self.is_idle() {
+            self.queue.retain(|it| !matches!(it.2, Write::Adopt(..)));
             return None;
         }
-        self.fault.take_if(|(_, until)| *until <= now);
-        self.comparisons.append(&mut self.queued_comparisons);
+        // The log fences every write, also that of a client which ends before it can react.
+        while self.next_removal().is_some() {}
+        let shared = Rc::make_mut(&mut self.shared);
+        shared.fault.take_if(|(_, until)| *until <= now);
+        shared.comparisons.append(&mut self.queued_comparisons);
         let mut flushed = Flushed::new();
         for (user, name, write) in self.queue.drain(..) {
-            let copy = self.copies.entry((user, name.clone())).or_default();
+            let copy = shared.copies.entry((user, name.clone())).or_default();
             match write {
                 Write::Delta(delta, to) => {
                     copy.deltas.push(delta);
                     copy.version.merge(&to);
-                    flushed.entry((user, name)).or_default().merge(&to);
+                    let key = (user, name);
+                    self.known.entry(key.clone()).or_default().merge(&to);
+                    flushed.entry(key).or_default().merge(&to);
                 }
-                Write::Snapshot(saved) => copy.compact(saved),
+                Write::Snapshot(saved, version) if version == copy.version => copy.compact(saved),
+                Write::Snapshot(..) => {}
+                Write::Adopt(heir, salt) => shared.adopt(name, heir, salt),
                 Write::Acks(acks) => copy.acks = acks,
                 Write::Salt(salt) => copy.salt = Some(salt),
                 Write::Outbox(key, entry) => {

@@ -1,6 +1,6 @@
 //! The environment of a simulated client: a clock, a disk, randomness and the app's token function.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use driftwood_client_core::attachments::{FileId, Written};
 use driftwood_client_core::gc::{self, Peers};
@@ -10,19 +10,41 @@ use driftwood_sync::expiry::{self, Precaution};
 use driftwood_sync::{Config, DocumentName, Frame, LinkId, NodeId, Right, Role, Time};
 use serde_json::json;
 
-use super::disk::{Disk, Write};
+use super::disk::{Disk, Removal, Write};
 use super::Request;
 use crate::content::{self, Change, Edit};
 use crate::rng::Rng;
-use crate::story::{DeviceSetup, Notebook, Profile, Setup, User};
+use crate::story::{DeviceSetup, Notebook, Profile, Setup, User, NOTES};
 
 /// The longest time that a transaction or a read takes.
 const DISK_LATENCY_MAX_MS: u64 = 50;
+
+/// A message on the channel between the tabs of a browser.
+pub(crate) enum TabNotice {
+    /// A stored copy has changed.
+    Written(DocumentName),
+    /// A closing page has stored changes that it has not sent.
+    Stored(DocumentName),
+    Removed(Removal),
+}
 
 /// Something that a client did, for the network or for the checks.
 pub(crate) enum Effect {
     /// Sends a message, or with `None` closes the connection.
     Send(LinkId, Option<Frame>),
+    /// As `Send`, on the link to the sibling tab.
+    SendToTab(LinkId, Option<Frame>),
+    Notify(TabNotice),
+    /// A bulk edit has changed a document.
+    Updated {
+        name: DocumentName,
+        /// Whether the edit saw it as empty, although the workspace listed it or the device had a copy.
+        was_hidden: bool,
+    },
+    /// The app has opened a document, and lacks changes that the client had just before.
+    OpenedBehind(DocumentName),
+    /// A document that had worked in memory is stored now.
+    Reattached,
     /// A request about an attachment arrives at the relay.
     Request(Request),
     /// The app's `saved()` has confirmed that a relay has this file.
@@ -40,6 +62,7 @@ pub(crate) enum Effect {
 pub(super) struct Login {
     pub(super) user: User,
     pub(super) right: Option<Right>,
+    pub(super) shares: [Option<Right>; NOTES],
     pub(super) token: Vec<u8>,
     pub(super) expires: Time,
 }
@@ -53,10 +76,18 @@ pub(crate) struct Host {
     monotonic: u64,
     pub(crate) disk: Disk,
     pub(super) rng: Rng,
+    /// The user who is signed in, or who signs in next.
     pub(crate) user: User,
+    /// Whether nobody has signed in yet.
+    pub(crate) is_guest: bool,
+    /// Whether the disk has a second tab.
+    pub(crate) has_sibling: bool,
     notebooks: [Notebook; 2],
     /// For each user, the access right in newly issued tokens.
     pub(crate) rights: [Option<Right>; 2],
+    /// For each user, the rights to single documents in newly issued tokens.
+    pub(crate) shares: [[Option<Right>; NOTES]; 2],
+    left_out: BTreeSet<DocumentName>,
     token_lifetime_ms: u64,
     pub(super) last_login: Option<Login>,
     pub(crate) stale_tokens_until: u64,
@@ -90,7 +121,11 @@ impl Host {
             disk: Disk::default(),
             rng,
             user: setup.user,
+            is_guest: setup.is_guest,
+            has_sibling: false,
             notebooks,
+            shares: Default::default(),
+            left_out: BTreeSet::new(),
             rights: [Some(Right::Write); 2],
             token_lifetime_ms,
             last_login: None,
@@ -115,6 +150,27 @@ impl Host {
 
     pub(crate) fn right(&self) -> Option<Right> {
         self.rights[self.user as usize]
+    }
+
+    /// Returns the user's right to a document of the notebook.
+    pub(crate) fn right_to(&self, name: &DocumentName) -> Option<Right> {
+        let note = self.notebook().notes.iter().position(|it| it == name);
+        let share = note.and_then(|note| self.shares[self.user as usize][note]);
+        self.right().max(share)
+    }
+
+    /// Returns whether a token with shares has ever left a document out.
+    pub(crate) fn is_left_out(&self, name: &DocumentName) -> bool {
+        self.left_out.contains(name)
+    }
+
+    /// Returns whose copies the app edits.
+    pub(crate) fn owner(&self) -> User {
+        if self.is_guest {
+            User::Guest
+        } else {
+            self.user
+        }
     }
 
     /// Advances the clocks. As in both real shells, the monotonic one runs an eighth slower while it is ahead.
@@ -180,21 +236,30 @@ impl Host {
             return last.clone();
         }
         let (prefix, right) = (self.notebook().prefix, self.right());
-        let grant = |right| {
+        let shares = self.shares[self.user as usize];
+        let grant = |key: &str, target: &str, right| {
             let right = if right == Right::Read {
                 "read"
             } else {
                 "write"
             };
-            json!({ "prefix": prefix, "right": right })
+            json!({ key: target, "right": right })
         };
         let expires_s = (self.now + self.token_lifetime_ms) / 1_000;
-        let docs = Vec::from_iter(right.map(grant));
+        let mut docs = Vec::from_iter(right.map(|it| grant("prefix", prefix, it)));
+        let has_only_shares = right.is_none() && shares.iter().any(Option::is_some);
+        for (name, share) in self.notebook().notes.clone().into_iter().zip(shares) {
+            if has_only_shares && share.is_none() {
+                self.left_out.insert(name.clone());
+            }
+            docs.extend(share.map(|it| grant("name", name.as_str(), it)));
+        }
         let claims = json!({ "sub": self.user.name(), "exp": expires_s, "docs": docs });
         let token = driftwood_relay::simulation::token(claims).expect("the claims are valid");
         let login = Login {
             user: self.user,
             right,
+            shares,
             token: token.into_bytes(),
             expires: Time::from_millis(expires_s * 1_000),
         };
@@ -210,7 +275,6 @@ impl Host {
 
     /// Merges a deletion or a restoration that the driver has computed.
     pub(super) fn mark(&mut self, name: &DocumentName, doc: &mut Doc, mark: Edit, delta: &Delta) {
-        self.prepare_for_expiry(self.user, name, doc, delta.to());
         self.on_edit(name, delta, content::mark(doc, mark, delta));
     }
 
@@ -219,7 +283,8 @@ impl Host {
             .entry(name.clone())
             .or_default()
             .note(&delta.encode());
-        let effect = |change| Effect::Changed(self.user, name.clone(), change);
+        let author = self.owner();
+        let effect = |change| Effect::Changed(author, name.clone(), change);
         self.effects.extend(changes.into_iter().map(effect));
     }
 
@@ -240,7 +305,8 @@ impl Host {
     /// Scans the tombstones of a document that was just read, and drops the expired ones, if the core finds that due.
     pub(super) fn collect_garbage(&mut self, name: &DocumentName, doc: &mut Doc) {
         let is_current = self.disk.is_idle() && self.disk.fault(self.now).is_none();
-        let Some(copy) = self.disk.copy(self.user, name).filter(|_| is_current) else {
+        let owner = self.owner();
+        let Some(copy) = self.disk.own_copy(owner, name).filter(|_| is_current) else {
             return;
         };
         let (mut scan, now_ms) = (copy.scan.clone(), self.wall_ms());
@@ -251,10 +317,11 @@ impl Host {
             && gc::is_safe(Peers::Relay(&copy.acks.relay), doc.version())
             && gc::collect(doc, now_ms, &[])
         {
-            self.disk.put(self.user, name, Write::Snapshot(doc.save()));
+            let snapshot = Write::Snapshot(doc.save(), doc.version().clone());
+            self.disk.put(owner, name, snapshot);
             self.effects.push(Effect::Collected);
         }
         scan.finish(doc, now_ms, &[]);
-        self.disk.put(self.user, name, Write::Scan(scan));
+        self.disk.put(owner, name, Write::Scan(scan));
     }
 }

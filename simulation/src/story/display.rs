@@ -48,9 +48,11 @@ impl Display for DeviceSetup {
             (self.has_workspace, "workspace"),
             (self.has_journal, "journal"),
             (self.has_narrow_window, "narrow window"),
+            (self.is_guest, "guest at first"),
         ];
         let mut enabled = features.into_iter().filter(|(is_on, _)| *is_on);
-        enabled.try_for_each(|(_, name)| write!(f, ", {name}"))
+        enabled.try_for_each(|(_, name)| write!(f, ", {name}"))?;
+        (self.tab_of.iter()).try_for_each(|first| write!(f, ", tab of device {first}"))
     }
 }
 
@@ -65,6 +67,13 @@ impl Display for Step {
             Op::Device(device, event) => write!(f, "device {device} {event}"),
             Op::Relay(relay, event) => write!(f, "relay {relay} {event}"),
             Op::Right(user, right) => write!(f, "{}'s right becomes {right:?}", user.name()),
+            Op::Share(user, note, right) => {
+                write!(
+                    f,
+                    "{}'s share of note {note} becomes {right:?}",
+                    user.name()
+                )
+            }
             Op::Quota(quota) => write!(f, "the relays restart with quota {quota:?}"),
             Op::Hibernate => write!(f, "eight days pass"),
         }?;
@@ -79,6 +88,9 @@ impl Display for Use {
             Self::Close => "closes",
             Self::Write(0) => "writes in",
             Self::Write(bytes) => return write!(f, "writes {bytes} bytes in"),
+            Self::Update => "updates",
+            Self::Destroy => "destroys",
+            Self::Purge => "has its relay purge",
             Self::Attach => "attaches a file to",
             Self::Detach => "removes a file from",
             Self::CopyReference => "copies a reference to",
@@ -103,6 +115,9 @@ impl Display for DeviceEvent {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         let (what, ms) = match *self {
             Self::SwitchUser => return f.write_str("switches to the other user"),
+            Self::Reload => return f.write_str("reloads the page"),
+            Self::Wipe(ms) => ("is wiped and signed out", ms),
+            Self::Cached(ms) => ("has its page cached", ms),
             Self::Clock(0) => return f.write_str("has its clock corrected"),
             Self::Clock(ms) => return write!(f, "has its clock off by {:+} s", ms / 1_000),
             Self::Offline(ms) => ("is offline", ms),

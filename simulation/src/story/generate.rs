@@ -6,8 +6,8 @@
 use driftwood_sync::Right;
 
 use super::{
-    ageing, history, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent, Setup,
-    Step, Story, Use, User, DAY_MS, NOTES,
+    ageing, apps, history, DeviceEvent, DeviceSetup, DiskFault, Op, Profile, Quota, RelayEvent,
+    Setup, Step, Story, Use, User, DAY_MS, NOTES,
 };
 use crate::rng::Rng;
 
@@ -134,6 +134,7 @@ impl Story {
         if setup.has_history {
             history::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         }
+        apps::add(&generator.rng, &mut setup, &mut steps, generator.notes);
         Self { seed, setup, steps }
     }
 }
@@ -149,6 +150,8 @@ fn setup(rng: &Rng, faults: &[Fault]) -> Setup {
             has_workspace: !rng.one_in(4),
             has_journal: profile == Profile::Browser && rng.one_in(5),
             has_narrow_window: rng.one_in(2),
+            is_guest: false,
+            tab_of: None,
         }
     };
     // A changed right takes effect with the next token.

@@ -79,6 +79,8 @@ fn device(line: &str) -> Option<DeviceSetup> {
         has_workspace: line.contains("workspace"),
         has_journal: line.contains("journal"),
         has_narrow_window: line.contains("narrow window"),
+        is_guest: line.contains("guest"),
+        tab_of: numbers(line).get(1).map(|&it| it as usize),
     });
     all.into_iter().find(|it| prints_as(it, line))
 }
@@ -104,6 +106,9 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         Use::Close,
         Use::Write(0),
         Use::Write(second as usize),
+        Use::Update,
+        Use::Destroy,
+        Use::Purge,
         Use::Attach,
         Use::Detach,
         Use::CopyReference,
@@ -124,6 +129,9 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
     ];
     let device_events = [
         DeviceEvent::SwitchUser,
+        DeviceEvent::Wipe(second),
+        DeviceEvent::Reload,
+        DeviceEvent::Cached(second),
         DeviceEvent::Offline(second),
         DeviceEvent::SilentlyOffline(second),
         DeviceEvent::Sleep(second),
@@ -152,6 +160,7 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
         lifetime_ms: second,
     };
     let (user, quota) = (user(line).unwrap_or(User::Ann), quota(line, first));
+    let rights = [None, Some(Right::Read), Some(Right::Write)];
     let (first, last) = (first as usize, last as usize);
     [
         Op::Visit(last, first, visit),
@@ -162,5 +171,6 @@ fn candidates(line: &str, arguments: &[u64]) -> impl Iterator<Item = Op> {
     .chain(note_events.map(|it| Op::Note(first, last, it)))
     .chain(device_events.map(|it| Op::Device(first, it)))
     .chain(relay_events.map(|it| Op::Relay(first, it)))
-    .chain([None, Some(Right::Read), Some(Right::Write)].map(|it| Op::Right(user, it)))
+    .chain(rights.map(|it| Op::Right(user, it)))
+    .chain(rights.map(|it| Op::Share(user, first, it)))
 }

@@ -88,7 +88,7 @@ impl World {
 
     fn prepare_restore(&self, device: usize, name: &DocumentName, past: &Doc) -> Option<Request> {
         let (host, doc) = (&self.devices[device].host, self.document(device, name)?);
-        let may_write = host.rights[host.user as usize] >= Some(Right::Write);
+        let may_write = !host.is_guest && host.right_to(name) >= Some(Right::Write);
         if !may_write || !doc.version().includes(past.version()) {
             return None;
         }

@@ -9,7 +9,7 @@ use driftwood_sync::DocumentName;
 
 use super::World;
 use crate::content::{letter, referred, Edit};
-use crate::device::Shell;
+use crate::device::{Removal, Shell};
 use crate::network::End;
 use crate::story::{DeviceEvent, Op, Profile, RelayEvent, Step, Use, DAY_MS};
 
@@ -27,6 +27,7 @@ impl World {
         match op {
             Op::Note(index, note, usage) => {
                 let name = self.devices[index].host.notebook().notes[note].clone();
+                self.devices[index].show_page();
                 self.use_note(index, &name, usage, letter);
                 self.after_device(index);
             }
@@ -42,6 +43,11 @@ impl World {
             Op::Right(user, right) => {
                 for device in &mut self.devices {
                     device.host.rights[user as usize] = right;
+                }
+            }
+            Op::Share(user, note, right) => {
+                for device in &mut self.devices {
+                    device.host.shares[user as usize][note] = right;
                 }
             }
             Op::Quota(quota) => {
@@ -68,6 +74,15 @@ impl World {
             }
             Use::Close => return device.with(|shell, host| shell.close(host, name)),
             Use::Write(bytes) => return self.edit(index, name, Edit::Insert(letter, bytes)),
+            Use::Update => {
+                return device.with(|shell, host| shell.update(host, name, Edit::Insert(letter, 0)))
+            }
+            Use::Destroy => {
+                let removal = Removal::Destroy(device.host.owner(), name.clone());
+                self.remove(index, &removal);
+                return;
+            }
+            Use::Purge => return self.purge(setup.relay, name),
             Use::Attach | Use::Detach | Use::CopyReference => {
                 return self.use_file(index, name, usage, letter)
             }
@@ -167,9 +182,16 @@ impl World {
         let (now, device) = (self.now, &mut self.devices[index]);
         match event {
             DeviceEvent::SwitchUser => {
+                device.show_page();
                 device.switch_user();
                 self.monitor.interrupted(index);
             }
+            DeviceEvent::Wipe(ms) => {
+                device.show_page();
+                self.wipe(index, ms);
+            }
+            DeviceEvent::Reload => self.leave_page(index, None),
+            DeviceEvent::Cached(ms) => self.leave_page(index, Some(ms)),
             DeviceEvent::Offline(ms) | DeviceEvent::SilentlyOffline(ms) => {
                 device.offline_until = now + ms;
                 let is_silent = matches!(event, DeviceEvent::SilentlyOffline(_));
@@ -213,6 +235,14 @@ impl World {
     }
 
     fn disturb_server(&mut self, index: usize, event: RelayEvent) {
+        let losses = [
+            RelayEvent::Restore,
+            RelayEvent::RestoreDocuments,
+            RelayEvent::Wipe,
+        ];
+        if losses.contains(&event) {
+            self.before_loss(event == RelayEvent::Wipe);
+        }
         let (now, server) = (self.now, &mut self.servers[index]);
         match event {
             RelayEvent::DiskFull(ms) => return server.full_until = now + ms,
@@ -241,13 +271,21 @@ impl World {
         self.cut_links(End::Relay(index), false);
     }
 
+    /// Purges a document, if the relay runs and can store that.
+    fn purge(&mut self, index: usize, name: &DocumentName) {
+        if self.servers[index].purge(self.now, name) {
+            self.on_purged(name);
+            self.after_server(index);
+        }
+    }
+
     pub(crate) fn cut_links(&mut self, end: End, is_silent: bool) {
         for link in self.network.links_of(end) {
             self.network.cut(self.now, link, is_silent);
         }
     }
 
-    /// Ends every fault. Rights and quotas stay as they are.
+    /// Ends every fault, and signs the guests in. Rights and quotas stay as they are.
     pub(crate) fn heal(&mut self) {
         self.partitioned_until = 0;
         for server in &mut self.servers {
@@ -255,10 +293,17 @@ impl World {
         }
         for device in &mut self.devices {
             (device.down_until, device.offline_until) = (0, 0);
+            device.cached_until = device.cached_until.map(|_| 0);
+            device.signed_out_until = device.signed_out_until.map(|_| 0);
             let host = &mut device.host;
             host.disk.fault = host.disk.fault.map(|(fault, _)| (fault, 0));
             (host.stale_tokens_until, host.skew_ms) = (0, 0);
             host.set_time(self.now);
+        }
+        for index in 0..self.devices.len() {
+            if self.devices[index].host.is_guest {
+                self.apply(Op::Device(index, DeviceEvent::SwitchUser), ' ');
+            }
         }
     }
 }

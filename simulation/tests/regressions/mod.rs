@@ -263,3 +263,73 @@ fn an_erasure_in_a_whole_state_reaches_a_document_near_its_limit() {
         48. device 0 erases secret 0 in note 0; wait 600 ms",
     );
 }
+
+/// A document that worked in memory has downloaded changes that its stored copy lacks. The workspace must download them again.
+#[test]
+fn copy_that_was_unreadable_during_its_download_catches_up() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, ann, relay 0
+        0. device 0 writes in note 0; wait 3000 ms
+        1. device 0 has a failing disk for 3000 ms; wait 0 ms
+        2. device 0 opens note 0; wait 0 ms
+        3. device 1 writes in note 0; wait 1000 ms
+        4. device 0 closes note 0; wait 5000 ms",
+    );
+}
+
+/// The outbox has an entry, but a failed read shows none.
+#[test]
+fn workspace_is_not_synced_while_its_outbox_is_unreadable() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 3000 ms
+        1. device 0 is offline for 1000 ms; wait 100 ms
+        2. device 0 writes in note 0; wait 500 ms
+        3. device 0 has a failing disk for 3000 ms; wait 20000 ms",
+    );
+}
+
+/// The listing still shows a copy, until the tab has read the removal log.
+#[test]
+fn update_after_a_destroy_downloads_the_document() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 3000 ms
+        1. device 0 destroys note 0; wait 0 ms
+        2. device 0 updates note 0; wait 1000 ms",
+    );
+}
+
+/// The relay has the document, but its write is still queued, so the stored copy is empty.
+#[test]
+fn update_on_a_full_disk_sees_the_content() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 has a full disk for 60000 ms; wait 1000 ms
+        1. device 0 writes in note 0; wait 3000 ms
+        2. device 0 updates note 0; wait 3000 ms
+        3. device 0 is offline for 5000 ms; wait 100 ms
+        4. device 0 updates note 0; wait 3000 ms",
+    );
+}
+
+/// The guest copy cannot be moved when the user signs in.
+#[test]
+fn guest_copy_is_adopted_after_a_failure() {
+    for disk in ["full", "failing"] {
+        check(&format!(
+            "seed 1: a shared workspace, tokens for 3600 s
+            device 0: Browser, ann, relay 0, workspace, guest at first
+            0. device 0 opens note 0; wait 0 ms
+            1. device 0 writes in note 0; wait 0 ms
+            2. device 0 writes in note 1; wait 1000 ms
+            3. device 0 has a {disk} disk for 5000 ms; wait 0 ms
+            4. device 0 switches to the other user; wait 10000 ms"
+        ));
+    }
+}

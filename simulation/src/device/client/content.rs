@@ -26,7 +26,7 @@ impl Content {
     pub(super) fn new(state: Document<Client>, copy: &StoredCopy, is_held: bool) -> Self {
         let (mut doc, mut host) = (copy.load(ReplicaId::new(0)), state.client.host());
         // The copy may have grown since it was read.
-        if host.disk.version(host.user, &state.name) == copy.version {
+        if host.disk.version(host.owner(), &state.name) == copy.version {
             host.collect_garbage(&state.name, &mut doc);
         }
         // Only the app's `open()` has the option that keeps a journal.
@@ -48,7 +48,16 @@ impl Content {
 
     fn put(&self, write: Write) {
         let user = self.user();
-        self.client.host().disk.put(user, &self.name, write);
+        if self.is_stored() {
+            self.client.host().disk.put(user, &self.name, write);
+        }
+    }
+
+    fn prepare_for_expiry(&self, delta: &Delta) {
+        let (user, doc) = (self.user(), self.doc.borrow());
+        if self.is_stored() {
+            (self.client.host()).prepare_for_expiry(user, &self.name, &doc, delta.to());
+        }
     }
 
     /// Returns whether the content would have to come from a disk that fails. The native client keeps it in memory only while
@@ -68,12 +77,8 @@ impl Content {
     }
 
     fn merge(&self, delta: &Delta) -> Result<(), MergeError> {
-        let (user, mut doc) = (self.user(), self.doc.borrow_mut());
-        self.client
-            .host()
-            .prepare_for_expiry(user, &self.name, &doc, delta.to());
-        doc.merge(delta)?;
-        drop(doc);
+        self.prepare_for_expiry(delta);
+        self.doc.borrow_mut().merge(delta)?;
         self.record(delta);
         Ok(())
     }
@@ -134,6 +139,11 @@ impl io::Content<Client> for Content {
         if !self.version().includes(&copy.version) {
             self.merge(&copy.load(ReplicaId::new(0)).whole())?;
         }
+        if self.journal.borrow().is_some() && copy.journal.is_some() && !self.persistent.get() {
+            let resumed = journal::resume(copy.journal.as_deref(), &copy.log(), &self.doc.borrow());
+            self.journal
+                .replace(Some(resumed.expect("a known format").0));
+        }
         Ok(())
     }
 
@@ -148,6 +158,7 @@ impl io::Content<Client> for Content {
             return Ok(false);
         };
         let mark = self.client.marks.borrow()[&self.name];
+        self.prepare_for_expiry(&delta);
         self.client
             .host()
             .mark(&self.name, &mut self.doc.borrow_mut(), mark, &delta);
@@ -208,9 +219,19 @@ impl io::Content<Client> for Content {
     }
 
     fn emit(&self, event: Event<Failure>) {
-        if let Event::Error(failure) = event {
-            self.client.errors.tell(&failure);
+        match event {
+            Event::Error(failure) => self.client.errors.tell(&failure),
+            Event::StorageRecovered(true) => self.client.host().effects.push(Effect::Reattached),
+            _ => {}
         }
+    }
+
+    fn on_closing(&self) {
+        let client = &self.client;
+        let version = (self.name.clone(), self.doc.borrow().version().clone());
+        client
+            .replaced
+            .replace(self.is_background().then_some(version));
     }
 
     fn on_opened(&self) {

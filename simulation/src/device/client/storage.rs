@@ -1,6 +1,8 @@
 //! The driver's storage, on the simulated disk.
 
+use std::future::Future;
 use std::rc::Rc;
+use std::time::Duration;
 
 use driftwood_client_core::account::Destination;
 use driftwood_client_core::driver::io::{self, Decoded, Found};
@@ -10,7 +12,7 @@ use driftwood_crdt::ReplicaId;
 use driftwood_sync::{DocumentName, WorkspaceEntry};
 
 use super::{Client, Failure};
-use crate::device::disk::StoredCopy;
+use crate::device::disk::{try_lock, Lock, StoredCopy, Write};
 use crate::story::{Profile, User};
 
 impl Client {
@@ -19,7 +21,10 @@ impl Client {
         let named = User::ALL
             .into_iter()
             .find(|it| Some(it.name()) == owner.as_deref());
-        named.unwrap_or_else(|| self.host().user)
+        named.unwrap_or_else(|| match self.profile {
+            Profile::Browser => User::Guest,
+            Profile::Native => self.host().user,
+        })
     }
 
     pub(in crate::device) fn user(&self) -> User {
@@ -31,14 +36,46 @@ impl Client {
         (self.profile == Profile::Native).then(|| self.user())
     }
 
+    /// Waits for as long as a read takes, and applies the removals that it finds. The native client's reads block.
+    pub(in crate::device) async fn wait_for_read(&self) -> Result<(), Failure> {
+        let due = self.host().after_disk_latency();
+        self.sleep_until(due, true).await;
+        // A read sees the transactions that began before it.
+        self.finish_commit();
+        self.end_read()
+    }
+
+    fn end_read(&self) -> Result<(), Failure> {
+        let host = self.host();
+        let is_readable = self.is_storage_open.get() && !host.disk.is_broken(host.now);
+        drop(host);
+        // The app of a native client notices a failure itself, because the content is read on demand.
+        if !is_readable && self.profile == Profile::Browser {
+            return Err(Failure::Disk);
+        }
+        self.apply_removals();
+        Ok(())
+    }
+
+    fn apply_removals(&self) {
+        loop {
+            let Some(removal) = self.host().disk.next_removal() else {
+                return;
+            };
+            self.on_storage_event(StorageEvent::Removed(&removal));
+        }
+    }
+
     /// Ends the running transaction, if there is one.
     pub(in crate::device) fn finish_commit(&self) {
         if self.commit_due.take().is_none() {
             return;
         }
+        let is_fenced = self.end_read().is_ok();
         let (user, mut host) = (self.user(), self.host());
         let now = host.now;
-        let flushed = host.disk.commit(now);
+        let flushed = (is_fenced || !host.disk.is_idle()).then(|| host.disk.commit(now));
+        let flushed = flushed.flatten();
         drop(host);
         let Some(flushed) = flushed else {
             self.is_failing.set(true);
@@ -47,7 +84,8 @@ impl Client {
         if self.is_failing.take() {
             self.on_storage_event(StorageEvent::Recovered);
         }
-        let own = flushed.into_iter().filter(|((owner, _), _)| *owner == user);
+        let own =
+            (flushed.into_iter()).filter(|((owner, _), _)| [user, User::Guest].contains(owner));
         let versions = own.map(|((_, name), version)| (name, version));
         self.on_storage_event(StorageEvent::Flushed(versions.collect()));
     }
@@ -63,7 +101,20 @@ impl Client {
 impl io::Storage for Client {
     type Records = StoredCopy;
     type Decoded = StoredCopy;
-    type Lock = ();
+    type Lock = Rc<()>;
+
+    fn is_connected(&self) -> bool {
+        self.is_storage_open.get()
+    }
+
+    async fn open_storage(&self, _: Duration) -> Result<(), Failure> {
+        let host = self.host();
+        if !self.is_connected() && host.disk.is_broken(host.now) {
+            return Err(Failure::Disk);
+        }
+        self.is_storage_open.set(true);
+        Ok(())
+    }
 
     fn commit(&self) {
         if !self.is_failing.get() {
@@ -85,9 +136,15 @@ impl io::Storage for Client {
 
     async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<StoredCopy>, Failure> {
         self.commit();
-        self.wait_for_disk().await;
+        self.wait_for_read().await?;
+        // Changes can arrive while the result is on its way.
+        let due = self.host().after_disk_latency();
+        self.sleep_until(due, true).await;
+        self.end_read()?;
+        self.replaced.take();
         let (user, host) = (self.user_of(&owner), self.host());
-        let stored = host.disk.copy(user, name);
+        let stored = host.disk.own_copy(user, name);
+        let has_guest_copy = user != User::Guest && host.disk.own_copy(User::Guest, name).is_some();
         let copy = stored.cloned().unwrap_or_default();
         let metadata = match self.profile {
             Profile::Browser => copy.salt.map(|salt| (copy.acks.clone(), salt)),
@@ -114,8 +171,29 @@ impl io::Storage for Client {
         };
         Ok(Found {
             own,
-            ..Found::default()
+            has_guest_copy,
+            last_user: None,
         })
+    }
+
+    fn combine(records: &mut StoredCopy, other: StoredCopy) {
+        records.combine(&other);
+    }
+
+    fn adopt(
+        &self,
+        name: &DocumentName,
+        user: Rc<str>,
+    ) -> impl Future<Output = Result<(), Failure>> + 'static {
+        let (client, name) = (self.shell(), name.clone());
+        let write = Write::Adopt(self.user_of(&Some(user)), self.rng.next());
+        self.host().disk.put(User::Guest, &name, write);
+        self.begin_commit();
+        async move {
+            client.wait_for_read().await?;
+            let remains = client.host().disk.own_copy(User::Guest, &name).is_some();
+            (!remains).then_some(()).ok_or(Failure::Disk)
+        }
     }
 
     fn decode(&self, _: ReplicaId, content: StoredCopy) -> Result<Decoded<StoredCopy>, Failure> {
@@ -127,14 +205,14 @@ impl io::Storage for Client {
     }
 
     async fn read_outbox(&self, user: Owner) -> Result<Vec<(DocumentName, Destination)>, Failure> {
-        self.wait_for_disk().await;
+        self.wait_for_read().await?;
         let user = self.user_of(&user);
         Ok(self.host().disk.outbox(user))
     }
 
     async fn read_comparison(&self) -> Result<Option<ComparisonState>, Failure> {
         let user = self.user();
-        self.wait_for_disk().await;
+        self.wait_for_read().await?;
         Ok(self.host().disk.comparisons.get(&user).cloned())
     }
 
@@ -146,11 +224,20 @@ impl io::Storage for Client {
     async fn list_copies(
         &self,
         _: &ComparisonState,
-        _: bool,
+        is_first: bool,
     ) -> Result<Vec<DocumentName>, Failure> {
-        let user = self.user();
-        self.wait_for_disk().await;
-        Ok(self.host().disk.names(user))
+        let (user, connection) = (self.user(), self.setup.borrow().destination());
+        self.wait_for_read().await?;
+        let disk = &self.host().disk;
+        Ok(match self.profile {
+            Profile::Browser => disk.copies_for(user, &connection, is_first),
+            Profile::Native => disk.names(user),
+        })
+    }
+
+    /// No app runs without a token once a user has signed in.
+    async fn read_last_user(&self) -> Result<Owner, Failure> {
+        self.wait_for_read().await.map(|()| None)
     }
 
     async fn read_listing(
@@ -158,31 +245,40 @@ impl io::Storage for Client {
         _: &str,
         user: Owner,
     ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
-        self.wait_for_disk().await;
+        self.wait_for_read().await?;
         let user = self.user_of(&user);
         Ok(self.host().disk.listings.get(&user).cloned())
     }
 
-    async fn lease(&self, _: Option<ReplicaId>) -> Lease<()> {
+    async fn lease(&self, wanted: Option<ReplicaId>) -> Lease<Rc<()>> {
         let (pool, mut host) = (self.pool(), self.host());
-        let pooled = host.disk.pool.get(&pool).copied();
-        let replica = pooled.unwrap_or_else(|| host.rng.replica());
-        if pooled.is_none() && host.disk.fault(host.now).is_some() {
-            return Lease::for_session(replica);
-        }
-        host.disk.pool.insert(pool, replica);
+        let (fresh, now) = (host.rng.replica(), host.now);
+        let is_readable = pool.is_some() || !host.disk.is_broken(now);
+        let is_writable = host.disk.fault(now).is_none();
+        let all = host.disk.pool.iter_mut();
+        let free = all.filter(|it| is_readable && it.0 == pool && it.2.strong_count() == 0);
+        let (replica, lock) = match free.min_by_key(|it| Some(it.1) != wanted) {
+            Some((_, replica, lock)) => (*replica, try_lock(lock)),
+            None if !is_writable => return Lease::for_session(fresh),
+            None => {
+                let mut lock = Lock::new();
+                let guard = try_lock(&mut lock);
+                host.disk.pool.push((pool, fresh, lock));
+                (fresh, guard)
+            }
+        };
         Lease {
             replica,
-            lock: Some(()),
+            lock,
             // A data folder detects that it was copied.
-            is_unique: pooled.is_none() || pool.is_some(),
+            is_unique: replica == fresh || pool.is_some(),
             is_retired: false,
         }
     }
 
-    /// Deleting an entry needs no room.
+    /// Deleting an entry needs no room, and a browser marks the ID outside a database that fails.
     async fn retire(&self, replica: ReplicaId) -> bool {
-        self.host().disk.pool.retain(|_, it| *it != replica);
+        self.host().disk.pool.retain(|it| it.1 != replica);
         true
     }
 }

@@ -1,0 +1,94 @@
+//! Checks that a page stores its edits when it is left, and that destroyed and wiped copies stay removed.
+
+use driftwood_crdt::{Dot, VersionVector};
+use driftwood_sync::DocumentName;
+
+use crate::device::Removal;
+use crate::story::User;
+use crate::violation::Kind;
+use crate::world::World;
+
+/// An insertion from before the removal of a copy. Only a relay may bring it back.
+pub(super) struct Removed {
+    device: usize,
+    user: User,
+    name: DocumentName,
+    dot: Dot,
+}
+
+impl World {
+    /// Returns the versions of the app's open documents, unless the disk may fail to store them.
+    pub(crate) fn versions_to_store(&self, index: usize) -> Vec<(DocumentName, VersionVector)> {
+        let device = &self.devices[index];
+        let disk = &device.host.disk;
+        let shell = device
+            .shell()
+            .filter(|_| disk.fault.is_none() && !disk.has_new_removals());
+        let version = |name: &DocumentName| {
+            let document = shell.filter(|it| it.is_persistent(name))?.document(name)?;
+            Some((name.clone(), document.version().clone()))
+        };
+        device
+            .host
+            .notebook()
+            .notes
+            .iter()
+            .filter_map(version)
+            .collect()
+    }
+
+    pub(crate) fn check_stored(
+        &mut self,
+        index: usize,
+        versions: Vec<(DocumentName, VersionVector)>,
+    ) {
+        for (name, version) in versions {
+            let host = &self.devices[index].host;
+            self.monitor.tally.closed_pages += 1;
+            if !host.disk.version(host.user, &name).includes(&version) {
+                self.report_on(Kind::NotStored, index, &name);
+            }
+        }
+    }
+
+    /// Records that a device has just removed copies.
+    pub(crate) fn on_removed(&mut self, index: usize, removal: &Removal) {
+        let notebooks = self.monitor.notebooks.clone();
+        self.monitor.tally.removals += 1;
+        for (user, notebook) in User::ALL.into_iter().zip(notebooks) {
+            for name in notebook.notes.iter().filter(|it| removal.removes(user, it)) {
+                self.monitor.forget_purge(name);
+                for device in self.monitor.tabs(index) {
+                    self.monitor.interrupted(device);
+                    let dots = self.monitor.ledger.all_insertions(name).into_iter();
+                    self.monitor.removed.extend(dots.map(|dot| Removed {
+                        device,
+                        user,
+                        name: name.clone(),
+                        dot,
+                    }));
+                }
+            }
+        }
+    }
+
+    /// Checks that no removed change is stored again, and that a signed-out app has stored nothing.
+    pub(super) fn check_removals(&mut self, index: usize) {
+        let disk = &self.devices[index].host.disk;
+        let returned = self.monitor.removed.iter().find(|it| {
+            it.device == index
+                && disk.version(it.user, &it.name).contains(it.dot)
+                && !self.published(&it.name).contains(it.dot)
+        });
+        let mut name = returned.map(|it| it.name.clone());
+        let mut tabs = self.monitor.tabs(index);
+        if tabs.all(|tab| self.devices[tab].signed_out_until.is_some()) {
+            let listed = disk.listings.values().flatten().map(|it| it.name().clone());
+            let stored = User::ALL.into_iter().flat_map(|user| disk.names(user));
+            name = name.or(stored.chain(listed).next());
+        }
+        if let Some(name) = name {
+            self.report_on(Kind::RemovedCopyReturns, index, &name);
+        }
+    }
+}

@@ -1,0 +1,249 @@
+//! Adds what apps and operators do besides editing: bulk edits, reloads, tabs, guests, removals, shares and purges.
+
+use driftwood_sync::Right;
+
+use super::runs::insert_runs;
+use super::{DeviceEvent, DeviceSetup, Op, Profile, RelayEvent, Setup, Step, Use, NOTES};
+use crate::rng::Rng;
+
+type Run = Vec<(Op, u64)>;
+
+struct Additions<'a> {
+    rng: &'a Rng,
+    setup: &'a mut Setup,
+    steps: &'a mut Vec<Step>,
+    /// The number of documents in use.
+    notes: usize,
+    runs: Vec<Run>,
+}
+
+/// Gives a story some of these features. `notes` is the number of documents in use.
+pub(super) fn add(rng: &Rng, setup: &mut Setup, steps: &mut Vec<Step>, notes: usize) {
+    let has_files = steps
+        .iter()
+        .any(|it| matches!(it.op, Op::Note(_, _, Use::Attach)));
+    let is_ageing = setup.expires || setup.has_history;
+    let mut story = Additions {
+        rng,
+        setup,
+        steps,
+        notes,
+        runs: Vec::new(),
+    };
+    if !has_files {
+        match rng.below(8) {
+            0 | 1 => story.add_tab(),
+            2 => story.add_guest(),
+            _ => {}
+        }
+        if rng.one_in(5) {
+            story.add_removals();
+        }
+        if rng.one_in(8) {
+            story.add_shares();
+        }
+        if rng.one_in(5) && !is_ageing {
+            story.add_purge();
+        }
+    }
+    if rng.one_in(4) {
+        story.add_updates();
+    }
+    if rng.one_in(5) {
+        story.add_navigation();
+    }
+    insert_runs(rng, story.steps, story.runs);
+}
+
+impl Additions<'_> {
+    fn pause(&self) -> u64 {
+        let longest = self.rng.pick(&[0, 30, 100, 300, 3_000]);
+        self.rng.within(0..=longest)
+    }
+
+    /// Picks a device that passes a test.
+    fn device(&self, test: impl Fn(&DeviceSetup) -> bool) -> Option<usize> {
+        let devices = &self.setup.devices;
+        let all: Vec<_> = (0..devices.len())
+            .filter(|&it| test(&devices[it]))
+            .collect();
+        (!all.is_empty()).then(|| self.rng.pick(&all))
+    }
+
+    fn browser(&self) -> Option<usize> {
+        self.device(|it| it.profile == Profile::Browser)
+    }
+
+    /// Returns the steps of one bulk edit.
+    fn update(&self, device: usize) -> Run {
+        let edit = |note| (Op::Note(device, note, Use::Update), 0);
+        let mut run: Run = (0..self.notes).map(edit).collect();
+        run[self.notes - 1].1 = self.pause();
+        run
+    }
+
+    /// Gives a browser a second tab, and half of its steps. Both keep their user, and neither has a journal.
+    fn add_tab(&mut self) {
+        let Some(first) = self.browser() else {
+            return;
+        };
+        let (devices, rng) = (&mut self.setup.devices, self.rng);
+        let second = devices.len();
+        devices[first].has_journal = false;
+        devices.push(DeviceSetup {
+            has_workspace: devices[first].has_workspace && !rng.one_in(4),
+            tab_of: Some(first),
+            ..devices[first]
+        });
+        for step in self.steps.iter_mut() {
+            let tab = rng.pick(&[first, second]);
+            step.op = match step.op {
+                Op::Note(it, note, Use::WriteWithFirstRelease) if it == first => {
+                    Op::Note(tab, note, Use::Write(0))
+                }
+                Op::Note(it, note, usage) if it == first => Op::Note(tab, note, usage),
+                Op::Device(it, event) if it == first => match event {
+                    DeviceEvent::SwitchUser => Op::Device(tab, DeviceEvent::Reload),
+                    DeviceEvent::Sleep(ms) => Op::Device(tab, DeviceEvent::Cached(ms)),
+                    event => Op::Device(tab, event),
+                },
+                op => op,
+            };
+        }
+        let note = rng.below(self.notes);
+        let open = |tab| (Op::Note(tab, note, Use::Open), self.pause());
+        let run = vec![open(first), open(second)];
+        self.runs.push(run);
+    }
+
+    /// Lets a browser's app start without a login. Either user may get its copies, so both need the same documents.
+    fn add_guest(&mut self) {
+        let Some(guest) = self.browser() else {
+            return;
+        };
+        self.setup.is_shared = true;
+        self.setup.devices[guest].is_guest = true;
+        for step in self.steps.iter_mut() {
+            if let Op::Note(device, _, usage @ Use::WriteWithFirstRelease) = &mut step.op {
+                if *device == guest {
+                    *usage = Use::Write(0);
+                }
+            }
+        }
+        let sign_in = (Op::Device(guest, DeviceEvent::SwitchUser), self.pause());
+        self.runs.push(vec![sign_in]);
+    }
+
+    /// Destroys and wipes copies, often while they are unsent, being edited or being downloaded.
+    fn add_removals(&mut self) {
+        for _ in 0..self.rng.within(1..=2) {
+            let Some(device) = self.browser() else {
+                return;
+            };
+            let (rng, note) = (self.rng, self.rng.below(self.notes));
+            let event = |event| (Op::Device(device, event), self.pause());
+            let mut run = match rng.below(4) {
+                0 => self.update(device),
+                1 => vec![
+                    event(DeviceEvent::Offline(rng.within(0..=5_000))),
+                    (Op::Note(device, note, Use::Write(0)), self.pause()),
+                ],
+                2 => vec![(
+                    Op::Device(device, DeviceEvent::Wipe(0)),
+                    rng.within(0..=400),
+                )],
+                _ => Vec::new(),
+            };
+            if rng.one_in(2) {
+                run.push(event(DeviceEvent::Wipe(rng.within(0..=5_000))));
+            } else {
+                run.push((Op::Note(device, note, Use::Destroy), self.pause()));
+                run.push((
+                    Op::Note(
+                        device,
+                        note,
+                        rng.pick(&[Use::Update, Use::Write(0), Use::Open]),
+                    ),
+                    self.pause(),
+                ));
+            }
+            self.runs.push(run);
+        }
+    }
+
+    /// Limits a user's right to the workspace, and shares and revokes single documents.
+    fn add_shares(&mut self) {
+        let rng = self.rng;
+        // A changed right takes effect with the next token.
+        self.setup.token_lifetime_ms = 40_000;
+        let user = rng.pick(&self.setup.devices).user;
+        let share = |note, right| (Op::Share(user, note, right), rng.pick(&[0, 3_000, 40_000]));
+        let (note, other) = (rng.below(self.notes), rng.below(NOTES));
+        self.runs.push(vec![
+            (
+                Op::Right(user, rng.pick(&[None, None, Some(Right::Read)])),
+                0,
+            ),
+            share(other, Some(Right::Read)),
+            share(note, Some(Right::Write)),
+        ]);
+        let later = rng.pick(&[None, None, Some(Right::Read)]);
+        self.runs.push(vec![share(note, later)]);
+    }
+
+    /// Purges a document. The relay may then lose its purge record.
+    fn add_purge(&mut self) {
+        let (rng, devices) = (self.rng, &self.setup.devices);
+        let (device, note) = (rng.below(devices.len()), rng.below(self.notes));
+        let mut run = vec![
+            (Op::Note(device, note, Use::Write(0)), self.pause()),
+            (Op::Note(device, note, Use::Purge), self.pause()),
+        ];
+        if rng.one_in(2) {
+            run[1].1 = rng.within(0..=20_000);
+            run.push((
+                Op::Relay(devices[device].relay, RelayEvent::Wipe),
+                self.pause(),
+            ));
+        }
+        self.runs.push(run);
+    }
+
+    /// Turns some writes into bulk edits, and adds one that may follow a start at once.
+    fn add_updates(&mut self) {
+        for step in self.steps.iter_mut() {
+            if let Op::Note(device, _, usage @ Use::Write(0)) = &mut step.op {
+                if self.setup.devices[*device].has_workspace && self.rng.one_in(2) {
+                    *usage = Use::Update;
+                }
+            }
+        }
+        if let Some(device) = self.device(|it| it.has_workspace) {
+            let restart = (Op::Device(device, DeviceEvent::PowerCut(0)), self.pause());
+            let mut run = Vec::from_iter(self.rng.one_in(2).then_some(restart));
+            run.extend(self.update(device));
+            self.runs.push(run);
+        }
+    }
+
+    /// Reloads and caches pages, often right after an edit.
+    fn add_navigation(&mut self) {
+        for _ in 0..3 {
+            let Some(device) = self.browser() else {
+                return;
+            };
+            let (rng, note) = (self.rng, self.rng.below(self.notes));
+            let cached = DeviceEvent::Cached(rng.within(0..=rng.pick(&[100, 5_000, 60_000])));
+            let on = |usage| (Op::Note(device, note, usage), self.pause());
+            let run = vec![
+                on(rng.pick(&[Use::Open, Use::Close])),
+                on(Use::Write(0)),
+                (
+                    Op::Device(device, rng.pick(&[DeviceEvent::Reload, cached])),
+                    self.pause(),
+                ),
+            ];
+            self.runs.push(run);
+        }
+    }
+}
