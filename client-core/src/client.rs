@@ -300,6 +300,13 @@ impl Core {
         self.session.mark_unsent(name, version)
     }
 
+    /// Records that an open document has a relay's content, which may be none.
+    pub(crate) fn mark_loaded(&mut self, name: &DocumentName) {
+        if let Some(progress) = self.session.update(name) {
+            progress.is_loaded = true;
+        }
+    }
+
     /// Makes all changes of an open document count as unsent again.
     pub fn forget_acks(&mut self, name: &DocumentName) {
         if let Some(progress) = self.session.update(name) {

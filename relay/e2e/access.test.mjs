@@ -21,6 +21,7 @@ async function client(t, relay, name, token, namespace = randomUUID()) {
   const errors = [];
   doc.on("error", (error) => errors.push(error));
   return {
+    doc,
     map: doc.map("m"),
     errors,
     /** @param {string} code */
@@ -98,7 +99,8 @@ await test("an outage suspends an open document once its answer expires, and los
   await ada.sees(1);
   down = true;
   await ada.gets("ACCESS_UNAVAILABLE");
-  ada.map.set("draft", true);
+  await assert.rejects(ada.map.set("draft", true).saved("relay", { rejectOnRefusal: true }), { code: "ACCESS_UNAVAILABLE" });
+  assert.equal(ada.doc.status.state, "refused");
   await relay.write("plan", 2, key.admin);
   await (await client(t, relay, "handbook", key.token())).sees(1);
   assert.equal(ada.map.get("value"), 1);

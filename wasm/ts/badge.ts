@@ -23,13 +23,17 @@ export function onSaving(doc: Pick<Doc, "on" | "saved" | "status">, fn: (state: 
   const level = doc.status.state === "local" ? "local" : "relay";
   let [written, isSaving, isOver, wasRejected] = [0, false, false, false];
   let told: SavingState | undefined;
+  let unsavedWhenFull = Infinity;
   // Unlike `saved`, `unsaved` leaves out the changes that came from a relay.
   const isOwnWorkSaved = () => doc.status.unsaved === 0;
   const look = () => {
-    const { state, upload } = doc.status;
+    const { state, upload, refusal, unsaved } = doc.status;
+    // Each edit ends a refusal for lack of room until the relay repeats it. Only an acknowledgement shows that there is room.
+    if (refusal !== undefined) unsavedWhenFull = /^(QUOTA_|LIMIT_DOCUMENT_SIZE)/.test(refusal.code) && unsaved > 0 ? unsaved : Infinity;
+    else if (unsaved < unsavedWhenFull) unsavedWhenFull = Infinity;
     // A refused attachment was accepted or discarded since.
     if (wasRejected && isOwnWorkSaved()) isSaving = wasRejected = false;
-    const now = state === "offline" || state === "refused" ? state : wasRejected && upload ? "refused" : isSaving || upload ? "saving" : "saved";
+    const now = state === "offline" || state === "refused" ? state : (wasRejected && upload) || unsaved >= unsavedWhenFull ? "refused" : isSaving || upload ? "saving" : "saved";
     if (isOver || now === told) return;
     told = now;
     fn(now);

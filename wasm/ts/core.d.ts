@@ -113,6 +113,8 @@ export class RawClient {
   liveness(): 0 | 1 | 2;
   /** The stored documents that were synced with this client's relays. */
   syncedDocuments(): Promise<string[]>;
+  /** The joined hashes that a document refers to, or `undefined` if it has erased nothing. */
+  unerasedHashes(document: string): Promise<string | undefined>;
   retain(): void;
   release(): void;
   read(prefixes: readonly RowKey[]): Promise<Row[]>;
@@ -280,6 +282,7 @@ export class RawDocument {
   revision(): string | undefined;
   storeView(value: unknown): void;
   hasWrittenHashes(commits: boolean): boolean;
+  takeMergedHashes(): boolean;
   references(): [sha256: string, size: number][];
   discardUnsent(): Promise<void>;
   root(name: string, kind: RawKind): Handle;
@@ -408,7 +411,7 @@ export class RawDocument {
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */
   importShort(length: number): number;
-  /** 0 local, 1 relay, 2 replicated. */
+  /** 0 local, 1 relay, 2 replicated. Throws `DISCARDED`. */
   isSaved(level: number, mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;
@@ -418,5 +421,6 @@ export class RawDocument {
   changedStatus(): RawStatus | undefined;
   setPresence(state: Uint8Array | undefined): void;
   setOffline(off: boolean): void;
-  close(): Promise<void>;
+  /** `isDestroyed` says that the copy is about to be removed, so that its changes are not uploaded from memory first. */
+  close(isDestroyed: boolean): Promise<void>;
 }

@@ -422,8 +422,9 @@ export class DocumentFace implements Doc {
     this.#session.ask((raw) => raw.setTokenProvider(requestLogin.bind(undefined, provider)));
   }
 
-  close(): Promise<void> {
-    return this.release();
+  async close(): Promise<void> {
+    await this.release();
+    if (this.#session.closed && !this.#session.isDestroyed && !this.#hasFailed) await this.#session.attachments?.finishUploads();
   }
 
   /** The last holder has let go. */
@@ -436,7 +437,7 @@ export class DocumentFace implements Doc {
     this.#forget();
     this.#unwatch();
     try {
-      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => this.#session.raw.close())]);
+      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => this.#session.raw.close(this.#session.isDestroyed))]);
     } finally {
       this.#session.saving.look();
       this.#session.saving.end(new DriftwoodError("CLOSED", "the document was closed before it was saved"));

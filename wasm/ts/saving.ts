@@ -76,8 +76,9 @@ export class Saving {
     // `levels.map(write.saved)` passes an index.
     if (typeof options === "object") checkOptions("saved", options, ["rejectOnRefusal"]);
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
-    const changes = this.#waitForChanges(level, writer, place, isSaved, level !== "local" && Boolean(options?.rejectOnRefusal));
-    return files === undefined ? changes : untilPoisoned(Promise.all([changes, files])).then(() => undefined);
+    const rejectsOnRefusal = level !== "local" && Boolean(options?.rejectOnRefusal);
+    const changes = this.#waitForChanges(level, writer, place, isSaved, rejectsOnRefusal);
+    return files === undefined ? changes : untilPoisoned(Promise.all([changes, rejectsOnRefusal ? this.session.status.unlessRefused(files) : files])).then(() => undefined);
   }
 
   async #waitForChanges(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, rejectsOnRefusal: boolean): Promise<void> {

@@ -68,6 +68,17 @@ export class StatusTracker {
     return this.#until((status) => status.loaded || status.state === "offline" || status.state === "local" || (rejectsOnRefusal && (refusalOf(status) ?? false)));
   }
 
+  /** Waits for the upload of files, and rejects if a refusal of the login or the document holds one back. */
+  async unlessRefused(upload: Promise<void>): Promise<void> {
+    let waiter: Waiter | undefined;
+    const refused = new Promise<void>((resolve, reject) => {
+      waiter = { condition: (status) => (status.upload && refusalOf(status)) ?? false, resolve, reject };
+      // The upload itself reports that the document was closed.
+      if (this.#ended === undefined) this.#check(waiter);
+    });
+    await Promise.race([upload, refused]).finally(() => this.#waiters.delete(waiter!));
+  }
+
   /** Settles the promises whose condition is decided. */
   update(): void {
     for (const waiter of this.#waiters) this.#check(waiter);

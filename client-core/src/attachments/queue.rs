@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::Doc;
-use driftwood_sync::{deletion, DocumentName, Level, Time};
+use driftwood_sync::{DocumentName, Level, Time};
 
 use super::prefetches::Prefetches;
 use super::tracker::Tracker;
@@ -119,8 +119,7 @@ impl<E: Clone> Queue<E> {
         written: &Written,
     ) -> Vec<(FileId, u64)> {
         let mut current = references(doc);
-        // Older versions refer to a removed file, unless they were erased too.
-        let cancels_uploads = doc.has_erasures() || deletion::is_discarded(doc.version());
+        let cancels_uploads = super::hides_removed_files(doc);
         for file in self
             .open
             .get_mut(document)

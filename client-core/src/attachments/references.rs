@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{codec, Delta, Doc, ItemRef, Kind, MapRef, Value};
+use driftwood_sync::deletion;
 
 const HASH_LEN: usize = 64;
 const URL_SCHEME: &str = "attachment:";
@@ -21,6 +22,12 @@ pub fn references(doc: &Doc) -> References {
     let mut found = References::new();
     in_map(doc.root(), &mut found);
     found
+}
+
+/// Returns whether a document may have erased a reference. It then uploads only the files that it refers to. Otherwise its older
+/// versions may need the others.
+pub fn hides_removed_files(doc: &Doc) -> bool {
+    doc.has_erasures() || deletion::is_discarded(doc.version())
 }
 
 /// The hashes that local changes have written. It may also hold digits that are no reference.

@@ -102,7 +102,7 @@ impl<S: Shell> Driver<S> {
             return;
         };
         let outlives_storage = self.options.outlives_storage;
-        if goal == Goal::Upload && outlives_storage {
+        if goal == Goal::Upload && outlives_storage && !document.holds_removed_content() {
             return document.close_background();
         }
         let client = self.retain();

@@ -196,7 +196,7 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    fn has_relay_link(&self) -> bool {
+    pub(super) fn has_relay_link(&self) -> bool {
         let relays = self.connection.relays.borrow();
         relays.iter().any(|it| it.link.is_some())
     }

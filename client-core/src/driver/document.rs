@@ -5,7 +5,7 @@ use std::rc::{Rc, Weak};
 use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, Input, Level};
+use driftwood_sync::{DocumentName, ErrorCode, Input, Level};
 
 use super::io::{Content as _, Event, Shell};
 use super::{Owner, State};
@@ -166,9 +166,12 @@ impl<S: Shell> Document<S> {
         client.pump();
     }
 
-    /// Returns whether nothing counts as saved at a level, because the stored copy may have been deleted.
+    /// Returns whether nothing counts as saved at a level, because the stored copy may have been deleted, or the relay has purged its own.
     pub fn is_in_doubt(&self, level: Level) -> bool {
-        level == Level::Local && self.is_open() && !self.client.is_intact()
+        if level == Level::Local {
+            return self.is_open() && !self.client.is_intact();
+        }
+        matches!(self.progress().fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged)
     }
 
     /// Returns whether a version is saved at a level.
@@ -202,8 +205,11 @@ impl<S: Shell> Document<S> {
         let Some(Fault::Protocol(error)) = self.progress().fault else {
             return None;
         };
-        let is_refused = self.client.node().is_refused(&self.name);
-        is_refused.then(|| error.into())
+        let node = self.client.node();
+        let awaits_access = error.code == ErrorCode::ACCESS_UNAVAILABLE
+            && self.client.has_relay_link()
+            && !node.is_synced(&self.name);
+        (awaits_access || node.is_refused(&self.name)).then(|| error.into())
     }
 
     /// Returns the status.

@@ -462,6 +462,11 @@ pub trait Content<S: Shell>: Deref<Target = Document<S>> + 'static {
         false
     }
 
+    /// Returns whether the stored copy still has content that was erased or discarded, which [`Self::tidy`] removes.
+    fn holds_removed_content(&self) -> bool {
+        false
+    }
+
     /// Does the maintenance of the stored copy that must not wait for a later session.
     async fn tidy(&self) {}
 

@@ -113,11 +113,15 @@ impl<S: Shell> Document<S> {
             is_volatile: true,
             ..LocalCopy::default()
         };
-        if content.replace(self.replacement.take().as_deref()) {
+        let is_replaced = content.replace(self.replacement.take().as_deref());
+        if is_replaced {
             copy.version = content.version().clone();
             copy.acks.relay = copy.version.clone();
         }
         self.attach(&copy);
+        if is_replaced {
+            client.core_mut().mark_loaded(&self.name);
+        }
         if self.is_stored() {
             // The relay's state is in memory, and the storage has nothing yet.
             self.open_in_core(&LocalCopy::default());

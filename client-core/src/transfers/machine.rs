@@ -18,8 +18,8 @@ use super::{
     TransferError,
 };
 use crate::attachments::{
-    self, Attempt, Ending, Failure, FileId, FileState, Queue, Reference, References, RemoteState,
-    Retry, Verdict, Written,
+    self, hides_removed_files, references, Attempt, Ending, Failure, FileId, FileState, Queue,
+    Reference, References, RemoteState, Retry, Verdict, Written,
 };
 use crate::client::Core;
 use crate::progress::Fault;
@@ -158,6 +158,32 @@ impl<E: TransferError> Transfers<E> {
     /// Returns whether a record could not be written. Each [`Self::rescan`] then tries again.
     pub fn has_unwritten_records(&self) -> bool {
         self.has_lost_data || !self.unrecorded.is_empty()
+    }
+
+    /// Records the removal of the uploaded and downloaded files that a document may have erased. Call it for each document with
+    /// files before [`Self::relay_lost_data`].
+    ///
+    /// # Errors
+    /// If the records cannot be read or written.
+    pub fn withhold_erased(
+        records: &mut dyn Records<E>,
+        name: &DocumentName,
+        doc: &Doc,
+    ) -> Result<(), E> {
+        if !hides_removed_files(doc) {
+            return Ok(());
+        }
+        let current = references(doc);
+        for file in records.files(name)? {
+            if file.state != FileState::Unsent && !current.contains_key(&file.sha256) {
+                let (document, sha256) = (name.clone(), file.sha256);
+                records.change(
+                    &FileId { document, sha256 },
+                    Change::Reference(Reference::Removed),
+                )?;
+            }
+        }
+        Ok(())
     }
 
     /// Makes every stored file unsent, so that those which the relay lacks are uploaded again.

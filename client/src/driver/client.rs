@@ -59,7 +59,7 @@ impl<H: Host> Client<H> {
     /// Sets a callback that supplies the token for relays [dialled](Self::dial) from now on. It is called
     /// before each connection attempt and, if the token is a JWT, shortly before its `exp`. A renewed
     /// token keeps the connection. If the callback fails or takes over 30 seconds, the attempt is
-    /// reported as [`LinkState::Offline`] and repeated.
+    /// reported as [`LinkState::Offline`](super::LinkState::Offline) and repeated.
     pub fn set_token_callback<F, E>(&mut self, callback: impl Fn() -> F + Send + Sync + 'static)
     where
         F: std::future::Future<Output = Result<String, E>> + Send + 'static,

@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::References;
-use driftwood_client_core::transfers::{self, Answer, Command, Link, Ticket};
+use driftwood_client_core::transfers::{self, Answer, Command, Link, Records, Ticket};
 use driftwood_client_core::Core;
 use driftwood_crdt::Doc;
 use driftwood_net::clock::now;
@@ -106,6 +106,14 @@ impl Attachments {
 
     pub(super) fn start_prefetch(&mut self, name: DocumentName, references: Result<References>) {
         self.machine.references_read(name, references);
+    }
+
+    pub(super) fn has_files(&self, name: &DocumentName) -> bool {
+        Records::files(&self.transfers.store, name).is_ok_and(|files| !files.is_empty())
+    }
+
+    pub(super) fn withhold_erased(&mut self, name: &DocumentName, doc: &Doc) -> Result<()> {
+        transfers::Transfers::withhold_erased(&mut self.transfers.store, name, doc)
     }
 
     pub(super) fn relay_lost_data(&mut self, core: &Core) {

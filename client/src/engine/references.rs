@@ -43,6 +43,21 @@ impl Engine {
         }
     }
 
+    /// Offers the stored files to a relay that has lost data, without the erased ones.
+    pub(super) fn refill_attachments(&mut self) {
+        let stored = self.transaction().and_then(|it| it.documents());
+        for name in stored.into_iter().flatten().map(|it| it.name) {
+            if self.attachments.has_files(&name) {
+                let result = self.with_content(&name, |it, doc| it.withhold_erased(&name, doc));
+                if let Err(error) | Ok(Err(error)) = result {
+                    let document = Some(name);
+                    self.events.send(&Event::Error { document, error });
+                }
+            }
+        }
+        self.attachments.relay_lost_data(&self.shell.core());
+    }
+
     pub(super) fn start_prefetches(&mut self) {
         for name in take(&mut self.attachments.prefetches) {
             let references = self.references_to_keep(&name);

@@ -87,7 +87,7 @@ impl Engine {
             Notice::Event(driftwood_sync::Event::LateReferences { document, hashes }) => {
                 self.attachments.queue_again(&document, &hashes);
             }
-            Notice::RelayLostData => self.attachments.relay_lost_data(&self.shell.core()),
+            Notice::RelayLostData => self.refill_attachments(),
             // The driver has acted on the others. The cause of a failed transfer was reported as a `Notice::Problem`.
             _ => {}
         }

@@ -440,6 +440,27 @@ for (const [source, method] of [["a backup", "backup"], ["a copy of its folder",
   });
 }
 
+contract("refill: an erased file stays out, from its author and from a reader", async (site) => {
+  const [author, reader, erased, kept] = [await site.device(), await site.device(), noise(100), noise(100)];
+  await author.write(A, "secret", erased);
+  await author.synced();
+  await reader.fetches(A, erased);
+  await author.call("erase", { name: A });
+  await author.write(A, "kept", kept);
+  await author.synced();
+  await becomes(async () => (await reader.call("report", { names: [A] })).stored[A], "kept");
+  await reader.fetches(A, kept);
+  reader.goOffline();
+  for (const app of [author, reader]) {
+    await site.empty();
+    app.goOnline();
+    await becomes(async () => (await site.files(A)).includes(referenceTo(kept).sha256), true);
+    await app.synced();
+    assert.deepEqual(await site.files(A), [referenceTo(kept).sha256]);
+    app.goOffline();
+  }
+});
+
 contract("refill: a note that was discarded after its refusal does not count as unsent", async (site, client) => {
   const app = await discardRefusedNote(site, client);
   await site.empty();

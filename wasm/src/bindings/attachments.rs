@@ -315,6 +315,12 @@ impl RawDocument {
             .is_some_and(|it| !it.is_empty())
     }
 
+    /// Returns whether merged changes have had hashes since the last call.
+    #[wasm_bindgen(js_name = takeMergedHashes)]
+    pub fn take_merged_hashes(&self) -> bool {
+        self.0.has_merged_hashes.take()
+    }
+
     /// Returns the attachment references in the content, as pairs of a hash and a size.
     pub fn references(&self) -> Array {
         pairs(&references(&self.0.doc.borrow()))

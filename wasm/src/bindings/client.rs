@@ -3,12 +3,15 @@
 
 use std::rc::{Rc, Weak};
 
+use driftwood_client_core::attachments::{hides_removed_files, references};
+use driftwood_client_core::driver::io::Storage as _;
 use driftwood_client_core::driver::State;
+use driftwood_crdt::{Doc, ReplicaId};
 use js_sys::{Array, Function, Promise};
 use wasm_bindgen::prelude::*;
 use web_sys::IdbKeyRange;
 
-use crate::bindings::document::RawDocument;
+use crate::bindings::document::{document_name, RawDocument};
 use crate::bindings::workspace::RawWorkspace;
 use crate::net::socket;
 use crate::platform::convert::serialize;
@@ -116,6 +119,40 @@ impl RawClient {
     /// The [`Liveness`](driftwood_sync::Liveness) of the relay connections, as a number.
     pub fn liveness(&self) -> u8 {
         self.running().map_or(0, |it| it.liveness() as u8)
+    }
+
+    /// Resolves to the joined hashes that a document refers to, if it [hides](hides_removed_files) the other files.
+    ///
+    /// # Errors
+    /// If the name is invalid. The promise rejects if the stored copy cannot be read.
+    #[wasm_bindgen(js_name = unerasedHashes)]
+    pub fn unerased_hashes(&self, name: &str) -> Result<Promise, Failure> {
+        let (name, client) = (document_name(name)?, self.running());
+        let hashes = |doc: &Doc| {
+            let mut all = String::new();
+            references(doc).keys().for_each(|hash| all.push_str(hash));
+            Ok(hides_removed_files(doc).then_some(all).into())
+        };
+        Ok(host::promise(async move {
+            let Some(client) = client else {
+                return Ok(JsValue::UNDEFINED);
+            };
+            if let Some(open) = client.document(&name) {
+                return hashes(&open.doc.borrow());
+            }
+            if !client.is_connected() {
+                return Ok(JsValue::UNDEFINED);
+            }
+            let owner = client.setup.borrow().owner();
+            let copy = client.find(&name, owner).await?.own;
+            hashes(
+                &client
+                    .decode(ReplicaId::new(0), copy.records)?
+                    .content
+                    .loaded
+                    .doc,
+            )
+        }))
     }
 
     /// Resolves to the names of the stored documents that were synced with this client's relays, without the purged ones.

@@ -57,6 +57,12 @@ pub(crate) enum Notice {
     Written(Vec<String>),
     /// A tab has changed a journal. Each tab stores its whole journal, so all must repeat the change.
     Journal(JournalChange),
+    /// `Replacement(document, owner, state)`: the relay's state of a copy whose unsent changes are about to be discarded.
+    Replacement(
+        String,
+        Option<String>,
+        #[serde(with = "serde_wasm_bindgen::preserve")] JsValue,
+    ),
 }
 
 /// A version that was named, or before which the history was dropped.
@@ -77,6 +83,15 @@ impl FromJs for Notice {
         let owner = host::member(notice, "Owner");
         if owner.is_object() {
             return Some(Self::Owner(field(&owner, "0")?, field(&owner, "1")?));
+        }
+        let parts = host::member(notice, "Replacement");
+        if parts.is_object() {
+            let state = host::member(&parts, "2");
+            return Some(Self::Replacement(
+                field(&parts, "0")?,
+                field(&parts, "1")?,
+                state,
+            ));
         }
         let change = host::member(notice, "Journal");
         if change.is_object() {

@@ -122,6 +122,8 @@ pub(crate) struct Document {
     emits_deltas: Cell<bool>,
     /// The attachment hashes that local changes have written. `None` unless the app uses attachments.
     pub(crate) written: RefCell<Option<Written>>,
+    /// Whether a merged change has had a hash, whose file another tab may be uploading.
+    pub(crate) has_merged_hashes: Cell<bool>,
     pub(crate) undo: RefCell<UndoManagers>,
     /// The restore that waits for the relay's admission.
     pub(crate) restore: RefCell<Option<Restore>>,
@@ -190,6 +192,7 @@ impl Document {
             imported: RefCell::default(),
             emits_deltas: Cell::new(false),
             written: RefCell::default(),
+            has_merged_hashes: Cell::new(false),
             undo: RefCell::default(),
             restore: RefCell::default(),
             journal: RefCell::default(),
@@ -494,14 +497,23 @@ impl Document {
 
     /// Whether the edit that returned the number `receipt` is saved at a durability level.
     pub(crate) fn is_saved(&self, level: Level, receipt: f64) -> bool {
-        let Some((index, seq)) = parse_receipt(receipt) else {
-            return false;
-        };
-        let Some(&replica) = self.ids.borrow().used().get(index) else {
-            return false;
-        };
-        let saved = self.progress().saved(level).get(replica);
-        seq <= if self.is_in_doubt(level) { 0 } else { saved }
+        self.last_dot(receipt).is_some_and(|(replica, seq)| {
+            let saved = self.progress().saved(level).get(replica);
+            seq <= if self.is_in_doubt(level) { 0 } else { saved }
+        })
+    }
+
+    /// Whether the document was replaced with a relay's state that lacks that edit.
+    pub(crate) fn is_discarded(&self, receipt: f64) -> bool {
+        let lacks = |(replica, seq)| self.version().get(replica) < seq;
+        !self.seeding.get()
+            && self.last_dot(receipt).is_some_and(lacks)
+            && self.progress().is_loaded
+    }
+
+    fn last_dot(&self, receipt: f64) -> Option<(ReplicaId, u64)> {
+        let (index, seq) = parse_receipt(receipt)?;
+        Some((*self.ids.borrow().used().get(index)?, seq))
     }
 }
 

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
+use driftwood_sync::deletion;
 
 use crate::platform::error::Failure;
 use crate::platform::memory;
@@ -147,7 +148,8 @@ fn load_records(
         .iter()
         .filter(|(key, _)| key.starts_with(record::SNAPSHOT));
     let has_erased = doc.has_erasures() && (has_late_delta || snapshots.count() > 1)
-        || deltas.iter().any(|(_, _, delta)| delta.erases());
+        || deltas.iter().any(|(_, _, delta)| delta.erases())
+        || records.len() > 1 && deletion::is_discarded(doc.version());
     Ok(Loaded {
         doc,
         merged,

@@ -14,7 +14,7 @@ use driftwood_client_core::driver::Removal as _;
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
-use driftwood_sync::DocumentName;
+use driftwood_sync::{deletion, DocumentName};
 use js_sys::Uint8Array;
 
 use crate::platform::error::Failure;
@@ -133,7 +133,7 @@ impl Changes {
         put(Key::View(name()), None);
         put(Key::Revision(name()), Some(key.as_bytes()));
         put(Key::Record(name(), key), Some(&record));
-        if Delta::is_erasing(&self.delta) {
+        if deletion::removes_stored_content(&self.delta) {
             put(Key::Erased(name()), Some(&[]));
         }
         if !self.outbox.is_empty() {

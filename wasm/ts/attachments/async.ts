@@ -14,15 +14,15 @@ export function abortable<T>(promise: Promise<T>, signal: AbortSignal | undefine
 export class Notifier {
   readonly #waiters = new Set<() => void>();
 
-  /** Resolves at the next {@link notify}, or after the timeout. */
-  wait(timeoutMs?: number): Promise<void> {
+  /** Resolves to true at the next {@link notify}, or to false after the timeout. */
+  wait(timeoutMs?: number): Promise<boolean> {
     return new Promise((resolve) => {
-      const wake = (): void => {
+      const wake = (isNotified: boolean = true): void => {
         clearTimeout(timer);
         this.#waiters.delete(wake);
-        resolve();
+        resolve(isNotified);
       };
-      const timer = timeoutMs === undefined ? undefined : setTimeout(wake, timeoutMs);
+      const timer = timeoutMs === undefined ? undefined : setTimeout(() => wake(false), timeoutMs);
       this.#waiters.add(wake);
     });
   }

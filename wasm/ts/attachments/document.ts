@@ -180,6 +180,11 @@ export class DocumentAttachments {
     if (!isReachable(info) && (await this.#store.files()).size > 0) warnUnsent(this.host.name);
   }
 
+  /** Waits for the uploads of a closed document whose files exist only in memory. */
+  async finishUploads(): Promise<void> {
+    if (this.#uploader.table instanceof MemoryTable) await this.#uploader.finish(this.host.name);
+  }
+
   async #attach(blob: Blob): Promise<AttachmentRef> {
     // `instanceof` would refuse a file from another frame.
     if (typeof blob?.arrayBuffer !== "function" || typeof blob.size !== "number") {

@@ -65,6 +65,8 @@ export class SaveTracker implements UploadObserver {
    */
   review(isThorough: boolean): void {
     const { raw } = this.host.session;
+    // Another tab may have stored the file of a merged reference, and not uploaded it yet.
+    if (guarded(() => raw.takeMergedHashes(), raw)) void this.#write(() => Promise.resolve());
     const hasHashes = guarded(() => raw.hasWrittenHashes(isThorough), raw);
     if (!hasHashes && !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))) return;
     let added: [sha256: string, size: number][] = [];

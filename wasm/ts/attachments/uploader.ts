@@ -5,6 +5,7 @@ import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
 import { callBack } from "../trap.js";
+import { Notifier } from "./async.js";
 import { type CopyNote, copyNotes, removeCopyNote } from "./copy-notes.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
@@ -15,6 +16,8 @@ import { DatabaseTable, type Owner, type Table } from "./table.js";
 const DEFAULT_MAX_BYTES = 2 ** 30;
 /** `attach` waits this long for the relay's size limit. */
 const LIMITS_TIMEOUT_MS = 2_000;
+/** `close` waits this long for a stalled upload from memory. */
+const CLOSE_UPLOAD_MS = 5_000;
 /** The numbers of `Ending`, `FileState` and `Reference` in the client core. */
 const [DONE, INTERRUPTED, SETTLED, PRESENT] = [0, 1, 2, 1];
 
@@ -84,6 +87,7 @@ export class Uploader {
   readonly #uploads = new Map<string, Upload>();
   readonly #queue = new RawQueue();
   readonly #waits = new Map<number, (error: unknown) => void>();
+  readonly #advanced = new Notifier();
   #timer: ReturnType<typeof setTimeout> | undefined;
   #limits: Limits | undefined;
   /** The number of running tasks that may queue files. */
@@ -210,6 +214,13 @@ export class Uploader {
     }, () => store));
   }
 
+  /** Waits until a document's uploads have ended, the connection is lost, or no upload makes progress. */
+  async finish(document: string): Promise<void> {
+    while (isReachable(this.client.info()) && [...this.#uploads.values()].some((upload) => upload.document === document)) {
+      if (!(await this.#advanced.wait(CLOSE_UPLOAD_MS))) return;
+    }
+  }
+
   /** Reports an event to the queue, and executes the commands that follow. An event that can queue files needs `storeOf`. */
   update(event: (queue: RawQueue) => void, storeOf?: StoreOf): void {
     const [commands, deadline] = guarded((queue) => {
@@ -276,7 +287,10 @@ export class Uploader {
       // The grants under which a file was stored are unknown, so this token may not cover it.
       const destination = { ...destinationOf(info), grants: info.user && "" };
       for (const document of new Set((await readFiles(table, owner, (file) => isComplete(file) || file.wasWanted === true)).map((file) => file.document))) {
-        if (synced?.has(document) ?? true) await new AttachmentStore(table, document, () => owner).enqueueAll(destination);
+        if (synced?.has(document) === false) continue;
+        // The files of an unreadable document are all kept.
+        const hashes = await guardedAsync(() => this.client.unerasedHashes(document)).catch(() => undefined);
+        await new AttachmentStore(table, document, () => owner).enqueueAll(destination, hashes);
       }
       await table.update([], () => [[lossKey(info), undefined]]);
     } catch (error) {
@@ -373,12 +387,14 @@ export class Uploader {
       if (bytes.length !== end - start) throw store.damaged(sha256);
       status = await relay.send(id, start, bytes);
       if (!status.stored && !(status.offset > start)) throw new TransientError("TRANSFER_FAILED", "the relay did not keep an uploaded part");
+      this.#advanced.notify();
     }
     await store.acknowledge(sha256, status.replicated);
   }
 
   #ended({ document, sha256, store }: Upload, ending: number): void {
     this.#uploads.delete(sha256 + document);
+    this.#advanced.notify();
     this.#inBackground(async () => {
       const observer = this.observers.get(document);
       if (ending === DONE) await observer?.refresh();

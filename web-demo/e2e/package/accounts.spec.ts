@@ -142,7 +142,13 @@ test("a reader learns its access, and discardUnsent restores the relay's state i
   });
   await expect.poll(tab.status).toMatchObject({ state: "refused", refusal: { code: "FORBIDDEN" } });
   await expect.poll(sibling.text).toBe("ared");
+  await sibling.run(() => {
+    window.shown = [];
+    doc.subscribe(({ body }) => shown.push(body ?? ""));
+  });
   await tab.run(() => doc.discardUnsent());
+  await expect.poll(sibling.text).toBe("shared");
+  expect(await sibling.run(() => [shown.includes(""), doc.status.loaded, doc.status.unsaved])).toEqual([false, true, 0]);
   const json = () => doc.toJSON();
   expect(await tab.run(json)).toEqual(await writer.run(json));
   expect(await tab.run(async () => [await outcome, mirror, undo.undo()])).toEqual(["DISCARDED", "shared", false]);

@@ -74,3 +74,19 @@ test("an upload starts again after 30 seconds without a response, and then allow
   await tab.run(() => { window.skippedMs += 90_000; });
   await tab.run(() => doc.saved("relay"));
 });
+
+test("saved waits for a file that another tab is uploading", async ({ tab, newTab, relay }) => {
+  const sibling = await newTab(tab);
+  for (const it of [tab, sibling]) {
+    await it.run(async () => { await import("/attachments.js"); });
+    await it.open("note", { relay: relay.url });
+    await it.synced();
+    await it.run(interceptUploads);
+  }
+  await tab.run(async () => { doc.map("files").set("scan", await doc.attach(new Blob(["content"]))); });
+  await expect.poll(() => sibling.run(() => doc.map("files").has("scan"))).toBe(true);
+  await sibling.run(() => { window.outcome = doc.saved("relay").then(() => "saved", ({ code }) => code); });
+  await expect.poll(sibling.status).toMatchObject({ unsaved: 1, saved: { relay: false } });
+  await sibling.close();
+  expect(await sibling.run(() => outcome)).toBe("CLOSED");
+});

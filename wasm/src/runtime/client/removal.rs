@@ -1,6 +1,7 @@
 //! Removes a document's unsent changes, and tells all clients of a database about removed copies.
 
 use driftwood_client_core::driver::State;
+use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
@@ -47,6 +48,12 @@ pub(crate) async fn discard_unsent(document: &Document) -> Result<(), Failure> {
     }
     let owner = document.owner.borrow().clone();
     let removal = Removal::of(&document.name, owner.as_deref(), true);
+    let (name, user) = (
+        document.name.to_string(),
+        owner.as_deref().map(str::to_owned),
+    );
+    let notice = Notice::Replacement(name, user, Uint8Array::from(&*state).into());
+    tabs::broadcast(&document.client.database(), &notice);
     document.set_replacement(state);
     let store = document.own_store();
     if let Some(store) = &store {

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::Removal as _;
 use driftwood_sync::DocumentName;
+use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
@@ -128,6 +129,13 @@ fn on_notice(client: &Client, notice: Notice) {
         Notice::Journal(change) => {
             if let Some(document) = open(&change.document) {
                 document.repeat_journal_change(&change);
+            }
+        }
+        Notice::Replacement(name, owner, state) => {
+            if let Some(it) =
+                open(&name).filter(|it| it.owner.borrow().as_deref() == owner.as_deref())
+            {
+                it.set_replacement(Uint8Array::new(&state).to_vec());
             }
         }
         Notice::Removed(removal) => on_removal(client, &removal),

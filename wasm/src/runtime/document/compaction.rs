@@ -3,12 +3,12 @@
 //! Compaction writes a snapshot and deletes the records that it contains, in one transaction. Any tab may compact at
 //! any time, because other tabs' records remain and overlapping records merge. The lock only avoids duplicate work.
 //!
-//! Every erasure triggers a compaction, because older records hold the erased content.
+//! Every erasure and discard triggers a compaction, because older records hold the removed content.
 
 use std::rc::Rc;
 
 use driftwood_client_core::driver::io::Content as _;
-use driftwood_crdt::{Delta, VersionVector};
+use driftwood_crdt::VersionVector;
 use driftwood_sync::deletion;
 
 use crate::platform::host;
@@ -50,8 +50,9 @@ impl Document {
         }
         self.put_initial_progress(store);
         store.queue_version(&self.name, to);
-        let may_erase = kind == Kind::Delta && self.doc.borrow().has_erasures();
-        let is_erasing = may_erase && Delta::is_erasing(payload);
+        let may_erase = self.doc.borrow().has_erasures() || deletion::may_change_state(to);
+        let is_erasing =
+            kind == Kind::Delta && may_erase && deletion::removes_stored_content(payload);
         if is_erasing {
             store.put(Key::Erased(self.name.clone()), Vec::new());
             self.note_erasure();

@@ -4,6 +4,7 @@ use std::cell::Ref;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Write};
 use driftwood_client_core::MergeRefusal;
 use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
@@ -41,6 +42,12 @@ impl Content<Client> for Document {
     fn merge_remote(&self, delta: &Arc<[u8]>) -> Result<(), MergeRefusal> {
         if !self.merge_keystroke(delta) {
             self.merge_bytes(delta)?;
+            if self.persistent.get() && self.written.borrow().is_some() {
+                let mut merged = Written::default();
+                merged.note(delta);
+                self.has_merged_hashes
+                    .set(self.has_merged_hashes.get() || !merged.is_empty());
+            }
         }
         Ok(())
     }
@@ -166,6 +173,10 @@ impl Content<Client> for Document {
             .damaged
             .iter()
             .any(|key| key.starts_with(record::AWAITS_RELAY))
+    }
+
+    fn holds_removed_content(&self) -> bool {
+        self.stored.borrow().has_erased
     }
 
     async fn tidy(&self) {
