@@ -125,6 +125,10 @@ impl Progress {
         }
     }
 
+    pub(crate) fn is_purged(&self) -> bool {
+        matches!(self.fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged)
+    }
+
     /// Returns the version that is durable at a level.
     pub fn saved(&self, level: Level) -> &VersionVector {
         match level {

@@ -50,7 +50,10 @@ impl Status {
     }
 
     pub(crate) fn of(node: &Node, name: &DocumentName, progress: &Progress) -> Self {
-        let is_confirmed = |level: &Level| node.unsaved(name, *level, &progress.queued).is_empty();
+        let is_confirmed = |level: &Level| {
+            (*level == Level::Local || !progress.is_purged())
+                && node.unsaved(name, *level, &progress.queued).is_empty()
+        };
         let levels = [Level::Local, Level::Relay, Level::Replicated].into_iter();
         // The node may send again after these refusals, although nothing shows that their cause has ended.
         let is_retrying = match progress.fault {

@@ -171,7 +171,7 @@ impl<S: Shell> Document<S> {
         if level == Level::Local {
             return self.is_open() && !self.client.is_intact();
         }
-        matches!(self.progress().fault, Some(Fault::Protocol(error)) if error.code == ErrorCode::Purged)
+        self.progress().is_purged()
     }
 
     /// Returns whether a version is saved at a level.

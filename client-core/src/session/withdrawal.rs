@@ -3,11 +3,10 @@
 use std::mem::take;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, ErrorCode, LinkId, LinkKind};
+use driftwood_sync::{DocumentName, LinkId, LinkKind};
 
 use super::{Call, Session};
 use crate::command::{Command, Notice};
-use crate::progress::Fault;
 
 impl Session {
     pub(crate) fn uplinks(&self) -> impl Iterator<Item = LinkId> + '_ {
@@ -29,9 +28,7 @@ impl Session {
             return false;
         };
         let progress = &mut document.progress;
-        let is_purged =
-            matches!(progress.fault, Some(Fault::Protocol(it)) if it.code == ErrorCode::Purged);
-        if is_purged || progress.abandoned.is_some() || progress.queued.is_empty() {
+        if progress.is_purged() || progress.abandoned.is_some() || progress.queued.is_empty() {
             return false;
         }
         document.withdrawn.merge(&take(&mut progress.acks).relay);

@@ -124,7 +124,11 @@ impl Document {
         self.modify(|transfers, name| async move {
             transfers.run(Task::Evict(name), drop).await.map(drop)
         })
-        .await
+        .await?;
+        let name = self.name().clone();
+        self.worker()
+            .send(move |engine| engine.prefetch_if_kept(&name));
+        Ok(())
     }
 
     /// Deletes the local copy of an attachment and cancels its upload. If no relay has the file, it is lost.

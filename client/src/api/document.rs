@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
+use std::panic::{catch_unwind, resume_unwind, AssertUnwindSafe};
 use std::sync::{Arc, MutexGuard};
 
 use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
@@ -84,7 +85,7 @@ impl Document {
     /// To make an edit that can be undone, use [`UndoManager::edit`](crate::UndoManager::edit).
     ///
     /// # Errors
-    /// If the repo is closed or the closure fails. Operations that succeeded before the failure are kept.
+    /// If the repo is closed or the closure fails. Operations that succeeded before a failure or a panic are kept.
     pub fn edit<T>(&self, edit: impl FnOnce(&mut Edit<'_>) -> Result<T, EditError>) -> Result<T> {
         let mut result = Err(Error::Closed);
         self.commit_with(|doc| {
@@ -142,9 +143,11 @@ impl Document {
             return Err(Error::Closed);
         }
         let (was_empty, mut applied) = (replica.outbox.is_empty(), Vec::new());
-        let result = apply(&mut replica, &mut |delta, changes| {
-            applied.push((delta, changes));
-        });
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            apply(&mut replica, &mut |delta, changes| {
+                applied.push((delta, changes));
+            })
+        }));
         for (delta, changes) in applied.into_iter().filter(|(delta, _)| !delta.is_empty()) {
             replica.queue(&delta);
             let authors = authors(delta.from(), delta.to());
@@ -155,10 +158,13 @@ impl Document {
                 changes,
             });
         }
+        if result.is_err() {
+            replica.commit_abandoned();
+        }
         if was_empty && !replica.outbox.is_empty() {
             self.registration.send(Engine::collect_commits);
         }
-        result
+        result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 
     /// Waits until the content at the time of this call, and the attachments so far, are durable at `level`.

@@ -12,7 +12,7 @@ use crate::error::{Error, Result};
 /// The most documents that one update has open. They share their storage transactions and messages.
 const OPEN_DOCUMENTS_MAX: usize = 64;
 
-/// The result of [`Workspace::update`]. Each name is in one of the two lists, in the order in which it was passed.
+/// The result of [`Workspace::update`]. Each name is in `updated` or `failed`, in the order in which it was passed.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct UpdateResult {
@@ -20,6 +20,8 @@ pub struct UpdateResult {
     pub updated: Vec<DocumentName>,
     /// The other names, each with its error.
     pub failed: Vec<(String, Error)>,
+    /// The failed documents whose edit was made but could not be stored. The repo keeps trying, so do not repeat those edits.
+    pub edited: Vec<DocumentName>,
 }
 
 /// The progress of [`Workspace::update_with`].
@@ -79,7 +81,11 @@ impl Workspace {
             }
             for (stored, name) in join_all(storing).await.into_iter().zip(group) {
                 match stored {
-                    Ok(name) => result.updated.push(name),
+                    Ok((name, Ok(()))) => result.updated.push(name),
+                    Ok((document, Err(error))) => {
+                        result.edited.push(document);
+                        result.failed.push((name.clone(), error));
+                    }
                     Err(error) => result.failed.push((name.clone(), error)),
                 }
                 on_progress(UpdateProgress {
@@ -98,8 +104,8 @@ fn distinct(names: impl IntoIterator<Item = impl AsRef<str>>) -> Vec<String> {
     names.filter(|name| seen.insert(name.clone())).collect()
 }
 
-async fn store(edited: Result<Document>) -> Result<DocumentName> {
+/// Returns an edited document's name, and the result of storing it.
+async fn store(edited: Result<Document>) -> Result<(DocumentName, Result<()>)> {
     let document = edited?;
-    document.saved(Level::Local).await?;
-    Ok(document.name().clone())
+    Ok((document.name().clone(), document.saved(Level::Local).await))
 }

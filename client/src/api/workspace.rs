@@ -175,8 +175,11 @@ impl Workspace {
     pub async fn recover(&self, name: impl AsRef<str>) -> Result<bool> {
         let document = self.open(name).await?;
         let name = document.name().clone();
-        let copy = (self.0.worker).call(move |engine| engine.transaction()?.read_expired(&name));
-        Ok(copy.await?.is_some() && self.run(&document, Task::Recover).await?)
+        // The task also reports a purge.
+        let has_task = self.0.worker.call(move |engine| {
+            Ok(engine.is_purged(&name) || engine.transaction()?.read_expired(&name)?.is_some())
+        });
+        Ok(has_task.await? && self.run(&document, Task::Recover).await?)
     }
 
     async fn apply(&self, name: impl AsRef<str>, action: Action, content: Content) -> Result<()> {

@@ -95,6 +95,11 @@ impl Entry {
         self.pending.is_empty()
     }
 
+    /// Returns whether the content is only in memory, because its stored copy was removed. It then neither counts as saved nor is sent.
+    pub(super) fn has_lost_copy(&self) -> bool {
+        self.is_removed && !self.stored.is_empty()
+    }
+
     /// Returns the deltas that are not written yet.
     pub(super) fn pending(&self) -> impl Iterator<Item = &Arc<[u8]>> {
         self.pending.iter().map(|(delta, _)| delta)
@@ -161,6 +166,8 @@ pub(super) enum Report {
     External(DocumentName, External),
     Error(Error),
     Failed(DocumentName, Error),
+    /// Another transaction has removed the stored copy of a document whose content is in memory.
+    RemovedWhileLoaded(DocumentName),
     Expired(DocumentName),
     /// The document has merged another device's recovery.
     Recovered(DocumentName),
@@ -272,7 +279,9 @@ impl Cache {
             self.entries.remove(name);
             return Ok(External::Removed);
         };
-        entry.is_removed |= !stored.includes(&entry.stored);
+        if !stored.includes(&entry.stored) && !std::mem::replace(&mut entry.is_removed, true) {
+            self.reports.push(Report::RemovedWhileLoaded(name.clone()));
+        }
         if entry.stored.includes(&stored) {
             return Ok(External::Unchanged);
         }
@@ -365,6 +374,9 @@ impl Cache {
             Vec::from_iter((!delta.is_empty()).then(|| delta.encode().into()))
         };
         let entry = self.entry(name)?;
+        if entry.has_lost_copy() {
+            return Err(Error::NotFound(name.clone()));
+        }
         entry.sent = entry.sent.max(entry.version.ahead_of(since));
         if let Some(replica) = &entry.replica {
             let doc = &replica.lock().doc;

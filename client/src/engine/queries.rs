@@ -7,6 +7,7 @@ use driftwood_client_core::driver::{Backlog, SyncState};
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level, Liveness, Node};
 
+use super::cache::Entry;
 use super::Engine;
 use crate::error::{Error, Result};
 use crate::status::{Connection, DocumentStatus, Status, WorkspaceStatus};
@@ -51,6 +52,15 @@ impl Engine {
         }
     }
 
+    pub(crate) fn is_purged(&self, name: &DocumentName) -> bool {
+        self.shell.core().is_listed_as_purged(name)
+    }
+
+    pub(super) fn has_lost_copy(&self, name: &DocumentName) -> bool {
+        let cache = self.shell.cache.borrow();
+        cache.entries.get(name).is_some_and(Entry::has_lost_copy)
+    }
+
     pub(crate) fn is_saved(
         &self,
         name: &DocumentName,
@@ -61,7 +71,10 @@ impl Engine {
         if !is_saved(Level::Local) {
             return self.check_storage().map(|()| false);
         }
-        if is_saved(level) {
+        if self.has_lost_copy(name) {
+            return Err(Error::NotFound(name.clone()));
+        }
+        if is_saved(level) && !(self.shell.document(name)).is_some_and(|it| it.is_in_doubt(level)) {
             return Ok(true);
         }
         self.shell.uplink.borrow().check()?;

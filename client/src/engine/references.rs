@@ -12,11 +12,15 @@ use crate::error::Result;
 use crate::event::Event;
 
 impl Engine {
-    /// Handles new changes in a document's stored copy.
-    pub(super) fn on_stored(&mut self, name: DocumentName) {
-        if self.workspaces.keeps_attachments_of(&name) {
+    pub(crate) fn prefetch_if_kept(&mut self, name: &DocumentName) {
+        if self.workspaces.keeps_attachments_of(name) {
             self.attachments.machine.prefetch(name.clone());
         }
+    }
+
+    /// Handles new changes in a document's stored copy.
+    pub(super) fn on_stored(&mut self, name: DocumentName) {
+        self.prefetch_if_kept(&name);
         if self.attachments.machine.needs_stored_review(&name) {
             if let Err(error) = self.with_content(&name, |it, doc| it.review_stored(&name, doc)) {
                 let document = Some(name.clone());

@@ -26,6 +26,11 @@ impl Engine {
                 error,
             }),
             Report::Failed(name, error) => self.fail(name, error),
+            Report::RemovedWhileLoaded(name) => {
+                if self.shell.core().is_held(&name) && self.has_lost_copy(&name) {
+                    self.fail(name.clone(), Error::NotFound(name));
+                }
+            }
             Report::Expired(name) => self.events.send(&Event::Expired(name)),
             Report::Recovered(name) => {
                 if let Some(document) = self.shell.document(&name) {

@@ -243,7 +243,8 @@ impl Transaction {
     }
 
     /// Durably removes the local copy of a document, with its unsent changes, journal and attachments. Other devices keep
-    /// their copies. A repo that has the document open keeps its content until the last handle is dropped, and an edit stores it again.
+    /// their copies. A repo that has the document open keeps its content until the last handle is dropped, and reports
+    /// [`Error::NotFound`](crate::Error::NotFound) for it. A change stores it again.
     ///
     /// # Errors
     /// If the folder cannot be written.

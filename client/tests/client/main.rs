@@ -8,6 +8,7 @@ mod dependencies;
 mod discarded;
 mod expiry;
 mod history;
+mod interruptions;
 mod journal;
 mod open_log;
 mod refill;

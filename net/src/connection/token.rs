@@ -1,6 +1,7 @@
 //! A client's token callback: called before each connection attempt and before the token expires.
 
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use base64::Engine as _;
 use driftwood_client_core::{renewal_delay, Settings};
 use driftwood_sync::{Input, Time, Token};
 use futures_util::future::BoxFuture;
+use futures_util::FutureExt as _;
 use tokio::time::{sleep, timeout};
 
 use super::Links;
@@ -60,9 +62,11 @@ impl TokenSource {
     /// Fetches a token from the callback and passes it to the sync `Node`. Returns the expiry time if the token is
     /// a JWT with one.
     pub(crate) async fn refresh(&self, links: &Links) -> Result<Option<Time>, String> {
-        let token = timeout(CALLBACK_TIME_MAX, (self.callback)())
+        let call = AssertUnwindSafe(async { (self.callback)().await }).catch_unwind();
+        let token = timeout(CALLBACK_TIME_MAX, call)
             .await
             .map_err(|_| "the token callback timed out".to_owned())?
+            .map_err(|_| "the token callback panicked".to_owned())?
             .map_err(|error| format!("the token callback failed: {error}"))?;
         let expires = expiry(&token);
         let token = Token(token.into_bytes());

@@ -65,7 +65,8 @@ const WAYS = {
     "on the relay": { isRemote: true, interrupts: ["PURGED"], run: ({ site, targets }) => Promise.all(targets.map((name) => site.purge(name))) },
   },
   revoke: { "by a new token": { isRemote: true, interrupts: ["FORBIDDEN"], run: (scenario) => scenario.setToken(tokenFor({ [BYSTANDER]: "write" })) } },
-  destroy: { "on the device": { interrupts: ["CLOSED", "DESTROYED", "OFFLINE"], run: ({ app, targets }) => callForEach(app, "destroy", targets) } },
+  // The Rust client reports a removed note that is still open as not found.
+  destroy: { "on the device": { alsoReports: ["OFFLINE"], interrupts: ["CLOSED", "DESTROYED", "OFFLINE"], run: ({ app, targets }) => callForEach(app, "destroy", targets) } },
   wipe: { "on the device": { coversDevice: true, endsWorkspace: true, interrupts: ["CLOSED", "DESTROYED"], run: ({ app }) => app.call("wipe") } },
   "change of account": {
     "by a new token": {

@@ -64,6 +64,10 @@ impl Node {
         if again && new_id {
             opens::reopen(&mut self.cx, key);
         }
+        if again {
+            // Another process may have stored the changes that a download waits for. The relay's deltas then add nothing.
+            uplink::check_synced_soon(&mut self.cx, key);
+        }
         let Some(document) = self.cx.documents.get(key) else {
             return;
         };

@@ -25,6 +25,7 @@ mod rollback;
 mod saving;
 mod scale;
 mod shared;
+mod shared_storage;
 mod sleep;
 mod slow;
 mod survey;

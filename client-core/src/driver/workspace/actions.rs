@@ -1,6 +1,7 @@
 //! Deletes, restores, recovers or stores a workspace's document, which is opened in the background if necessary.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use driftwood_crdt::Doc;
 use driftwood_sync::deletion::Content as Kept;
@@ -130,7 +131,14 @@ impl<S: Shell> Workspace<S> {
         };
         let mut has_changed = false;
         if let Some(wait) = wait {
-            self.wait_until_ready(document, &wait, is_cancelled).await?;
+            // An edit of an empty copy could overwrite the relay's content, so it waits even for a slow token function.
+            let needs_content =
+                matches!(task, Task::Prepare(Purpose::Edit)) && document.version().is_empty();
+            let client = &self.client;
+            let patience = (client.options.token_patience)
+                .filter(|_| client.has_token_source() && !needs_content);
+            self.wait_until_ready(document, &wait, patience, is_cancelled)
+                .await?;
             let mut copy = None;
             if matches!(task, Task::Recover) && document.is_open() {
                 copy = document.read_expired().await?;
@@ -159,10 +167,10 @@ impl<S: Shell> Workspace<S> {
         &self,
         document: &S::Content,
         wait: &Deletion,
+        patience: Option<Duration>,
         is_cancelled: IsCancelled<'_>,
     ) -> Result<(), S::Error> {
         let client = &self.client;
-        let patience = (client.options.token_patience).filter(|_| client.has_token_source());
         let mut deadline = patience.map(|it| client.now() + it);
         loop {
             self.check_open(is_cancelled)?;
