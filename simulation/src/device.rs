@@ -155,7 +155,7 @@ impl Device {
     pub(crate) fn sign_out(&mut self, until: u64) {
         match &mut self.process {
             Some(process) => {
-                (process.shell.is_signed_out, self.signed_out_until) = (true, Some(until))
+                (process.shell.is_signed_out, self.signed_out_until) = (true, Some(until));
             }
             None => self.down_until = self.down_until.max(until),
         }
@@ -250,6 +250,6 @@ impl Device {
         if self.cached_until.is_some_and(|it| it <= now) {
             self.show_page();
         }
-        self.with(|shell, host| shell.run_timers(host));
+        self.with(Shell::run_timers);
     }
 }

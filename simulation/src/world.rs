@@ -12,7 +12,7 @@ use std::mem::take;
 use driftwood_sync::{Control, LinkId, LinkKind, Message, Time, WorkspaceMessage};
 
 use crate::checks::Monitor;
-use crate::device::{Device, Effect};
+use crate::device::{Device, Effect, Shell};
 use crate::network::{End, Network, Packet};
 use crate::rng::Rng;
 use crate::server::Server;
@@ -173,7 +173,7 @@ impl World {
         if device.process.is_none() {
             self.monitor.killed(index);
         } else if device.next_dial().is_some_and(|due| due <= now) {
-            device.with(|shell, host| shell.renew_token(host));
+            device.with(Shell::renew_token);
             let (relay, is_online) = (device.host.setup.relay, now >= device.offline_until);
             let link = is_online
                 .then(|| self.dial(End::Device(index), relay))

@@ -397,7 +397,7 @@ impl io::Host for Client {
             }
             Notice::UploadAbandoned(name) => self.host().abandoned(&self.core(), &name),
             Notice::Event(Event::LateReferences { document, hashes }) => {
-                self.host().queue_again(&document, &hashes)
+                self.host().queue_again(&document, &hashes);
             }
             Notice::RelayLostData => self.host().has_lost_data = true,
             _ => {}

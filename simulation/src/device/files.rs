@@ -365,6 +365,12 @@ impl Files {
             transfers.retry_all();
         }
         if take(&mut host.has_lost_data) {
+            for name in host.notebook().notes.clone() {
+                if let Some(doc) = host.stored_copy(&name) {
+                    // After a failure of the disk, the files are offered.
+                    let _ = Transfers::withhold_erased(host, &name, &doc);
+                }
+            }
             transfers.relay_lost_data(host, &shell.core());
         }
         for (name, hashes) in take(&mut host.late_references) {

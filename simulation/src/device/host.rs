@@ -67,6 +67,7 @@ pub(super) struct Login {
     pub(super) expires: Time,
 }
 
+#[allow(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Host {
     pub(crate) setup: DeviceSetup,
     /// The true time.

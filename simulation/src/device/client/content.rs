@@ -188,7 +188,7 @@ impl io::Content<Client> for Content {
     fn store(&self, write: DriverWrite<'_>) {
         match write {
             DriverWrite::Delta { delta, to, .. } => {
-                self.put(Write::Delta(delta.clone(), to.clone()))
+                self.put(Write::Delta(delta.clone(), to.clone()));
             }
             DriverWrite::Snapshot => self.put(Write::Delta(
                 self.encode_whole().into(),
@@ -199,7 +199,7 @@ impl io::Content<Client> for Content {
                 self.put(Write::Acks(self.progress().acks.clone()));
             }
             DriverWrite::Outbox(key, entry) => {
-                self.put(Write::Outbox(key.to_string(), entry.cloned()))
+                self.put(Write::Outbox(key.to_string(), entry.cloned()));
             }
             DriverWrite::Origin(origin) => self.put(Write::Origin(origin.clone())),
             DriverWrite::Owner => {}
