@@ -185,7 +185,14 @@ impl Document {
             let changes = self
                 .worker()
                 .wait_until(move |engine| engine.is_saved(&name, level, &version));
-            tokio::try_join!(changes, self.attachments_saved(level)).map(drop)
+            // The removal of a document also discards its files, and that error comes first.
+            let changes = async {
+                match changes.await {
+                    removed @ Err(Error::NotFound(_)) => Ok(removed),
+                    other => other.map(Ok),
+                }
+            };
+            tokio::try_join!(changes, self.attachments_saved(level))?.0
         }
     }
 

@@ -63,6 +63,8 @@ fn a_reference_without_a_file_is_reported_and_does_not_block_saving() -> Result<
             matches!(event, Event::Error { error: Error::Attachment(it), .. } if it.code() == "ATTACHMENT_MISSING")
         })
         .await;
+        // A reference that was written before the connection offers its file once more.
+        repo.synced().await?;
         assert!(repo.storage().unsent_attachments()?.is_empty());
         Ok(())
     })
