@@ -24,9 +24,14 @@ impl<S: Shell> Driver<S> {
             for document in open {
                 // An open document uploads its own changes. But the entry may be for changes that another tab stored before it
                 // closed.
-                if !document.has_outbox_entry() {
-                    document.merge_stored().await;
+                if document.has_outbox_entry() {
+                    continue;
                 }
+                if document.is_stored() && document.owner.borrow().is_some() {
+                    // It may also belong to a guest copy whose move has failed. The next round tries again.
+                    let _ = client.read_own_copy(&document.name).await;
+                }
+                document.merge_stored().await;
             }
             client.release();
         });
