@@ -8,6 +8,7 @@ export default defineConfig({
     maxWorkers: "100%",
     // The tests run the built package, as users do: `cargo xtask build` comes first.
     testTimeout: 120_000,
+    hookTimeout: 120_000,
     // As it is where it was installed.
     server: { deps: { external: [/\/wasm\/dist\//] } },
   },

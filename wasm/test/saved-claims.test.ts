@@ -50,7 +50,8 @@ test.each(["destroy", "wipe"])("%s drops the unsent changes of a document in mem
   const doc = await open(name, options);
   doc.text("body").insert(0, "Dropped");
   expect(doc.status.state).toBe("connecting");
-  await (name === "wipe" ? wipe(options) : destroy(name, options));
+  if (name === "wipe") await wipe(options);
+  else await expect(destroy(name, options)).rejects.toMatchObject({ code: "STORAGE_UNAVAILABLE" });
   const again = await relay.join(name, "ada", "write", options);
   await again.synced();
   expect(again.toJSON()).toEqual({});

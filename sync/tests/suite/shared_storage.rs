@@ -3,7 +3,7 @@
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_sync::{Config, Input, LinkKind, Node, NodeId, Output, Role};
 
-use crate::lone::{a_delta, Relay, LINK};
+use crate::lone::{a_delta, hello_of, Relay, LINK};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
@@ -41,6 +41,10 @@ fn a_download_ends_when_another_process_has_stored_its_changes() {
     for input in [
         open(VersionVector::new()),
         Input::Connected { link: LINK, kind },
+        Input::Received {
+            link: LINK,
+            bytes: hello_of(Role::Relay, NodeId(1)).encode().to_vec(),
+        },
     ] {
         exchange(&mut client, &mut relay, input);
     }
