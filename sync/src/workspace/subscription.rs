@@ -336,9 +336,12 @@ impl Workspace {
         }
     }
 
-    /// Records the stored version of a closed document. It can be older than the one that the document had in memory.
+    /// Records the stored version of a closed document. It can be older than the one that the document had in memory, and the
+    /// relay's copy is then downloaded.
     pub(super) fn set_closed(&mut self, name: &DocumentName, version: &VersionVector) {
-        if self.update(name, &|entry| entry.set_stored(version)) {
+        let was_stale = self.is_stale(name);
+        self.set_stored(name, version);
+        if !was_stale && self.index.get(name).is_some_and(WorkspaceEntry::is_listed) {
             self.schedule(name);
         }
     }

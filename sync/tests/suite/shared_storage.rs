@@ -1,26 +1,26 @@
 //! A client whose storage is also written by another process.
 
-use driftwood_crdt::{Delta, VersionVector};
-use driftwood_sync::{Config, Input, LinkKind, Node, NodeId, Output, Role};
+use std::collections::VecDeque;
 
-use crate::lone::{a_delta, hello_of, Relay, LINK};
+use driftwood_crdt::{Delta, VersionVector};
+use driftwood_sync::{Config, Input, LinkKind, Node, NodeId, Output, Role, Time};
+
+use crate::lone::{a_delta, LINK};
 use crate::world::name;
 #[cfg(target_arch = "wasm32")]
 use wasm_bindgen_test::wasm_bindgen_test as test;
 
-/// Passes an input to the client, and delivers messages until both nodes are silent. The relay never reads its storage.
-fn exchange(client: &mut Node, relay: &mut Relay, input: Input) {
-    let mut inputs = std::collections::VecDeque::from([input]);
-    while let Some(input) = inputs.pop_front() {
-        for output in client.handle(relay.now, input).collect::<Vec<_>>() {
-            let Output::Send { frame, .. } = output else {
-                continue;
-            };
-            for answer in relay.receive(&frame) {
-                if let Output::Send { link, frame, .. } = answer {
-                    let bytes = frame.to_vec();
-                    inputs.push_back(Input::Received { link, bytes });
-                }
+const RELAY: usize = 0;
+const CLIENT: usize = 1;
+
+/// Passes inputs to two nodes, and delivers their messages until both are silent. Neither reads its storage.
+fn exchange<const N: usize>(nodes: &mut [Node; 2], inputs: [(usize, Input); N]) {
+    let mut inputs = VecDeque::from(inputs);
+    while let Some((node, input)) = inputs.pop_front() {
+        for output in nodes[node].handle(Time::from_millis(1_700_000_000_000), input) {
+            if let Output::Send { link, frame, .. } = output {
+                let bytes = frame.to_vec();
+                inputs.push_back((1 - node, Input::Received { link, bytes }));
             }
         }
     }
@@ -34,23 +34,19 @@ fn a_download_ends_when_another_process_has_stored_its_changes() {
         version,
         own: None,
     };
-    let mut relay = Relay::strict();
-    relay.input(open(version.clone()));
-    let mut client = Node::new(Config::new(Role::Client, NodeId(2)));
-    let kind = LinkKind::Up;
-    for input in [
-        open(VersionVector::new()),
-        Input::Connected { link: LINK, kind },
-        Input::Received {
-            link: LINK,
-            bytes: hello_of(Role::Relay, NodeId(1)).encode().to_vec(),
-        },
-    ] {
-        exchange(&mut client, &mut relay, input);
-    }
-    assert!(!client.is_synced(&name("a")));
-    for input in [open(version), Input::Tick] {
-        exchange(&mut client, &mut relay, input);
-    }
-    assert!(client.is_synced(&name("a")));
+    let connect = |kind| Input::Connected { link: LINK, kind };
+    let mut nodes = [(Role::Relay, 1), (Role::Client, 2)]
+        .map(|(role, id)| Node::new(Config::new(role, NodeId(id))));
+    exchange(
+        &mut nodes,
+        [
+            (RELAY, open(version.clone())),
+            (CLIENT, open(VersionVector::new())),
+            (RELAY, connect(LinkKind::Down)),
+            (CLIENT, connect(LinkKind::Up)),
+        ],
+    );
+    assert!(!nodes[CLIENT].is_synced(&name("a")));
+    exchange(&mut nodes, [(CLIENT, open(version)), (CLIENT, Input::Tick)]);
+    assert!(nodes[CLIENT].is_synced(&name("a")));
 }
