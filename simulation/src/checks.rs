@@ -32,6 +32,8 @@ const NOTICED_SLEEP_MS: u64 = 29_000;
 #[derive(Default)]
 struct Watch {
     connected_at: u64,
+    /// When the client has compared its copies with the relay, after its disk was unreadable.
+    compares_at: u64,
     /// The connection that ended during a sleep which the client must notice.
     stale_link: Option<LinkId>,
     /// The relay's document versions when the connection began.

@@ -100,9 +100,16 @@ impl Workspaces {
     pub(crate) fn document_saved(&mut self, cx: &Context, name: &DocumentName) {
         for workspace in self.containing(name) {
             if let Some(document) = cx.documents.by_name(name).filter(|it| it.open) {
-                workspace.set_stored(name, &document.durable);
+                // A copy that cannot be read opens empty. Its purge must not be forgotten.
+                if !(document.durable.is_empty() && workspace.lists_as_purged(name)) {
+                    workspace.set_stored(name, &document.durable);
+                }
             }
         }
+    }
+
+    pub(crate) fn lists_as_purged(&self, name: &DocumentName) -> bool {
+        self.open.iter().any(|it| it.lists_as_purged(name))
     }
 
     pub(crate) fn document_closed(&mut self, name: &DocumentName) {

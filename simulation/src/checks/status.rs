@@ -11,6 +11,9 @@ use crate::world::World;
 /// After this long on a connection, a client must know what the relay has lost. Until then, it may rely on earlier answers.
 const HEARD_AFTER_MS: u64 = 5_000;
 
+/// A client that could not read its copies compares them with the relay again within this time.
+const COMPARED_AFTER_MS: u64 = 6_000;
+
 /// The longest wait for the acknowledgement of changes that the relay holds. It is many round trips.
 const ACKNOWLEDGEMENT_MAX_MS: u64 = 1_000;
 
@@ -18,6 +21,9 @@ impl World {
     pub(crate) fn check_status(&mut self, index: usize) {
         self.end_exemptions();
         let device = &self.devices[index];
+        if device.host.disk.is_broken(self.now) {
+            self.monitor.watches[index].compares_at = self.now + COMPARED_AFTER_MS;
+        }
         let Some(shell) = device.shell() else {
             return;
         };
@@ -92,7 +98,10 @@ impl World {
             _ => (claim, &stored),
         });
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
-            if !held.includes(version) {
+            let is_uncompared = claim == Claim::NotUnsent && self.now < watch.compares_at;
+            if !(held.includes(version)
+                || is_uncompared && server.has_held.of(name).includes(version))
+            {
                 found.push(Kind::FalseClaim(claim, self.lack(index, name, version)));
             }
         }

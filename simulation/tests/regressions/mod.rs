@@ -333,3 +333,18 @@ fn guest_copy_is_adopted_after_a_failure() {
         ));
     }
 }
+
+/// A copy that cannot be read opens as an empty document in memory, which must not end the workspace's record of the purge.
+#[test]
+fn purged_document_stays_unlisted_while_its_copy_is_unreadable() {
+    check(
+        "seed 301: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 0; wait 2500 ms
+        1. device 1 has its relay purge note 0; wait 3000 ms
+        2. device 0 has a failing disk for 60000 ms; wait 250 ms
+        3. device 0 erases a letter in note 0; wait 200 ms
+        4. device 0 writes in note 0; wait 0 ms",
+    );
+}

@@ -50,7 +50,7 @@ impl Node {
             .get_mut(key)
             .expect("the document was found or added above");
         let again = std::mem::replace(&mut document.open, true);
-        if !again && version.is_empty() {
+        if !again && version.is_empty() && !self.workspaces.lists_as_purged(name) {
             // The purged copy has been removed, so this is a new document.
             self.cx.purge_epochs.remove(name);
         }

@@ -375,6 +375,12 @@ impl Workspace {
         changed
     }
 
+    pub(super) fn lists_as_purged(&self, name: &DocumentName) -> bool {
+        self.index
+            .get(name)
+            .is_some_and(|it| it.state() == DocumentState::Purged)
+    }
+
     fn is_stale(&self, name: &DocumentName) -> bool {
         self.index
             .get(name)
