@@ -411,8 +411,9 @@ export class RawDocument {
   importChanges(bytes: Uint8Array): void;
   /** -1 if it was not done; the container in which something changed, where that is in the hatch and not told yet; or -2. */
   importShort(length: number): number;
-  /** 0 local, 1 relay, 2 replicated. Throws `DISCARDED`. */
+  /** 0 local, 1 relay, 2 replicated. */
   isSaved(level: number, mark: Mark): boolean;
+  isDiscarded(mark: Mark): boolean;
   isVersionSaved(level: number, version: Uint8Array): boolean;
   requestAck(): void;
   /** Throws `NOT_REPLICATED`. */
@@ -421,6 +422,7 @@ export class RawDocument {
   changedStatus(): RawStatus | undefined;
   setPresence(state: Uint8Array | undefined): void;
   setOffline(off: boolean): void;
-  /** `isDestroyed` says that the copy is about to be removed, so that its changes are not uploaded from memory first. */
-  close(isDestroyed: boolean): Promise<void>;
+  /** Keeps `close` from uploading a document from memory. */
+  abandon(): void;
+  close(): Promise<void>;
 }

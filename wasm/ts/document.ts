@@ -437,7 +437,10 @@ export class DocumentFace implements Doc {
     this.#forget();
     this.#unwatch();
     try {
-      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => this.#session.raw.close(this.#session.isDestroyed))]);
+      await Promise.all([this.#session.attachments?.close(), guardedAsync(() => {
+        if (this.#session.isDestroyed) this.#session.raw.abandon();
+        return this.#session.raw.close();
+      })]);
     } finally {
       this.#session.saving.look();
       this.#session.saving.end(new DriftwoodError("CLOSED", "the document was closed before it was saved"));

@@ -38,7 +38,10 @@ export class Saving {
 
   /** Waits until a local change is saved. */
   change(mark: Mark, level: Level, options?: SavedOptions): Promise<void> {
-    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => this.session.raw.isSaved(n, mark), options);
+    return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => {
+      if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()");
+      return this.session.raw.isSaved(n, mark);
+    }, options);
   }
 
   /** Waits until the document is saved as far as it is now. */

@@ -324,18 +324,15 @@ impl RawDocument {
     }
 
     /// Whether the edit that returned the number `receipt` is saved at a durability level: 0 local, 1 relay, 2 replicated.
-    ///
-    /// # Errors
-    /// `DISCARDED` if the document no longer has the edit.
     #[wasm_bindgen(js_name = isSaved)]
-    pub fn is_saved(&self, level: u8, receipt: f64) -> Result<bool, Failure> {
-        if self.0.is_discarded(receipt) {
-            return Err(Failure::new(
-                "DISCARDED",
-                "the change was discarded by discardUnsent()",
-            ));
-        }
-        Ok(self.0.is_saved(self::level(level), receipt))
+    pub fn is_saved(&self, level: u8, receipt: f64) -> bool {
+        self.0.is_saved(self::level(level), receipt)
+    }
+
+    /// Whether `discardUnsent` has dropped that edit.
+    #[wasm_bindgen(js_name = isDiscarded)]
+    pub fn is_discarded(&self, receipt: f64) -> bool {
+        self.0.is_discarded(receipt)
     }
 
     /// Whether a version is saved at a level.
@@ -409,13 +406,16 @@ impl RawDocument {
         })
     }
 
-    /// Stores pending changes and closes the document. The promise rejects if they cannot be stored. A document that
-    /// `is_destroyed` does not wait for an upload from memory.
-    pub fn close(&self, is_destroyed: bool) -> Promise {
-        let document = self.0.clone();
-        if is_destroyed && !document.is_stored() {
-            document.detach();
+    /// Stops syncing a document that is only in memory and about to be removed, so that closing it uploads nothing.
+    pub fn abandon(&self) {
+        if !self.0.is_stored() {
+            self.0.detach();
         }
+    }
+
+    /// Stores pending changes and closes the document. The promise rejects if they cannot be stored.
+    pub fn close(&self) -> Promise {
+        let document = self.0.clone();
         host::promise(async move {
             document.close().await?;
             Ok(JsValue::UNDEFINED)

@@ -36,7 +36,7 @@ async function decode(state: Uint8Array): Promise<RawDocument> {
   try {
     guarded((bytes) => raw.importChanges(bytes), state);
   } finally {
-    await guardedAsync(() => raw.close(false));
+    await guardedAsync(() => raw.close());
   }
   return raw;
 }

@@ -87,11 +87,11 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     prepare(name, purpose).then(resolve, reject).finally(() => clearTimeout(timer));
   });
   /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
-  const openChecked = async (name: string, options?: OpenOptions, finish?: (document: Doc) => Promise<void>): Promise<Doc> => {
+  const openChecked = async (name: string, options?: OpenOptions, finish?: () => Promise<void>): Promise<Doc> => {
     const document = await open(name, options);
     try {
       synchronizer.checkAccount();
-      await finish?.(document);
+      await finish?.();
       return document;
     } catch (error) {
       await document.close();
@@ -101,7 +101,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
   const updateHost: UpdateHost = {
     async open(name) {
       check(name);
-      return openChecked(name, undefined, async (document) => {
+      return openChecked(name, undefined, async () => {
         await prepare(name, "edit");
         synchronizer.checkAccount();
       });
