@@ -617,7 +617,7 @@ impl Node {
     }
 
     /// Makes a client follow the documents whose names start with `prefix`. `entries` is the index that the I/O
-    /// layer has persisted. If the workspace is already open, only `keep` is applied.
+    /// layer has persisted. If the workspace is already open, only `keep` and the entries of purged documents are applied.
     ///
     /// The I/O layer must then handle [`Event::Workspace`], [`Event::Fetched`] and [`Event::Refresh`].
     pub fn open_workspace(

@@ -58,6 +58,9 @@ impl Workspaces {
         entries: Vec<WorkspaceEntry>,
     ) {
         if let Some(workspace) = self.get_mut(prefix) {
+            for entry in &entries {
+                workspace.recall_purge(cx, entry);
+            }
             return workspace.set_keep(keep);
         }
         let mut workspace = Workspace::new(prefix, keep, entries);

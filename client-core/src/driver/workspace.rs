@@ -32,6 +32,7 @@ pub struct Workspace<S: Shell> {
     pub user: RefCell<Owner>,
     persistent: Cell<bool>,
     has_ended: Cell<bool>,
+    has_read_listing: Cell<bool>,
     /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
     /// Which documents this client downloads, if it leads.
@@ -49,6 +50,7 @@ impl<S: Shell> Workspace<S> {
             user,
             persistent: Cell::new(false),
             has_ended: Cell::new(false),
+            has_read_listing: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
             leads: Cell::new(None),
         });
@@ -97,6 +99,11 @@ impl<S: Shell> Workspace<S> {
         let user = client.setup.borrow().owner().or(last_user);
         self.user.replace(user.clone());
         let stored = client.read_listing(&self.prefix, user).await?;
+        if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
+            // The workspace has started while the storage was failing. A relay does not list what it has purged.
+            self.configure(stored.unwrap_or_default());
+            return Ok(false);
+        }
         let (Some(entries), Some(staged)) = (stored, &mut *self.staged.borrow_mut()) else {
             return Ok(false);
         };

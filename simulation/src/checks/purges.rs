@@ -114,10 +114,15 @@ impl World {
             let is_shown = entry.is_some_and(|it| it.state() == DocumentState::Purged);
             let key = (index, host.user);
             let is_stored = host.disk.lists_as_purged(host.user, &name);
+            // A process that starts on an unreadable disk knows nothing of the document.
+            let is_unknown =
+                entry.is_none_or(|it| !it.is_stored()) && host.disk.is_broken(self.now);
             drop(core);
             let purge = self.monitor.purges.get_mut(&name).expect("it is listed");
             if is_shown && is_stored {
                 purge.shown.insert(key);
+            } else if is_unknown {
+                purge.shown.remove(&key);
             }
             let is_back = is_listed && is_stored && purge.shown.contains(&key);
             let is_refilled = purge.is_lost && purge.insertions.iter().any(|it| held.contains(*it));

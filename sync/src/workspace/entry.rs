@@ -84,7 +84,7 @@ pub struct WorkspaceChange {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct LocalCopy {
+pub(super) struct LocalCopy {
     digest: u64,
     deleted: bool,
     discarded: bool,
@@ -94,7 +94,7 @@ struct LocalCopy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorkspaceEntry {
     name: DocumentName,
-    local: Option<LocalCopy>,
+    pub(super) local: Option<LocalCopy>,
     pub(super) remote: Summary,
     /// Whether the relay refused access to the document. This is ignored while the document is in the relay's listing.
     pub(super) forbidden: bool,

@@ -375,6 +375,28 @@ impl Workspace {
         changed
     }
 
+    /// Takes over a purge from a stored listing that was read late, unless the relay has accepted the document since.
+    pub(super) fn recall_purge(&mut self, cx: &mut Context, stored: &WorkspaceEntry) {
+        let name = stored.name();
+        let is_unknown = self
+            .index
+            .get(name)
+            .is_none_or(|it| it.remote == Summary::Missing);
+        if stored.state() == DocumentState::Purged
+            && self.contains(name)
+            && is_unknown
+            && !uplink::is_synced(cx, name)
+        {
+            if let Some(epoch) = stored.purge_epoch {
+                cx.purge_epochs.insert(name.clone(), epoch);
+            }
+            self.update(name, &|entry| {
+                entry.local = entry.local.or(stored.local);
+                (entry.remote, entry.purge_epoch) = (Summary::Purged, stored.purge_epoch);
+            });
+        }
+    }
+
     pub(super) fn lists_as_purged(&self, name: &DocumentName) -> bool {
         self.index
             .get(name)

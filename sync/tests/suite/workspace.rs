@@ -752,3 +752,28 @@ fn workspaces_converge_despite_disconnects_crashes_access_changes_and_deletions(
         }
     }
 }
+
+#[test]
+fn a_purge_is_taken_over_from_a_listing_that_is_read_late() {
+    let mut world = shared_note("bob", Keep::All);
+    let (document, lift) = (name(NOTE), false);
+    world.input(RELAY, Input::Purge { document, lift });
+    world.sync_all();
+    let entries: Vec<_> = world.hosts[BOB]
+        .node
+        .workspace_entries(PREFIX)
+        .cloned()
+        .collect();
+    let (mut node, now) = (
+        Node::new(Config::new(Role::Client, NodeId(9))),
+        Time::default(),
+    );
+    for entries in [Vec::new(), entries] {
+        node.open_workspace(now, PREFIX, Keep::All, entries)
+            .for_each(drop);
+    }
+    let state = node
+        .workspace_entry(PREFIX, &name(NOTE))
+        .map(WorkspaceEntry::state);
+    assert_eq!(state, Some(DocumentState::Purged));
+}
