@@ -5,6 +5,7 @@ import type { Session } from "../ts/session.js";
 test("the module is not asked about each of many who wait, and none is passed over", async () => {
   let [saved, asked] = [0, 0];
   const raw = {
+    isDiscarded: () => false,
     isSaved: (_: number, mark: number) => (asked++, mark % 2 ** 42 <= saved),
   };
   const saving = new Saving({ raw, status: { current: { state: "offline" } }, ask: (call: (_: typeof raw) => unknown) => call(raw) } as unknown as Session);
