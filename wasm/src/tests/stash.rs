@@ -44,7 +44,13 @@ async fn text_of(name: &str) -> String {
 #[wasm_bindgen_test]
 async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before_the_replay() {
     let name = unique("doc");
-    let document = open_plain(&name).await;
+    // A client with a link to another tab retires its ID for good when a write fails.
+    let alone = Setup {
+        isolated: true,
+        ..setup(&[])
+    };
+    let opened = open(&name, alone, &Heard::default()).await;
+    let document = opened.expect("opening succeeds");
     let id = document.client.leased_id().expect("there is a lease");
     write(&document, "a");
     stored(&document).await;
@@ -60,9 +66,13 @@ async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before
     };
     assert!(!pool().await.contains(&id));
     drop(full);
-    assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
-    assert!(stashed(DATABASE).is_empty());
-    assert!(pool().await.contains(&id));
+    // The client repeats its write on a timer, and each repetition may stash the edit anew.
+    let mut is_released = false;
+    for _ in 0..10 {
+        assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
+        is_released |= stashed(DATABASE).is_empty() && pool().await.contains(&id);
+    }
+    assert!(is_released);
     page_lifecycle::resume(&document.client);
     close(&document).await;
     assert_eq!(text_of(&name).await, "ba");
