@@ -6,6 +6,8 @@ const CALLBACK = /closures_+invoke|destroy_closure|^checkLinks$|^__wbg_\w+_free$
 const GUARDED_BY_CALLER = /^(__|rawdocument_|hatch$|takeLong$)/;
 /** The import with which `future_to_promise` creates its promise. */
 const FUTURE = /(__wbg_new_typed_\w+: function[^]*?)new Promise\(cb0\)/;
+/** How the glue creates its finalizers; see `ts/finalizers.ts`. */
+const REGISTRY = "new FinalizationRegistry(";
 
 /**
  * @param {string} glue The generated JavaScript.
@@ -13,7 +15,7 @@ const FUTURE = /(__wbg_new_typed_\w+: function[^]*?)new Promise\(cb0\)/;
  * @returns {string}
  */
 export function guardGlue(glue, signatures) {
-  if (!FUTURE.test(glue) || !/wasm\.\w+closures_+invoke/.test(glue)) {
+  if (!FUTURE.test(glue) || !glue.includes(REGISTRY) || !/wasm\.\w+closures_+invoke/.test(glue)) {
     throw new Error("wasm-bindgen's glue has changed: update the patterns in wasm/scripts/guard-glue.mjs");
   }
   // These must not be inlined; see `callExport`.
@@ -22,7 +24,8 @@ export function guardGlue(glue, signatures) {
     if (CALLBACK.test(name)) return `callBack(${returnsObject.has(name) ? `new Proxy(wasm.${name}, {})` : `wasm.${name}`}, `;
     return GUARDED_BY_CALLER.test(name) && !returnsObject.has(name) ? call : `callExport(wasm.${name}, `;
   });
-  return `import { callBack, callExport, untilPoisoned } from "./trap.js";\n${guarded}`
+  return `import { finalizers } from "./finalizers.js";\nimport { callBack, callExport, untilPoisoned } from "./trap.js";\n${guarded}`
+    .replaceAll(REGISTRY, "finalizers(")
     .replace(FUTURE, "$1untilPoisoned(new Promise(cb0))")
     // A callback that was skipped has no result.
     .replaceAll(/(= callBack\(.*\s*if \(ret)\[/g, "$1?.[");

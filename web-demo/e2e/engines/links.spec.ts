@@ -67,6 +67,18 @@ test("a page with an open document returns from the cache, and saves again", { t
   expect(await tab.read("note")).toBe("ab");
 });
 
+// A browser that has just started collects the garbage of a cached page at once.
+test("a garbage collection does not evict a cached page", { tag: "@chromium" }, async ({ device, newTab }) => {
+  await device.restart();
+  const tab = await newTab();
+  await tab.run(async (app) => (await (await app.package()).open("closed")).close());
+  await tab.read("note");
+  await tab.write("a");
+  await tab.followLink();
+  await tab.back();
+  expect(await tab.isRestored()).toBe(true);
+});
+
 // WebKit releases the locks of a cached page, so the next page can lease its replica ID.
 test("a restored page does not share its replica ID with the page that followed it", async ({ tab }) => {
   await tab.read("note");
