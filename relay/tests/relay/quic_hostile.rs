@@ -93,7 +93,7 @@ async fn clients_that_send_nothing_or_use_another_protocol_are_disconnected() {
     slow.common.write_all(&half).await.expect("written");
     serves(&authority, relay.address, 1).await;
     for stranger in [silent, slow] {
-        let wanted = (4401, "UNAUTHENTICATED".to_owned());
+        let wanted = (4408, "TIMEOUT".to_owned());
         assert_eq!(stranger.refused().await, wanted);
     }
     relay.stop().await.expect("a clean shutdown");

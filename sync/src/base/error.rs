@@ -53,7 +53,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// The handshake was missing or late, or the login was refused or has ended.
+    /// The handshake was missing, or the login was refused or has ended.
     Unauthenticated = 1, "UNAUTHENTICATED";
     /// There is no common protocol version; the value is the newest version of the node that reports the error.
     UnsupportedVersion = 2, "UNSUPPORTED_VERSION";

@@ -508,11 +508,10 @@ impl Node {
             if self.cx.now > due + late && session.extend_timeout() {
                 session.connected = self.cx.now;
             } else if self.cx.now >= due {
-                // If a relay or another tab is too slow to complete the handshake, report a timeout and not an
-                // authentication failure.
+                // A slow link says nothing about the token. Only a mesh peer can be late because it has none.
                 let code = match session.kind {
-                    LinkKind::Up | LinkKind::Tab => ErrorCode::Timeout,
-                    _ => ErrorCode::Unauthenticated,
+                    LinkKind::Mesh => ErrorCode::Unauthenticated,
+                    LinkKind::Up | LinkKind::Down | LinkKind::Tab => ErrorCode::Timeout,
                 };
                 return self.fail(link, code, 0);
             }

@@ -62,12 +62,7 @@ fn a_missing_hello_closes_the_link_at_the_deadline() {
     let mut relay = Relay::strict();
     relay.now = relay.now + Duration::from_secs(5);
     assert_eq!(relay.node.next_deadline(), Some(relay.now));
-    assert_closed(
-        &relay.input(Input::Tick),
-        4401,
-        ErrorCode::Unauthenticated,
-        0,
-    );
+    assert_closed(&relay.input(Input::Tick), 4408, ErrorCode::Timeout, 0);
 }
 
 #[test]
