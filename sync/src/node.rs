@@ -586,6 +586,12 @@ impl Node {
         uplink::is_synced(&self.cx, document)
     }
 
+    /// Whether one of the connected relays has neither delivered nor refused an open document. It may have changes that
+    /// the others lack.
+    pub fn awaits_download(&self, document: &DocumentName) -> bool {
+        uplink::awaits_download(&self.cx, document)
+    }
+
     /// Sets the total size of a document's attachments on a relay. It counts towards quotas, but not
     /// towards the document size limit. The document need not exist. Call [`Node::set_capacity`] first.
     pub fn set_attachment_bytes(&mut self, document: &DocumentName, bytes: u64) {

@@ -74,6 +74,8 @@ pub struct Deletion {
     document: DocumentName,
     /// Whether the local copy gave the action nothing to work on when it was requested.
     lacks_state: bool,
+    /// Whether the action is a restoration, which needs a copy that is deleted.
+    restores: bool,
     /// Whether the action waits for a reachable relay in every shell.
     prefers_sync: bool,
 }
@@ -88,6 +90,7 @@ impl Deletion {
         Self {
             document,
             lacks_state,
+            restores: action == Action::Restore,
             prefers_sync: false,
         }
     }
@@ -97,6 +100,7 @@ impl Deletion {
         Self {
             document,
             lacks_state: false,
+            restores: false,
             prefers_sync: true,
         }
     }
@@ -122,10 +126,21 @@ impl Deletion {
     ) -> Readiness {
         let prefers_sync = self.prefers_sync || session.settings.deletes_after_sync;
         let must_sync = self.lacks_state || is_purged || prefers_sync && may_connect;
-        if !must_sync || !session.settings.has_relay || session.node.is_synced(&self.document) {
+        if !must_sync || !session.settings.has_relay {
             return Readiness::Ready;
         }
-        match session.progress(&self.document).and_then(|it| it.fault) {
+        let progress = session.progress(&self.document);
+        if session.node.is_synced(&self.document) {
+            // The first relay to answer may lag behind another.
+            let is_wanting = progress.is_some_and(|it| {
+                it.queued.is_empty() || self.restores && !deletion::is_deleted(&it.queued)
+            });
+            if is_wanting && session.node.awaits_download(&self.document) {
+                return Readiness::Waiting;
+            }
+            return Readiness::Ready;
+        }
+        match progress.and_then(|it| it.fault) {
             _ if !may_connect && is_purged => Readiness::Failed(ProtocolError {
                 code: ErrorCode::Purged,
                 value: 0,

@@ -109,6 +109,13 @@ pub(crate) fn is_synced(cx: &Context, document: &DocumentName) -> bool {
     relay_peers(cx, document).any(|peer| peer.synced)
 }
 
+/// Whether a connected relay has neither delivered nor refused an open document.
+pub(crate) fn awaits_download(cx: &Context, document: &DocumentName) -> bool {
+    let ready = (cx.links.iter()).filter(|(&link, it)| it.is_ready() && cx.is_uplink(link));
+    let answered = relay_peers(cx, document).filter(|it| it.synced || it.refused.is_some());
+    answered.count() < ready.count()
+}
+
 /// Whether a relay denies all access to an open document.
 pub(crate) fn is_forbidden(cx: &Context, document: &DocumentName) -> bool {
     relay_peers(cx, document).any(|peer| {
