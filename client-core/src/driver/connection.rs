@@ -1,11 +1,15 @@
 //! The state of the connections to the relays, and the policy for refused logins.
 
 use std::cell::{Cell, RefCell};
+use std::time::Duration;
 
-use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError};
+use driftwood_sync::{Denial, ErrorCode, Input, LinkId, LinkKind, Liveness, ProtocolError, Time};
 
 use super::io::{Event, Shell};
 use super::Driver;
+
+/// How long after a refused login the token function gets to supply a valid token, before the relay counts as unreachable.
+const LOGIN_RETRY_TIME: Duration = Duration::from_secs(5);
 
 /// The state of a client's connections to its relays.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +42,8 @@ pub(super) struct Connection<E> {
     /// Whether to ignore the next refused login, which may concern the token that was just replaced. A relay also ends the
     /// connection if the new token is for another user.
     pub(super) tolerates_refusal: Cell<bool>,
+    /// When a login was first refused, since a relay last accepted one.
+    refused_since: Cell<Option<Time>>,
     /// The state and the number of peers that the app was last told.
     reported: Cell<Option<(State, usize)>>,
 }
@@ -54,6 +60,7 @@ impl<E> Connection<E> {
             links: RefCell::default(),
             is_switched_off: Cell::new(false),
             tolerates_refusal: Cell::new(false),
+            refused_since: Cell::new(None),
             reported: Cell::new(None),
         }
     }
@@ -161,6 +168,8 @@ impl<S: Shell> Driver<S> {
     pub(super) fn on_login_refused(&self, relay: usize, error: ProtocolError) -> bool {
         let (shell, is_token) = (self.shell(), error.code == ErrorCode::Unauthenticated);
         self.note_answers();
+        let since = &self.connection.refused_since;
+        since.set(since.get().or(Some(shell.now())));
         if self.options.confirms_refusals {
             if is_token && self.connection.tolerates_refusal.take() {
                 return false;
@@ -183,10 +192,18 @@ impl<S: Shell> Driver<S> {
         };
         if !std::mem::replace(&mut relay.has_accepted, true) {
             relay.refusal = None;
+            self.connection.refused_since.take();
             if self.shell().has_token_source() {
                 self.connection.tolerates_refusal.set(true);
             }
         }
+    }
+
+    /// Returns until when the token function may still end a refusal of the login, unless that time has passed.
+    pub(super) fn login_retry_deadline(&self) -> Option<Time> {
+        let (shell, since) = (self.shell(), self.connection.refused_since.get()?);
+        Some(since + LOGIN_RETRY_TIME)
+            .filter(|&due| due > shell.now() && shell.has_token_source() && !self.is_switched_off())
     }
 
     /// A relay that has answered a request has accepted the login.

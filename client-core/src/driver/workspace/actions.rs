@@ -181,9 +181,12 @@ impl<S: Shell> Workspace<S> {
             let is_ready_offline = client.core().readiness(wait, false) == Readiness::Ready;
             let state = client.connectivity().0;
             let is_late = patience.is_some() && deadline.is_none() && state == State::Connecting;
-            let may_connect = client.may_reach_relay() && !(is_late && is_ready_offline);
+            let needs_relay = !is_ready_offline || document.version().is_empty();
+            let retry = client.login_retry_deadline().filter(|_| needs_relay);
+            let may_connect =
+                retry.is_some() || client.may_reach_relay() && !(is_late && is_ready_offline);
             let readiness = client.core().readiness(wait, may_connect);
-            match (readiness, deadline) {
+            match (readiness, retry.or(deadline)) {
                 (Readiness::Ready, _) => return Ok(()),
                 (Readiness::Waiting, Some(deadline)) => client.next_event_until(deadline).await,
                 (Readiness::Waiting, None) => client.next_event().await,
