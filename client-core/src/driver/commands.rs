@@ -10,6 +10,14 @@ use crate::problem::Impact;
 impl<S: Shell> Driver<S> {
     /// Completes a command, or starts a task for it.
     pub(super) fn execute(&self, shell: &S, command: Command) {
+        if let Command::Export { document, link, .. } = &command {
+            let document = self.relay_of(*link).and(self.document(document));
+            if let Some(document) = document {
+                if let Some(held) = &mut *document.held_exports.borrow_mut() {
+                    return held.push(command);
+                }
+            }
+        }
         match command {
             Command::Send {
                 link,

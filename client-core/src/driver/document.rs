@@ -10,6 +10,7 @@ use driftwood_sync::{DocumentName, ErrorCode, Input, Level};
 use super::io::{Content as _, Event, Shell};
 use super::{Owner, State};
 use crate::account::Destination;
+use crate::command::Command;
 use crate::identity::Identity;
 use crate::progress::{Access, Fault, LocalCopy, Progress};
 
@@ -47,6 +48,8 @@ pub struct Document<S: Shell> {
     pub(super) origin: RefCell<Option<Destination>>,
     /// The relay's state, while the unsent changes are being discarded.
     pub(super) replacement: Cell<Option<Vec<u8>>>,
+    /// The exports to relays that wait, while that state is being downloaded.
+    pub(super) held_exports: RefCell<Option<Vec<Command>>>,
 }
 
 /// A document's connection and sync state.
@@ -101,6 +104,7 @@ impl<S: Shell> Document<S> {
             outbox: RefCell::default(),
             origin: RefCell::default(),
             replacement: Cell::new(None),
+            held_exports: RefCell::default(),
         }
     }
 

@@ -91,6 +91,20 @@ impl<S: Shell> Document<S> {
         content.emit(Event::Evicted(reason.into()));
     }
 
+    /// Keeps the unsent changes from the relays, because they are about to be discarded. A [`RemovalKind::DiscardUnsent`] or
+    /// [`Self::resume_upload`] ends that.
+    pub fn hold_upload(&self) {
+        self.held_exports.borrow_mut().get_or_insert_default();
+    }
+
+    /// Undoes [`Self::hold_upload`].
+    pub fn resume_upload(&self) {
+        for command in self.held_exports.take().into_iter().flatten() {
+            self.client.execute(&self.client, command);
+        }
+        self.client.pump();
+    }
+
     /// Sets the relay's state, which the document takes with the next [`RemovalKind::DiscardUnsent`].
     pub fn set_replacement(&self, state: Vec<u8>) {
         self.replacement.set(Some(state));
@@ -109,6 +123,7 @@ impl<S: Shell> Document<S> {
         self.has_metadata.set(false);
         self.origin.take();
         self.outbox.take();
+        self.held_exports.take();
         let mut copy = LocalCopy {
             is_volatile: true,
             ..LocalCopy::default()

@@ -38,6 +38,13 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
 
 /// Replaces a document with the relay's state, here and in all other tabs.
 pub(crate) async fn discard_unsent(document: &Document) -> Result<(), Failure> {
+    document.hold_upload();
+    let result = replace(document).await;
+    document.resume_upload();
+    result
+}
+
+async fn replace(document: &Document) -> Result<(), Failure> {
     let state = download(document).await?;
     document.attach_storage().await?;
     if !document.is_open() {
