@@ -43,7 +43,7 @@ export async function historyRelay(...args: string[]) {
   return { ...relay, join, team };
 }
 
-export const tokenOf = (user: string, right = "write"): string => key.token({ sub: user, docs: [{ prefix: "", right }] });
+export const tokenOf = (user: string, right = "write", claims = {}): string => key.token({ sub: user, docs: [{ prefix: "", right }], ...claims });
 
 /** Waits until the relay and all these copies have the same changes. */
 export async function settle(...docs: Doc[]): Promise<void> {

@@ -11,8 +11,8 @@ const OPEN_DOCUMENTS_MAX = 64;
 
 /** What an update needs from its workspace. */
 export interface UpdateHost {
-  /** Opens a document with its content, or rejects if it cannot be edited. */
-  open(name: string): Promise<Doc>;
+  /** Opens a document with its content, or rejects if it cannot be edited. Once `aborted` resolves, it no longer waits for the content. */
+  open(name: string, aborted: Promise<unknown>): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
   /** Emits the workspace's `error` event, or logs the error if that has no listener. */
@@ -35,9 +35,12 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   const checkSignal = (): void => {
     if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
   };
+  let onAbort = (_?: unknown): void => undefined;
+  const aborted = new Promise((resolve) => { onAbort = resolve; });
+  signal?.addEventListener?.("abort", onAbort);
   const updateOne = async (name: string): Promise<void> => {
     checkSignal();
-    const document = await host.open(name);
+    const document = await host.open(name, aborted);
     const session = DocumentFace.sessionOf(document as DocumentFace);
     let isEdited = false;
     try {
@@ -69,6 +72,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
       hasReported = true;
     }
   });
+  signal?.removeEventListener?.("abort", onAbort);
   return {
     updated: all.filter((name) => !errors.has(name)),
     failed: all.filter((name) => errors.has(name)).map((name) => ({ name, error: errors.get(name) as Error, ...(unstored.has(name) && { edited: true as const }) })),

@@ -99,10 +99,10 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     }
   };
   const updateHost: UpdateHost = {
-    async open(name) {
+    async open(name, aborted) {
       check(name);
       return openChecked(name, undefined, async () => {
-        await prepare(name, "edit");
+        await Promise.race([prepare(name, "edit"), aborted]);
         synchronizer.checkAccount();
       });
     },
