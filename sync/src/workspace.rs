@@ -107,6 +107,11 @@ impl Workspaces {
                 if !(document.durable.is_empty() && workspace.lists_as_purged(name)) {
                     workspace.set_stored(name, &document.durable);
                 }
+                // The relay may have refused the document before it had a copy, and does not repeat that refusal.
+                if uplink::is_purged(cx, name) && !workspace.lists_as_purged(name) {
+                    let epoch = cx.purge_epochs.get(name).copied();
+                    workspace.on_open_result(name, Some(ErrorCode::Purged), epoch);
+                }
             }
         }
     }
