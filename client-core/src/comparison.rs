@@ -92,7 +92,10 @@ impl Comparison {
     }
 
     fn withdraw(&mut self, session: &mut Session, name: &DocumentName) {
-        self.opened_since_write += usize::from(self.unopened.remove(name));
+        // A copy that cannot be read opens in memory, and has yet to be compared.
+        if !session.progress(name).is_some_and(|it| it.is_volatile) {
+            self.opened_since_write += usize::from(self.unopened.remove(name));
+        }
         if session.withdraw_acks(name) {
             self.unconfirmed.insert(name.clone());
         }
