@@ -213,6 +213,11 @@ impl<S: Shell> Driver<S> {
         }
     }
 
+    pub(super) fn has_tab_link(&self) -> bool {
+        let links = self.connection.links.borrow();
+        links.iter().any(|&link| self.relay_of(link).is_none())
+    }
+
     pub(super) fn has_relay_link(&self) -> bool {
         let relays = self.connection.relays.borrow();
         relays.iter().any(|it| it.link.is_some())

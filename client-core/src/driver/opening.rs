@@ -303,5 +303,6 @@ impl<S: Shell> Document<S> {
                 core.release(&self.name);
             }
         });
+        client.on_document_closed(&self.name);
     }
 }
