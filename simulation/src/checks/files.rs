@@ -79,7 +79,8 @@ impl World {
                 .any(|(_, it)| it.state == FileState::Unsent)
                 || shell.unsent(host).contains(name)
                 // A disk that fails cannot record the loss, and the app is told of that failure.
-                || files.has_unwritten_records();
+                || files.has_unwritten_records()
+                || self.now < self.monitor.watches[index].compares_at && relay.has_held.contains(id);
             let is_synced = shell.is_synced(host) == Some(true) && files.is_synced(host);
             let claims = [
                 (Claim::NotUnsent, !is_listed),

@@ -82,7 +82,14 @@ impl World {
     /// Returns whether a device has nothing of a document, or has stored its purge.
     fn is_harmless(&self, index: usize, name: &DocumentName) -> bool {
         let (host, shell) = (&self.devices[index].host, self.devices[index].shell());
-        let is_known = |user| host.setup.has_workspace && host.disk.lists_as_purged(user, name);
+        // A running tab hears of a purge from the relay, and not from the listing that its sibling has stored.
+        let has_heard = shell.filter(|_| host.has_sibling).is_none_or(|it| {
+            let core = it.core();
+            let entry = core.node().workspace_entry(host.notebook().prefix, name);
+            entry.is_some_and(|it| it.state() == DocumentState::Purged)
+        });
+        let is_known =
+            |user| host.setup.has_workspace && has_heard && host.disk.lists_as_purged(user, name);
         let is_open = shell
             .is_some_and(|it| it.core().progress(name).is_some() || it.unsent(host).contains(name));
         let mut users = User::ALL.into_iter();
