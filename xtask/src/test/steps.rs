@@ -346,6 +346,7 @@ pub(super) static STEPS: &[Step] = &[
     Step {
         name: "load",
         about: "relays under load, with hostile or stalled clients, crashes and a memory cap",
+        tier: Tier::Full,
         run: runners::load,
         suites: Some(tally::cargo),
         ..STEP
