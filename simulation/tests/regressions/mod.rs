@@ -420,3 +420,16 @@ fn copy_that_is_unreadable_during_a_refill_is_compared_later() {
         23. device 1 deletes note 1; wait 18828 ms",
     );
 }
+
+/// The relay does not list the refused document, so only the unreadable copy shows that it exists.
+#[test]
+fn bulk_edit_fails_while_the_only_copy_is_unreadable() {
+    check(
+        "seed 1: a shared workspace, tokens for 3600 s, quota Documents(1)
+        device 0: Browser, ann, relay 0, workspace
+        0. device 0 writes in note 1; wait 1000 ms
+        1. device 0 writes in note 0; wait 2000 ms
+        2. device 0 has a failing disk for 10000 ms; wait 0 ms
+        3. device 0 updates note 0; wait 2000 ms",
+    );
+}
