@@ -117,3 +117,30 @@ test("discardUnsent does not upload the changes if the connection returns during
   await doc.text("body").insert(4, ".").saved("relay");
   await eventually(() => later.text("body").toString()).toBe("Kept.");
 });
+
+test("a document syncs again if a token restores its access before the revocation arrives", async () => {
+  const proxy = await proxyTo(relay);
+  const [doc, other] = [await relay.join("regranted", "ada", "write", { relay: proxy.url }), await relay.join("regranted", "bob")];
+  await doc.synced();
+  const revoked = new Promise((resolve) => doc.on("error", resolve));
+  proxy.hold();
+  doc.setToken(tokenOf("ada", "write", { docs: [] }));
+  doc.setToken(tokenOf("ada"));
+  proxy.release();
+  await revoked;
+  other.text("body").insert(0, "Later");
+  await eventually(() => doc.text("body").toString()).toBe("Later");
+});
+
+test("the late refusal of a closed document is no error of the other documents", async () => {
+  const proxy = await proxyTo(relay);
+  const options = { relay: proxy.url, token: tokenOf("ada", "write", { docs: [{ name: "mine", right: "write" }] }), namespace: "late" };
+  const [doc, errors] = [await relay.join("mine", "ada", "write", options), []];
+  doc.on("error", ({ code }) => errors.push(code));
+  await doc.synced();
+  proxy.hold();
+  await (await relay.join("foreign", "ada", "write", options)).close();
+  proxy.release();
+  await doc.text("body").insert(0, "Mine").saved("relay");
+  expect(errors).toEqual([]);
+});

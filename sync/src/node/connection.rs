@@ -36,6 +36,9 @@ const HEARTBEAT: u64 = 0;
 /// The `number` field of a `Ping` that confirms a login. A relay answers only a client that it has admitted.
 const LOGIN_PING: u64 = 2;
 
+/// The `number` field of the `Ping` after a renewal that may have overtaken the answers to the previous one.
+const RENEWAL_PING: u64 = 4;
+
 /// The longest pause that a peer's `RATE_LIMITED` can impose, in milliseconds.
 const PAUSE_MS_MAX: u64 = 60_000;
 
@@ -304,6 +307,9 @@ impl Node {
                 self.cx.confirms_login = false;
                 self.cx.events.push(Event::LoginAccepted { link });
             }
+            Message::Pong {
+                number: RENEWAL_PING,
+            } if self.cx.is_uplink(link) => opens::retry_refused(&mut self.cx, link),
             // `received` has already handled the handshake and the heartbeat.
             Message::Hello(_) | Message::Pong { .. } => {}
             Message::Open {
@@ -396,11 +402,15 @@ impl Node {
             value,
             reporter: Reporter::Peer,
         };
-        self.cx.outputs.push(Output::Problem {
-            document,
-            link: Some(link),
-            error,
-        });
+        // The refusal of a document that a client has closed since must not look like an error of the whole connection.
+        let is_late = about.is_some() && document.is_none() && self.cx.is_uplink(link);
+        if !is_late || matches!(code, ErrorCode::RateLimited | ErrorCode::ForgedReplica) {
+            self.cx.outputs.push(Output::Problem {
+                document,
+                link: Some(link),
+                error,
+            });
+        }
         if code == ErrorCode::RateLimited {
             if let Some(session) = self.cx.links.get_mut(&link) {
                 let pause = Duration::from_millis(value.min(PAUSE_MS_MAX));
@@ -765,7 +775,20 @@ impl Node {
             self.cx.outputs.send(link, &Message::Login { token });
             if kind == LinkKind::Up {
                 opens::retry_refused(&mut self.cx, link);
+                self.retry_late_revocations(link);
             }
+        }
+    }
+
+    /// The previous token may have made the relay close documents, whose errors are still on their way. They are opened again
+    /// once those have arrived.
+    fn retry_late_revocations(&mut self, link: LinkId) {
+        let (now, patience) = (self.cx.now, self.cx.config.limits.pong_time);
+        let session = self.cx.links.get_mut(&link);
+        let previous = session.and_then(|it| it.renewed.replace(now));
+        if previous.is_some_and(|at| now < at + patience) {
+            let number = RENEWAL_PING;
+            self.cx.outputs.send(link, &Message::Ping { number });
         }
     }
 }

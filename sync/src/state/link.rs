@@ -95,6 +95,8 @@ pub(crate) struct Link {
     pub(crate) epoch: Option<u64>,
     /// Whether this node's token was replaced after it sent its `Hello` and before the peer's `Hello` arrived.
     pub(crate) token_is_stale: bool,
+    /// When a client last sent a renewed token.
+    pub(crate) renewed: Option<Time>,
     /// The end of the last pause that the peer was asked to make.
     pub(crate) throttled_until: Time,
     /// When the peer may be sent another `LIMIT_MEMORY`.
@@ -144,6 +146,7 @@ impl Link {
             has_listed: false,
             epoch: None,
             token_is_stale: false,
+            renewed: None,
             throttled_until: now,
             next_memory_error: now,
             borrows: false,
