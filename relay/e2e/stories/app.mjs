@@ -93,6 +93,12 @@ export function createApp(driftwood, storageIn, send) {
     }
   }
 
+  /** Returns the text of a local copy. `read` rejects offline for a deleted note that the device lacks. @param {string} name */
+  const storedText = (name) => notes.read(name).then((note) => note?.body ?? "", (error) => {
+    if (error.code !== "OFFLINE") throw error;
+    return "";
+  });
+
   /** Stands in for the workspace. One open document keeps the client connected. @param {object} options */
   async function singleDocuments(options) {
     const home = await driftwood.open("notes/home", options);
@@ -260,7 +266,7 @@ export function createApp(driftwood, storageIn, send) {
         open: Object.fromEntries([...open].map(([name, doc]) => [name, doc.text("body").toString()])),
         saved: [...open.keys()].filter((name) => open.get(name).status.saved.relay),
         unsent: await driftwood.unsent(account),
-        stored: Object.fromEntries(await Promise.all(names.map(async (name) => [name, (await notes.read(name))?.body ?? ""]))),
+        stored: Object.fromEntries(await Promise.all(names.map(async (name) => [name, await storedText(name)]))),
       };
     },
   };

@@ -13,7 +13,8 @@ const ERRORS = {
   reducedRight: ["FORBIDDEN"],
   quota: ["QUOTA_BYTES", "QUOTA_DOCUMENTS"],
   expiredToken: ["UNAUTHENTICATED", "TOKEN_FAILED", "OFFLINE"],
-  diskFull: STORAGE_ERRORS,
+  // A note whose copy cannot be read opens in memory.
+  diskFull: [...STORAGE_ERRORS, "NOT_PERSISTENT"],
   // On PostgreSQL, the database is stopped instead.
   relayDiskFull: [...STORAGE_ERRORS, "UNAVAILABLE"],
 };
