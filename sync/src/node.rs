@@ -785,6 +785,11 @@ impl Node {
                 version,
                 own,
             } => {
+                // The copy may be older than the one that the indexes know, and then needs a download.
+                let was_open = (self.cx.documents.by_name(&document)).is_some_and(|it| it.open);
+                if !was_open && !version.is_empty() {
+                    self.workspaces.set_stored(&document, &version);
+                }
                 self.open(&document, &version, own);
                 self.workspaces.document_saved(&self.cx, &document);
             }
