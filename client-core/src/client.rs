@@ -497,6 +497,9 @@ impl Core {
     /// Reports that [`Command::ReadComparison`] or [`Command::ListCopies`] has failed. It is repeated later.
     pub fn comparison_failed(&mut self, now: Time) {
         self.comparison.on_failure(now);
+        // The outcome of each workspace was pending during the read.
+        let notice = Command::Notify(Notice::Workspace);
+        self.session.commands.push_back(notice);
     }
 
     /// Reports that the writes which had failed are now durable.

@@ -15,7 +15,11 @@ impl<S: Shell> Driver<S> {
             client.commit_unless_failing();
             let (mut state, mut names) = (None, Vec::new());
             let result = match &listing {
-                _ if !client.is_connected() => Ok(()),
+                // Storage that opens later may have copies to compare.
+                _ if !client.is_connected() => {
+                    let failure = client.open_failure().filter(|it| !S::is_denial(it));
+                    failure.map_or(Ok(()), Err)
+                }
                 None => client.read_comparison().await.map(|it| state = it),
                 Some((state, is_first)) => {
                     let copies = client.list_copies(state, *is_first).await;
