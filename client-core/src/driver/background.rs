@@ -94,8 +94,10 @@ impl<S: Shell> Driver<S> {
         // copy that is loaded here.
         self.core_mut().acquire(&name, goal);
         self.spawn(async move {
-            if let Err(error) = client.find_or_open(&name).await {
-                client.fail(&name, goal, error);
+            match client.find_or_open(&name).await {
+                Ok((document, true)) if document.is_unwanted() => document.close_background(),
+                Ok(_) => {}
+                Err(error) => client.fail(&name, goal, error),
             }
             client.update(|core| core.release(&name));
             client.release();
@@ -200,6 +202,14 @@ impl<S: Shell> Driver<S> {
 }
 
 impl<S: Shell> Document<S> {
+    /// Returns whether a document has nothing to upload, and no workspace wants its download. Its copy may just have been wiped.
+    fn is_unwanted(&self) -> bool {
+        let (client, content) = (&self.client, self.content());
+        let is_empty = content.version().is_empty() && !content.has_unmerged_changes();
+        let workspace = client.workspace_for(&self.name);
+        client.options.has_outbox() && is_empty && workspace.is_none_or(|it| it.has_ended())
+    }
+
     /// Closes a background document at once, if it is still open. Any changes that are not stored yet are kept in memory.
     pub(super) fn close_background(&self) {
         if !self.is_open() {

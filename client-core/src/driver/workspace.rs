@@ -64,6 +64,10 @@ impl<S: Shell> Workspace<S> {
         name.as_str().starts_with(&self.prefix)
     }
 
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_ended.get()
+    }
+
     /// Returns whether the workspace has been connected to storage.
     pub fn is_persistent(&self) -> bool {
         self.persistent.get()
@@ -208,8 +212,10 @@ impl<S: Shell> Driver<S> {
     pub fn workspace_for(&self, name: &DocumentName) -> Option<Rc<Workspace<S>>> {
         let all = self.workspaces.borrow();
         let covering = all.iter().filter(|it| it.covers(name));
-        let rank =
-            |it: &&Rc<Workspace<S>>| (it.leads.get().is_some(), it.staged.borrow().is_none());
+        let rank = |it: &&Rc<Workspace<S>>| {
+            let has_started = it.staged.borrow().is_none();
+            (!it.has_ended(), it.leads.get().is_some(), has_started)
+        };
         covering.max_by_key(rank).cloned()
     }
 
