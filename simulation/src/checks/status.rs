@@ -4,7 +4,7 @@ use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
 use crate::device::Shell;
-use crate::story::Profile;
+use crate::story::{DiskFault, Profile};
 use crate::violation::{Claim, Kind, Lack};
 use crate::world::World;
 
@@ -21,7 +21,11 @@ impl World {
     pub(crate) fn check_status(&mut self, index: usize) {
         self.end_exemptions();
         let device = &self.devices[index];
-        if device.host.disk.is_broken(self.now) {
+        let disk = &device.host.disk;
+        // A client gets over the fault only with its next attempt to open the storage or to write.
+        let is_behind = device.shell().is_some_and(Shell::lacks_storage)
+            || matches!(disk.fault, Some((DiskFault::Broken, _))) && !disk.is_idle();
+        if disk.is_broken(self.now) || is_behind {
             self.monitor.watches[index].compares_at = self.now + COMPARED_AFTER_MS;
         }
         let Some(shell) = device.shell() else {

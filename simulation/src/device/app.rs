@@ -426,6 +426,11 @@ impl Shell {
         self.handles.get(name).is_some_and(|it| it.persistent.get())
     }
 
+    /// Returns whether the client has failed to open its storage, and has not succeeded since.
+    pub(crate) fn lacks_storage(&self) -> bool {
+        self.client.open_failure().is_some()
+    }
+
     pub(super) fn is_dialling(&self) -> bool {
         self.client.is_dialling.get()
     }

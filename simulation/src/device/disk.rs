@@ -365,7 +365,7 @@ impl Disk {
         self.queue.push((user, name.clone(), write));
     }
 
-    pub(super) fn is_idle(&self) -> bool {
+    pub(crate) fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.queued_comparisons.is_empty()
     }
 

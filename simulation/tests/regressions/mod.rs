@@ -433,3 +433,77 @@ fn bulk_edit_fails_while_the_only_copy_is_unreadable() {
         3. device 0 updates note 0; wait 2000 ms",
     );
 }
+
+/// The client connects to the emptied relay before it can open its storage.
+#[test]
+fn refill_starts_once_the_storage_opens() {
+    check(
+        "seed 4298: a workspace for each user, tokens for 3600 s
+        device 0: Browser, bob, relay 0, narrow window
+        device 1: Browser, bob, relay 0, workspace
+        5. device 0 writes in note 2; wait 2444 ms
+        12. device 0 has a failing disk for 60000 ms; wait 0 ms
+        14. device 0 loses power for 496 ms; wait 17186 ms
+        51. relay 0 is wiped; wait 0 ms
+        47. device 1 is wiped and signed out for 0 ms; wait 303 ms",
+    );
+}
+
+/// An unreadable copy was synced in memory, so the listing counts it as current until the stored one opens.
+#[test]
+fn copy_that_opens_behind_its_listed_version_is_downloaded() {
+    check(
+        "seed 3958: a workspace for each user, tokens for 3600 s, expiry
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, workspace
+        26. note 2 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 2740 } like device 0; wait 600 ms
+        0. device 0 has a failing disk for 46610 ms; wait 1810 ms
+        8. device 0 copies a reference to note 1; wait 1138 ms
+        9. device 0 has a full disk for 60000 ms; wait 2440 ms
+        10. device 0 discards note 2; wait 158 ms
+        31. note 2 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 306 } like device 0; wait 600 ms
+        33. note 2 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 1329 } like device 1; wait 100 ms
+        46. device 0 has its page cached for 49 ms; wait 0 ms
+        29. note 2 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 1884 } like device 1; wait 0 ms
+        42. device 0 writes in note 3; wait 0 ms
+        43. device 0 has its page cached for 17264 ms; wait 295 ms
+        18. device 0 restores note 3; wait 114 ms
+        19. device 0 has a failing disk for 323 ms; wait 15 ms
+        39. device 0 writes in note 2; wait 440 ms
+        40. device 0 reloads the page; wait 28 ms
+        21. device 0 has a failing disk for 60000 ms; wait 124 ms",
+    );
+}
+
+/// A background job begins to read its document just before the sibling's wipe.
+#[test]
+fn load_that_crosses_a_wipe_downloads_nothing() {
+    check(
+        "seed 4863: a shared workspace, tokens for 3600 s
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0, workspace, tab of device 1
+        25. device 1 opens note 1; wait 1025 ms
+        26. device 2 opens note 1; wait 2425 ms
+        0. device 2 deletes note 3; wait 311 ms
+        1. device 0 loses power for 0 ms; wait 0 ms
+        2. eight days pass; wait 44 ms
+        3. device 1 opens note 1; wait 12 ms
+        4. device 1 opens note 2; wait 105 ms
+        5. device 2 writes in note 1; wait 296 ms
+        6. device 2 writes in note 2; wait 1254 ms
+        7. device 2 erases a letter in note 2; wait 47 ms
+        32. device 2 destroys note 0; wait 24 ms
+        33. device 2 writes in note 0; wait 0 ms
+        8. device 0 discards note 0; wait 290 ms
+        9. device 2 updates note 3; wait 7703 ms
+        34. device 0 updates note 0; wait 0 ms
+        10. eight days pass; wait 11 ms
+        11. device 0 opens note 2; wait 4 ms
+        27. device 2 updates note 0; wait 0 ms
+        28. device 2 updates note 1; wait 0 ms
+        29. device 2 updates note 2; wait 0 ms
+        30. device 2 updates note 3; wait 1314 ms
+        31. device 2 is wiped and signed out for 2101 ms; wait 169 ms",
+    );
+}
