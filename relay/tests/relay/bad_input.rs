@@ -357,7 +357,7 @@ async fn half_open_handshakes_are_closed() {
         let _ = soon("closed", stream.read_to_end(&mut answer)).await;
         answers.push(answer);
     }
-    assert!(String::from_utf8_lossy(&answers[2]).contains("UNAUTHENTICATED"));
+    assert!(String::from_utf8_lossy(&answers[2]).contains("TIMEOUT"));
     scene.check("half-open handshakes").await;
     scene.relay.stop().await.expect("a clean shutdown");
 }
