@@ -35,8 +35,8 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   const checkSignal = (): void => {
     if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
   };
-  let onAbort = (_?: unknown): void => undefined;
-  const aborted = new Promise((resolve) => { onAbort = resolve; });
+  let onAbort = (): void => undefined;
+  const aborted = new Promise<void>((resolve) => { onAbort = resolve; });
   signal?.addEventListener?.("abort", onAbort);
   const updateOne = async (name: string): Promise<void> => {
     checkSignal();
