@@ -116,6 +116,8 @@ impl<S: Shell> Document<S> {
         self.store_snapshot();
         self.inherit_outbox(copy.outbox, &local.version);
         self.mark_all_unsent();
+        // A relay may have acknowledged everything while the document was in memory.
+        self.store_acks();
         content.store_journal();
         content.declare_owner();
         client.flushed(&self.name, &local.version);
