@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
@@ -38,6 +39,8 @@ pub(super) struct StorageState<S: Shell> {
     pub(super) recovery: Cell<(Duration, bool)>,
     /// Whether a failed read may have hidden unsent changes from the core, since the outbox was last read.
     pub(super) hides_unsent: Cell<bool>,
+    /// The documents that were closed without having read their copy, until a workspace reports that copy.
+    pub(super) unread: RefCell<BTreeSet<DocumentName>>,
     /// The number of writes that have ever failed.
     failures: Cell<u32>,
     /// The delay before the last failed write is repeated.
@@ -53,6 +56,7 @@ impl<S: Shell> Default for StorageState<S> {
             open_failure: RefCell::default(),
             recovery: Cell::default(),
             hides_unsent: Cell::default(),
+            unread: RefCell::default(),
             failures: Cell::default(),
             retry_delay: Cell::default(),
             lease: RefCell::default(),

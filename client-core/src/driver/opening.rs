@@ -291,6 +291,7 @@ impl<S: Shell> Document<S> {
         }
         client.documents.borrow_mut().remove(&self.name);
         if self.is_unread() {
+            client.storage.unread.borrow_mut().insert(self.name.clone());
             client.on_read_failure();
         }
         client.update(|core| {

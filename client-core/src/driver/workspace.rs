@@ -127,7 +127,14 @@ impl<S: Shell> Workspace<S> {
             return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
                 .set_stored(version);
         }
-        self.client.update(|core| core.set_stored(name, version));
+        let was_unread = self.client.storage.unread.borrow_mut().remove(name);
+        self.client.update(|core| {
+            core.set_stored(name, version);
+            // The relay's answer concerned an empty document, so the listing has not recorded a refusal.
+            if was_unread {
+                core.refresh(name.clone());
+            }
+        });
     }
 
     /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.
