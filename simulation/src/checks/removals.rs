@@ -55,11 +55,13 @@ impl World {
     pub(crate) fn on_removed(&mut self, index: usize, removal: &Removal) {
         let notebooks = self.monitor.notebooks.clone();
         self.monitor.tally.removals += 1;
+        for device in self.monitor.tabs(index) {
+            self.monitor.interrupted(device);
+        }
         for (user, notebook) in User::ALL.into_iter().zip(notebooks) {
             for name in notebook.notes.iter().filter(|it| removal.removes(user, it)) {
                 self.monitor.forget_purge(name);
                 for device in self.monitor.tabs(index) {
-                    self.monitor.interrupted(device);
                     let dots = self.monitor.ledger.all_insertions(name).into_iter();
                     self.monitor.removed.extend(dots.map(|dot| Removed {
                         device,

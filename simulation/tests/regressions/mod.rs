@@ -507,3 +507,35 @@ fn load_that_crosses_a_wipe_downloads_nothing() {
         31. device 2 is wiped and signed out for 2101 ms; wait 169 ms",
     );
 }
+
+/// The guest copy is uploaded from memory, before it can be adopted.
+#[test]
+fn outbox_entry_is_deleted_when_an_uploaded_document_gets_its_storage() {
+    check(
+        "seed 5844: a shared workspace, tokens for 3600 s, history, little memory
+        device 0: Browser, ann, relay 0, workspace, guest at first
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        5. device 0 writes in note 0; wait 354 ms
+        9. device 0 has a full disk for 60000 ms; wait 39 ms
+        57. device 0 switches to the other user; wait 99 ms
+        40. device 0 opens note 0; wait 0 ms",
+    );
+}
+
+/// The relay refuses the document while the listing has no copy of it.
+#[test]
+fn copy_that_is_revoked_while_unreadable_leaves_the_listing() {
+    check(
+        "seed 5331: a shared workspace, tokens for 40 s, expiry
+        device 0: Browser, bob, relay 0, workspace, journal
+        device 1: Browser, bob, relay 0, workspace, journal
+        11. device 0 writes in note 3; wait 90 ms
+        26. device 0 deletes note 0; wait 2064 ms
+        12. device 0 has a failing disk for 60000 ms; wait 847 ms
+        23. device 1 writes in note 0; wait 10471 ms
+        28. bob's right becomes None; wait 0 ms
+        29. bob's share of note 0 becomes Some(Read); wait 0 ms
+        30. bob's share of note 2 becomes Some(Write); wait 40000 ms",
+    );
+}
