@@ -84,7 +84,10 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
   const prepare = (name: string, purpose: "open" | "read" | "edit"): Promise<unknown> => guardedAsync(() => raw.run(name, purpose));
   const prepareInTime = (name: string, purpose: "open" | "read"): Promise<unknown> => new Promise((resolve, reject) => {
     const timer = setTimeout(() => reject(new DriftwoodError("OFFLINE", `"${name}" must be downloaded first, and the relay does not answer`)), DOWNLOAD_WAIT_MS);
-    prepare(name, purpose).then(resolve, reject).finally(() => clearTimeout(timer));
+    const wasDeleted = catalog.deleted.has(name);
+    // A deleted document is listed while its content is stored and its deletion is not yet.
+    const unlist = (): void => { if (wasDeleted && catalog.live.has(name)) synchronizer.publish(); };
+    prepare(name, purpose).then(unlist).then(resolve, reject).finally(() => clearTimeout(timer));
   });
   /** Opens a document, and closes it again if `finish` fails or the account has gone meanwhile. After a `wipe` it would otherwise be stored again. */
   const openChecked = async (name: string, options?: OpenOptions, finish?: () => Promise<void>): Promise<Doc> => {
