@@ -586,8 +586,8 @@ impl Node {
         uplink::is_synced(&self.cx, document)
     }
 
-    /// Whether one of the connected relays has neither delivered nor refused an open document. It may have changes that
-    /// the others lack.
+    /// Whether one of the connected relays has neither delivered nor refused an open document. That relay may have
+    /// newer changes than the relays that have answered.
     pub fn awaits_download(&self, document: &DocumentName) -> bool {
         uplink::awaits_download(&self.cx, document)
     }

@@ -44,7 +44,7 @@ async fn text_of(name: &str) -> String {
 #[wasm_bindgen_test]
 async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before_the_replay() {
     let name = unique("doc");
-    // A client with a link to another tab retires its ID for good when a write fails.
+    // A client with a link to another tab permanently retires its replica ID when a write fails.
     let alone = Setup {
         isolated: true,
         ..setup(&[])
@@ -66,7 +66,7 @@ async fn an_edit_that_storage_refuses_is_stashed_and_its_id_is_not_leased_before
     };
     assert!(!pool().await.contains(&id));
     drop(full);
-    // The client repeats its write on a timer, and each repetition may stash the edit anew.
+    // The client retries the failed write on a timer, and each retry may stash the edit again.
     let mut is_released = false;
     for _ in 0..10 {
         assert_eq!(stash::replay(&database, DATABASE).await, Ok(()));
