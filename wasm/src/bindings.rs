@@ -7,6 +7,7 @@ pub(crate) mod cursor;
 pub(crate) mod device;
 pub(crate) mod differences;
 pub(crate) mod document;
+pub(crate) mod draft;
 pub(crate) mod erase;
 pub(crate) mod history;
 pub(crate) mod journal;

@@ -372,6 +372,10 @@ export class RawDocument {
   differences(version: Uint8Array): unknown[];
   /** `undefined` where the seed is there already. `fill` is called three times. */
   seed(name: string, fill: () => void): Changes | undefined;
+  /** Runs `fill` on a copy, under the replica ID with these halves. Returns the canonical bytes of its edit. */
+  previewDraft(high: number, low: number, fill: () => void): Uint8Array;
+  /** The same, but merges the edit. */
+  applyDraft(high: number, low: number, fill: () => void): Changes;
   erase(handle: Handle): Mark;
   mapErase(handle: Handle, key: string): Mark;
   listErase(handle: Handle, index: number, count: number): Mark;
