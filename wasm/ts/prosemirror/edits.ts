@@ -27,6 +27,7 @@ export class Edits {
   constructor(
     private readonly schema: Schema,
     private readonly text: DocText,
+    private readonly random = (): number => Math.random(),
   ) {}
 
   /** Sets marks on stored characters. `null` removes a mark. */
@@ -108,7 +109,7 @@ export class Edits {
     const names = Array.from({ length: DELETIONS_MAX }, (_, i) => DELETED + i);
     const free = names.filter((name) => !used.includes(name));
     // A random name makes it unlikely that a concurrent deletion hides this one.
-    const [name = names[0]!] = free.splice(Math.floor(Math.random() * free.length), 1);
+    const [name = names[0]!] = free.splice(Math.floor(this.random() * free.length), 1);
     text.mark(from, to, name, deletion);
     if (gap && free[0]) text.mark(from, this.boundary(at + 1, 1), free[0], gap);
     text.delete(at, length);

@@ -43,6 +43,8 @@ export class Page {
   leftBehind: LeftBehind | undefined;
   /** The registers that were written through this page, by name. */
   readonly ownRegisters = new Map<string, Register>();
+  /** Picks the names of deletion marks. A writer that must be deterministic replaces it. */
+  random = (): number => Math.random();
   /** The changes to the text since the last {@link refresh}, or `undefined` if they are unknown. */
   private pending: TextPatch[] | undefined;
   private lines: StoredLine[] = [];

@@ -29,12 +29,15 @@ import { markerOf, writeLine } from "./write-line.js";
 /** How many IDs one deletion mark lists. */
 const DELETED_IDS_MAX = 256;
 
-const randomId = (): string => Math.random().toString(36).slice(2, 11).padEnd(9, "0");
+/** Makes the ID of a new block. Without a block, it makes a token or a table key. */
+type NewId = (block?: Block) => string;
+
+const randomId: NewId = () => Math.random().toString(36).slice(2, 11).padEnd(9, "0");
 
 /** Stores `doc`, which differs from the page in the ranges `hunks`, and in marks and attributes anywhere. The page must observe its text. */
-export function write(page: Page, doc: Node, hunks: readonly Hunk[]): void {
+export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = randomId): void {
   // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
-  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks);
+  if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, newId);
   page.refresh();
   // After a merge, the reader may display lines otherwise than they are stored, and an edit nearby can change how it does.
   // Such lines are then stored as displayed: first around the difference, and if that is not enough, in the whole page.
@@ -42,7 +45,7 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[]): void {
     if (hasSameBlocks(page.doc, doc)) return;
     const range = changedRange(page.doc, doc);
     const [first, last] = [doc.resolve(range.fromB).index(0) - margin, doc.resolve(range.toB).index(0) + margin];
-    new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), randomId, [first, doc.childCount - last]).write();
+    new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), newId, [first, doc.childCount - last]).write();
     page.refresh();
   }
   if (page.doc.textContent !== doc.textContent) throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
@@ -69,7 +72,7 @@ function writeInline(page: Page, doc: Node, hunks: readonly Hunk[]): boolean {
   const node = line.parent ? doc.nodeAt(line.pos)! : doc;
   const stored = storedRuns(line);
   const runs = matchRuns({ node, pos: line.pos }, hunks, stored);
-  const edits = new Edits(page.schema, page.text);
+  const edits = new Edits(page.schema, page.text, page.random);
   // A legacy line needs no marker until its first character changes.
   const isUnmarked = stored[0]?.at === runs[0]?.kept?.at && line.extent.segments.every(({ id }) => id === undefined);
   writeLine(edits, { node, runs, start: startOfLine(line.extent, runs), end: line.extent.end, marker: isUnmarked ? null : markerOf(line) });
@@ -99,14 +102,14 @@ class Writer {
     private readonly page: Page,
     private readonly scope: Scope,
     hunks: readonly Hunk[],
-    private readonly newId: () => string,
+    private readonly newId: NewId,
     /** Stores all top-level blocks as displayed, but for so many at the start and at the end. */
     private readonly normalize: readonly [start: number, end: number] = [Infinity, 0],
   ) {
     this.blocks = scope.after;
     this.matching = match(scope.before, this.blocks, hunks, this.misplacedLines());
     this.unknown = unknownContainers(scope.before, this.blocks, this.matching);
-    this.edits = new Edits(page.schema, page.text);
+    this.edits = new Edits(page.schema, page.text, page.random);
   }
 
   write(): void {
@@ -151,7 +154,7 @@ class Writer {
         const derived = `${before.parent!.id}.${before.index}`;
         if (!this.page.byId.has(derived)) block.id = derived;
       }
-      block.id ||= this.newId();
+      block.id ||= this.newId(block);
       const isWholeTable = roleOf(block.node.type) === "table" && block.pos >= this.scope.from && block.pos + block.node.nodeSize <= this.scope.to;
       if (isWholeTable && (block.node !== before?.node || this.isNormalized(block) || this.changed.has(parent) || before.parent !== old.get(parent))) {
         const oldSlot = (part: Block): string[] | undefined => {
