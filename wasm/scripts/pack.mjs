@@ -22,11 +22,11 @@ for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${typ
 // Editors and frameworks are those of the app.
 const entries = [
   "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "tanstack.js",
-  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js",
+  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js",
 ];
 const { output } = await build({
   input: entries.map((name) => fileURLToPath(at(`dist/${name}`))),
-  external: /^(node:|@codemirror\/|prosemirror-|react$)/,
+  external: /^(node:|@codemirror\/|prosemirror-|react$|yjs$)/,
   output: {
     chunkFileNames: "[name].js",
     // What both editors use is in a file of its own.
@@ -35,7 +35,12 @@ const { output } = await build({
         { name: "early-edits", test: /codemirror[\\/](early-edits|line-ends)/, priority: 4 },
         { name: "editors", test: /\/editors\//, priority: 3 },
         // The Node entry shares the code for attachments and schemas with their own entries. Browsers load it only through those.
-        { name: "driftwood", test: (id) => !/dist[\\/](attachments|history|prosemirror|schema)[\\/]|dist[\\/]relay-http|@noble/.test(id), minShareCount: 2, priority: 2 },
+        { name: "driftwood", test: (id) => !/dist[\\/](attachments|history|inspector|prosemirror|schema|yjs)[\\/]|dist[\\/]relay-http|@noble/.test(id), minShareCount: 2, priority: 2 },
+        // The Yjs entry uses these modules without loading ProseMirror or the inspector.
+        { name: "page-values", test: /dist[\\/]prosemirror[\\/](values|picture-source)/, priority: 1 },
+        { name: "version-vector", test: /dist[\\/]inspector[\\/]version/, priority: 1 },
+        { name: "hash", test: /dist[\\/]attachments[\\/]hash|@noble/, priority: 1 },
+        { name: "yjs-shared", test: /dist[\\/]yjs[\\/]/, minShareCount: 2, priority: 1 },
         { name: "relay-http", test: /dist[\\/]relay-http/, priority: 1 },
         { name: "history-style", test: /dist[\\/]history[\\/]text-changes/, priority: 1 },
         { name: "history-shared", test: /dist[\\/]history[\\/]/, minShareCount: 2, priority: 1 },

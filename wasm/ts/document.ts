@@ -6,6 +6,7 @@ import type { Changes, Handle, Login, RawDocument, Sink } from "./core.js";
 import { editWatchers } from "./edit-watchers.js";
 import { type Audience, Listeners } from "./emitter.js";
 import { DriftwoodError, linkError } from "./error.js";
+import { IMPORTS } from "./hidden-roots.js";
 import { JournalFace } from "./journal.js";
 import { guardedAsync } from "./load.js";
 import { parseToken, requestLogin } from "./login.js";
@@ -195,7 +196,7 @@ export class DocumentFace implements Doc {
     const snapshot: Record<string, Value> = {};
     const roots = this.#session.ask((raw) => raw.roots());
     for (let i = 0; i + 1 < roots.length; i += 2) {
-      put(snapshot, roots[i] as string, this.#session.node(roots[i + 1] as Handle).toJSON() as Value);
+      if (roots[i] !== IMPORTS) put(snapshot, roots[i] as string, this.#session.node(roots[i + 1] as Handle).toJSON() as Value);
     }
     const names = Object.keys(snapshot);
     const isSame = names.length === Object.keys(previous ?? {}).length && names.every((name) => Object.is(snapshot[name], previous?.[name]));
@@ -397,6 +398,7 @@ export class DocumentFace implements Doc {
     const containers: Differences["containers"][number][] = [];
     for (let i = 0; i + 1 < rest.length; i += 2) {
       const node = this.#session.node(rest[i] as Handle);
+      if (node.outer === undefined && node.key === IMPORTS) continue;
       const differences = rest[i + 1] as readonly Difference[];
       containers.push(Object.freeze({ kind: node.kind, path: Object.freeze(node.path()), differences }));
     }

@@ -2,6 +2,7 @@ import { checkedBytes, checkedCharacters } from "./check.js";
 import { DriftwoodError } from "./error.js";
 import { opaque } from "./opaque.js";
 import type { Session } from "./session.js";
+import { withoutHiddenRoots } from "./hidden-roots.js";
 import { takeDocument } from "./snapshot.js";
 import type { DocSnapshot, Journal, NamedVersion } from "./types.js";
 
@@ -24,7 +25,7 @@ export class JournalFace implements Journal {
 
   at(version: string | Uint8Array): DocSnapshot {
     const bytes = this.version(version);
-    return takeDocument(this.session.ask((raw) => raw.journalAt(bytes))) as DocSnapshot;
+    return withoutHiddenRoots(takeDocument(this.session.ask((raw) => raw.journalAt(bytes)))) as DocSnapshot;
   }
 
   forget(before: string | Uint8Array): void {

@@ -2,6 +2,7 @@
 import { checkedCharacters, checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
+import { IMPORTS } from "../hidden-roots.js";
 import { ContainerNode } from "../node.js";
 import { opaque } from "../opaque.js";
 import { type Call, readBody } from "../relay-http.js";
@@ -64,7 +65,7 @@ export class HistoryClient implements History {
     const { changes } = await this.#json<{ changes: unknown }>({ path: "/diff", query, signal: signalOf("diff", options) });
     // The relay includes the page format's registers for `showDiff` of 0.1.2.
     const shown = (changes as VersionChange[]).filter((change) => change.kind !== "format" || !change.name.startsWith("block:~"));
-    return untag(shown) as readonly VersionChange[];
+    return untag(shown.filter((change) => (change.path[0] ?? ("key" in change && change.key)) !== IMPORTS)) as readonly VersionChange[];
   }
 
   async restore(id: string, options?: RestoreOptions): Promise<Write> {

@@ -5,6 +5,7 @@ import { type CopyInfo, openWorkspace, type RawOutcome, type RawWorkspace, type 
 import { editWatchers } from "../edit-watchers.js";
 import { Listeners } from "../emitter.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { withoutHiddenRoots } from "../hidden-roots.js";
 import { parseToken } from "../login.js";
 import { takeDocument } from "../snapshot.js";
 import { fromModule, onPoison } from "../trap.js";
@@ -200,7 +201,7 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   content(length: number): unknown {
-    return takeDocument(length);
+    return withoutHiddenRoots(takeDocument(length));
   }
 
   rescan(): void {

@@ -1,0 +1,165 @@
+/** `importYjs` and `exportYjs` without pages: edge cases, reports and refusals. */
+import { readFileSync } from "node:fs";
+import { expect, test } from "vitest";
+import * as Y from "yjs";
+
+import { pictureRef } from "driftwood-sync/prosemirror";
+import { exportYjs, importYjs } from "driftwood-sync/yjs";
+
+import { client, replica } from "./yjs/support.js";
+
+async function imported(fill: (ydoc: Y.Doc) => unknown) {
+  const [ydoc, doc] = [client(1), await replica()];
+  fill(ydoc);
+  return { ydoc, doc, result: await importYjs(doc, ydoc) };
+}
+
+test("empty containers stay, and subscribers see one change that undo leaves alone", async () => {
+  const [ydoc, doc, seen] = [client(1), await replica(), [] as unknown[]];
+  const undo = doc.undoManager();
+  doc.map("m").subscribe((snapshot) => seen.push(snapshot));
+  ydoc.getMap("m").set("a", new Y.Map([["map", new Y.Map()], ["list", new Y.Array()], ["text", new Y.Text()]]));
+  ydoc.getArray("empty");
+  await importYjs(doc, ydoc);
+  expect(doc.toJSON()).toEqual({ empty: [], m: { a: { map: {}, list: [], text: "" } } });
+  expect([seen, undo.canUndo]).toEqual([[doc.toJSON()["m"]], false]);
+});
+
+test("each part that cannot be stored is reported by its path, on every run", async () => {
+  const { ydoc, doc, result } = await imported((ydoc) => {
+    const map = ydoc.getMap("m");
+    for (const [key, value] of Object.entries({ big: "x".repeat(600_000), fine: 1, sub: new Y.Doc(), unset: undefined, ["z".repeat(2000)]: new Y.Map() })) map.set(key, value);
+    ydoc.getText("t").applyDelta([{ insert: "a" }, { insert: new Y.Map() }, { insert: "b" }]);
+    Array.from({ length: 70 }).reduce<Y.Map<unknown>>((outer) => outer.set("d", new Y.Map()), ydoc.getMap("d"));
+  });
+  expect(result.problems.map(({ code, path }) => [code, path.length, path.join().slice(0, 7)])).toEqual([
+    ["LIMIT_DEPTH", 65, "d,d,d,d"], ["LIMIT_VALUE", 2, "m,big"], ["UNSUPPORTED", 2, "m,sub"], ["INVALID_VALUE", 2, "m,unset"], ["LIMIT_KEY", 2, "m,zzzzz"], ["UNSUPPORTED", 2, "t,1"],
+  ]);
+  expect([doc.map("m").toJSON(), doc.text("t").toString()]).toEqual([{ fine: 1 }, "ab"]);
+  expect(await importYjs(doc, ydoc)).toMatchObject({ changed: false, problems: result.problems });
+});
+
+test("an update without its predecessors is reported", async () => {
+  const author = client(2);
+  author.getText("t").insert(0, "ab");
+  const { result } = await imported((ydoc) => Y.applyUpdate(ydoc, Y.encodeStateAsUpdate(author, Y.encodeStateVector(new Map([[2, 1]])))));
+  expect(result.problems).toMatchObject([{ code: "INCOMPLETE", path: [] }]);
+});
+
+test("a key that both sides set keeps Driftwood's value, and the late one stays out after an erasure", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getMap("m").set("title", "base"));
+  doc.map("m").set("title", "ours");
+  ydoc.getMap("m").set("title", "late");
+  expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ code: "CONFLICT", path: ["m", "title"], value: "late" }]);
+  expect(doc.map("m").get("title")).toBe("ours");
+  doc.map("m").erase("title");
+  await importYjs(doc, ydoc);
+  expect(doc.map("m").toJSON()).toEqual({});
+});
+
+test("erased content is neither in the import records nor brought back", async () => {
+  const { ydoc, doc } = await imported((ydoc) => {
+    ydoc.getText("t").applyDelta([{ insert: "a " }, { insert: "secret", attributes: { secret: "secret" } }, { insert: " b" }]);
+    ydoc.getMap("m").set("secret", new Y.Text("secret"));
+  });
+  doc.text("t").erase(2, 6);
+  doc.map("m").erase("secret");
+  ydoc.getText("t").insert(10, "!");
+  await importYjs(doc, ydoc);
+  expect([doc.toJSON(), doc.text("t").toDelta()]).toEqual([{ m: {}, t: "a  b!" }, [{ insert: "a  b!" }]]);
+  const records = Object.values(doc.map("driftwood:yjs").toJSON()) as Uint8Array[];
+  expect([records.length, Buffer.concat(records).includes("secret")]).toEqual([2, false]);
+  doc.erase(doc.map("driftwood:yjs"));
+  await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
+});
+
+test("an erased value stays erased when Yjs prefers it to a late one", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getText("t").insert(0, "base"));
+  const [winner, loser] = [client(9, ydoc), client(2, ydoc)];
+  winner.getMap("m").set("key", "secret");
+  loser.getMap("m").set("key", "late");
+  await importYjs(doc, winner);
+  doc.map("m").erase("key");
+  for (const state of [loser, client(3, winner, loser)]) await importYjs(doc, state);
+  expect(doc.map("m").toJSON()).toEqual({});
+});
+
+test("a record of format 1 still places late edits", async () => {
+  const [ydoc, doc] = [client(1), await replica()];
+  ydoc.getText("t").applyDelta([{ insert: "one " }, { insert: "two", attributes: { link: "x" } }]);
+  doc.import(Buffer.from("CwABX1Ks/zFzankAAQsDEBAADWRyaWZ0d29vZDp5anMSAAF0AAIADWRyaWZ0d29vZDp5anMAAAF0AhYFAAACAQEAEjc5NmE3MzMxZmZhYzUyNWY6MBQAAgY7AQASAQkAAQAAAAAAAgAQNzk2YTczMzFmZmFjNTI1ZgIEABEAAAMAAgIABwIAkM0gAeXvQwAIAgACAAAAAQMHAAAAAG9uZSB0d28BBGxpbmsCBQMHABIAAQUBeAA=", "base64"));
+  ydoc.getText("t").applyDelta([{ delete: 1 }, { retain: 2 }, { insert: "!" }, { retain: 4, attributes: { link: null } }]);
+  await importYjs(doc, ydoc);
+  expect(doc.text("t").toDelta()).toEqual([{ insert: "ne! two" }]);
+});
+
+test("late edits follow a moved element", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getArray("l").push(["a", "b", new Y.Text("c")]));
+  doc.list("l").move(2, 0);
+  (ydoc.getArray("l").get(2) as Y.Text).insert(1, "!");
+  ydoc.getArray("l").push(["d"]);
+  await importYjs(doc, ydoc);
+  expect(doc.list("l").toJSON()).toEqual(["c!", "a", "b", "d"]);
+});
+
+test("a large picture becomes an attachment, and a data URL again", async () => {
+  const [large, small] = [600_000, 30].map((size) => `data:image/png;base64,${Buffer.alloc(size, "pixels").toString("base64")}`);
+  const { doc, result } = await imported((ydoc) => ydoc.getText("t").applyDelta([{ insert: { image: large } }, { insert: { image: small } }]));
+  const [first, second] = doc.text("t").toDelta().map(({ insert }) => insert["image"]);
+  expect([result.problems, (await doc.attachment(pictureRef(first)!)).size, second]).toEqual([[], 600_000, small]);
+  expect((await exportYjs(doc)).getText("t").toDelta()).toEqual([{ insert: { image: large } }, { insert: { image: small } }]);
+  await expect(exportYjs(await replica(doc))).rejects.toMatchObject({ code: "EXPORT_INCOMPLETE" });
+});
+
+test("relative positions become cursors", async () => {
+  const text = new Y.Text("a😀cd");
+  const { ydoc, doc, result } = await imported((ydoc) => ydoc.getArray("l").push([1, text]));
+  doc.list("l").text(1).insert(3, "++");
+  doc.list("l").insert(0, 0);
+  const resolve = (type, index: number, assoc: number): number | undefined => {
+    const found = result.cursor(Y.createRelativePositionFromTypeIndex(type, index, assoc));
+    return found?.container.resolve(found.cursor);
+  };
+  expect([0, 3, 5].flatMap((index) => [resolve(text, index, -1), resolve(text, index, 0)])).toEqual([0, 0, 3, 5, 7, 7]);
+  expect([0, 1, 2].map((index) => resolve(ydoc.getArray("l"), index, 0))).toEqual([1, 2, 3]);
+  doc.list("l").delete(2);
+  expect(resolve(text, 1, 0)).toBeUndefined();
+});
+
+test("sets, counters and trees export as their snapshots", async () => {
+  const doc = await replica();
+  const [map, tree] = [doc.map("m"), doc.map("m").tree("tree")];
+  map.setOf("set").add("a");
+  map.counter("counter").add(2);
+  tree.data(tree.create(tree.create())).text("title").insert(0, "child");
+  expect(client(1, await exportYjs(doc)).getMap("m").toJSON()).toEqual(map.toJSON());
+});
+
+test("wrong arguments, an unrelated document and unreadable records are refused", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getText("t").insert(0, "a"));
+  const version = doc.version();
+  for (const args of [[ydoc, doc], [doc, Y.encodeStateAsUpdate(ydoc)], [doc, ydoc, { page: {} }], [doc, ydoc, { pages: ["t"] }], [doc, ydoc, { pages: { t: {} } }], [doc, ydoc, { attachAbove: -1 }]]) {
+    await expect(importYjs(...args)).rejects.toMatchObject({ code: "INVALID_ARGUMENT" });
+  }
+  await expect(importYjs(doc, await exportYjs(doc))).rejects.toMatchObject({ code: "IMPORT_UNRELATED" });
+  expect(doc.version()).toEqual(version);
+  await importYjs(doc, await exportYjs(doc), { mergeUnrelated: true });
+  expect(doc.text("t").toString()).toBe("aa");
+  for (const [format, code] of [[1, "BAD_BYTES"], [2, "FORMAT_TOO_NEW"]] as const) {
+    doc.map("driftwood:yjs").set("other:0", Uint8Array.of(format));
+    await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code });
+  }
+});
+
+test("no other entry loads this one, and this one loads ProseMirror only for pages", () => {
+  const read = (file: string): string => readFileSync(new URL(`../${file}`, import.meta.url), "utf8");
+  const loadedBy = (entries: string[]): string[] => {
+    const files = new Set(entries);
+    for (const file of files) if (file.startsWith("./")) for (const [, name] of read(`dist/${file}`).matchAll(/(?:from|import)"([^"]+)"/g)) files.add(name!);
+    return [...files];
+  };
+  const entries = new Set([...read("package.json").matchAll(/dist(\/[\w.-]+\.js)"/g)].map(([, name]) => `.${name}`));
+  expect(entries.delete("./yjs.js")).toBe(true);
+  expect(loadedBy([...entries]).filter((file) => file.includes("yjs") || (file.startsWith("./") && /NOT_IN_SCHEMA|IMPORT_CLOSED/.test(read(`dist/${file}`))))).toEqual([]);
+  expect(loadedBy(["./yjs.js"]).filter((file) => !file.startsWith("./"))).toEqual(["yjs"]);
+});

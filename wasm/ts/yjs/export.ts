@@ -1,0 +1,132 @@
+/** Implements `exportYjs`. */
+import * as Y from "yjs";
+
+import { checkedFunction, checkOptions } from "../check.js";
+import { DocumentFace } from "../document.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { pictureRef } from "../prosemirror/picture-source.js";
+import type { Container, DocText, DocTree } from "../types.js";
+import { caughtUp, checkedDocument, schemaLookup } from "./options.js";
+import { dataUrlOf, mapStrings } from "./pictures.js";
+import { endsBlock, itemAt, rootsOf, type StoredItem } from "./target.js";
+import type { ExportYjsOptions, PageSchema, YjsPath, YjsProblem } from "./types.js";
+
+type PageSupport = typeof import("./pages.js");
+/** Creates a shared type of a class in its parent. */
+type Create = <T extends object>(type: new () => T) => T;
+
+export async function exportDocument(source: unknown, options: ExportYjsOptions | undefined): Promise<Y.Doc> {
+  const doc = checkedDocument(source);
+  checkOptions("exportYjs", options, ["pages", "inlineAttachments", "onProblem", "signal"]);
+  const { pages, inlineAttachments = true, onProblem = refuse, signal } = options ?? {};
+  checkedFunction(onProblem, "onProblem");
+  const schemaAt = schemaLookup(pages);
+  const support = typeof pages === "function" || Object.keys(pages ?? {}).length > 0 ? await import("./pages.js") : undefined;
+  await caughtUp(doc, () => doc.status.loaded, signal);
+  const files = new Map<string, string | DriftwoodError>();
+  // A pass is synchronous, so that it sees one state. It is repeated once the files that it lacked are here.
+  for (;;) {
+    signal?.throwIfAborted();
+    const [ydoc, exporter] = [new Y.Doc(), new Exporter(schemaAt, support, inlineAttachments ? files : undefined)];
+    ydoc.transact(() => {
+      for (const [name, root] of rootsOf(DocumentFace.sessionOf(doc))) {
+        if (name !== "driftwood:schema") exporter.copy(root, [name], (type) => ydoc.get(name, type as never));
+      }
+    });
+    if (exporter.missing.size === 0) {
+      for (const problem of exporter.problems) onProblem(problem);
+      return ydoc;
+    }
+    for (const url of exporter.missing) files.set(url, await doc.attachment(pictureRef(url)!, { wait: false, ...(signal && { signal }) }).then(dataUrlOf, asDriftwoodError));
+  }
+}
+
+function refuse({ path, message }: YjsProblem): never {
+  throw new DriftwoodError("EXPORT_INCOMPLETE", `${JSON.stringify(path)}: ${message} (pass onProblem to export the rest)`);
+}
+
+class Exporter {
+  readonly problems: YjsProblem[] = [];
+  readonly missing = new Set<string>();
+
+  constructor(
+    private readonly schemaAt: (path: YjsPath) => PageSchema | undefined,
+    private readonly support: PageSupport | undefined,
+    /** For each `attachment:` URL, the `data:` URL or the reason why there is none. */
+    private readonly files: ReadonlyMap<string, string | DriftwoodError> | undefined,
+  ) {}
+
+  report(path: YjsPath, code: string, message: string): void {
+    this.problems.push({ path, code, message });
+  }
+
+  /** A copy of a value with its pictures inlined. */
+  value(value: unknown, path: YjsPath): unknown {
+    return mapStrings(value, (text) => {
+      if (!this.files || !pictureRef(text)) return text;
+      const file = this.files.get(text);
+      if (file === undefined) this.missing.add(text);
+      else if (typeof file !== "string") this.report(path, file.code, file.message);
+      return typeof file === "string" ? file : text;
+    });
+  }
+
+  copy(container: Container, path: YjsPath, create: Create): void {
+    if (container.kind === "map") {
+      const map = create(Y.Map<unknown>);
+      for (const key of container.keys()) this.#copyItem(itemAt(container, key)!, [...path, key], (value) => map.set(key, value));
+    } else if (container.kind === "list") {
+      const array = create(Y.Array<unknown>);
+      for (let index = 0; index < container.length; index += 1) this.#copyItem(itemAt(container, index)!, [...path, index], (value) => this.#append(array, value, [...path, index]));
+    } else if (container.kind === "set") {
+      const array = create(Y.Array<unknown>);
+      for (const value of container.values()) this.#append(array, this.value(value, path), path);
+    } else if (container.kind === "text") this.#copyText(container, path, create);
+    else if (container.kind === "tree") this.#copyNodes(container, null, create(Y.Array<unknown>), path);
+    else create(Y.Map<number>).set("value", container.value);
+  }
+
+  #append(array: Y.Array<unknown>, value: unknown, path: YjsPath): void {
+    if (typeof value === "bigint") this.report(path, "UNSUPPORTED", "a Y.Array cannot hold a bigint, so it has become a string");
+    // Unlike `push`, `insert` remembers its position.
+    array.insert(array.length, [typeof value === "bigint" ? String(value) : value]);
+  }
+
+  #copyItem({ container, value }: StoredItem, path: YjsPath, put: (value: unknown) => void): void {
+    if (!container) return put(this.value(value, path));
+    if (container.kind === "counter") return put(container.value);
+    this.copy(container, path, (Type) => {
+      const type = new Type();
+      put(type);
+      return type;
+    });
+  }
+
+  #copyText(text: DocText, path: YjsPath, create: Create): void {
+    const [schema, delta] = [this.schemaAt(path), text.toDelta()];
+    if (schema) return this.support!.exportPage(text, schema, create(Y.XmlFragment), path, this);
+    if (delta.some(({ attributes }) => endsBlock(attributes))) this.report(path, "NO_SCHEMA", "this text is a page; pass its ProseMirror schema in the option pages");
+    create(Y.Text).applyDelta(delta.map(({ insert, attributes }) => ({
+      insert: typeof insert === "string" ? insert : this.json(this.value(insert, path), path),
+      attributes: this.json(attributes ?? {}, path),
+    })));
+  }
+
+  /** Yjs encodes marks and embeds as JSON. */
+  json(value: unknown, path: YjsPath): unknown {
+    return JSON.parse(JSON.stringify(value, (_, part: unknown) => {
+      if (typeof part !== "bigint" && !(part instanceof Uint8Array) && (typeof part !== "number" || Number.isFinite(part))) return part;
+      this.report(path, "UNSUPPORTED", "Yjs stores marks and embeds as JSON, so a value that JSON lacks has become a string");
+      return String(part);
+    }));
+  }
+
+  #copyNodes(tree: DocTree, parent: string | null, array: Y.Array<unknown>, path: YjsPath): void {
+    for (const id of tree.children(parent)) {
+      const node = new Y.Map<unknown>([["id", id]]);
+      this.#append(array, node, path);
+      this.copy(tree.data(id), [...path, id], (Type) => node.set("data", new Type()));
+      this.#copyNodes(tree, id, node.set("children", new Y.Array<unknown>()), path);
+    }
+  }
+}

@@ -1,0 +1,85 @@
+/** Yjs item IDs as single numbers, and sets of them. */
+
+/** A client's index in a {@link Clients} table and a clock. Consecutive clocks give consecutive numbers. */
+export type Id = number;
+export type IdRange = readonly [start: Id, end: Id];
+
+const CLOCKS = 2 ** 32;
+
+export const clockOf = (id: Id): number => id % CLOCKS;
+
+export class Clients {
+  readonly #indexes = new Map<number, number>();
+  readonly #clients: number[] = [];
+
+  id(client: number, clock: number): Id {
+    if (!this.#indexes.has(client)) this.#indexes.set(client, this.#clients.push(client) - 1);
+    return this.#indexes.get(client)! * CLOCKS + clock;
+  }
+
+  clientOf(id: Id): number {
+    return this.#clients[Math.floor(id / CLOCKS)]!;
+  }
+}
+
+/** An immutable set, held as sorted ranges. */
+export class IdSet {
+  readonly ranges: readonly IdRange[];
+
+  constructor(ranges: readonly IdRange[] = []) {
+    const merged: [Id, Id][] = [];
+    for (const [start, end] of [...ranges].sort((a, b) => a[0] - b[0])) {
+      const last = merged.at(-1);
+      if (last && start <= last[1]) last[1] = Math.max(last[1], end);
+      else if (start < end) merged.push([start, end]);
+    }
+    this.ranges = merged;
+  }
+
+  static union(sets: readonly IdSet[]): IdSet {
+    return new IdSet(sets.flatMap(({ ranges }) => ranges));
+  }
+
+  get size(): number {
+    return this.ranges.reduce((sum, [start, end]) => sum + end - start, 0);
+  }
+
+  has(id: Id | undefined): boolean {
+    return id !== undefined && (this.ranges[this.#firstEndingAfter(id)]?.[0] ?? Infinity) <= id;
+  }
+
+  /** The parts of the set that lie in a range. */
+  within([start, end]: IdRange): IdRange[] {
+    const parts: IdRange[] = [];
+    for (let i = this.#firstEndingAfter(start); (this.ranges[i]?.[0] ?? Infinity) < end; i += 1) {
+      parts.push([Math.max(start, this.ranges[i]![0]), Math.min(end, this.ranges[i]![1])]);
+    }
+    return parts;
+  }
+
+  /** The members that lie in a range, in order. */
+  idsIn(range: IdRange): Id[] {
+    return this.within(range).flatMap(([start, end]) => Array.from({ length: end - start }, (_, i) => start + i));
+  }
+
+  intersection(other: IdSet): IdSet {
+    return new IdSet(other.ranges.flatMap((range) => this.within(range)));
+  }
+
+  difference(other: IdSet): IdSet {
+    return new IdSet(this.ranges.flatMap((range) => {
+      const holes = other.within(range);
+      return [range[0], ...holes.map(([, end]) => end)].map((start, i): IdRange => [start, holes[i]?.[0] ?? range[1]]);
+    }));
+  }
+
+  #firstEndingAfter(id: Id): number {
+    let [low, high] = [0, this.ranges.length];
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.ranges[middle]![1] > id) high = middle;
+      else low = middle + 1;
+    }
+    return low;
+  }
+}

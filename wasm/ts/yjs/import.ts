@@ -1,0 +1,129 @@
+/** The steps of `importYjs`. docs/internals/yjs.md explains the design. */
+import type * as Y from "yjs";
+
+import { checkOptions } from "../check.js";
+import { DocumentFace } from "../document.js";
+import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { IMPORTS } from "../hidden-roots.js";
+import type { Session } from "../session.js";
+import type { DocText } from "../types.js";
+import { ContainerMerger, type PageMergers } from "./containers.js";
+import { convertPosition } from "./cursors.js";
+import { type Draft, draft, importsIn } from "./draft.js";
+import { IdSet } from "./ids.js";
+import { Ledger, storeRecord } from "./ledger.js";
+import { caughtUp, checkedDocument, schemaLookup } from "./options.js";
+import { findPictures, type Picture } from "./pictures.js";
+import { reconcile } from "./reconcile.js";
+import { Run } from "./run.js";
+import { partsOf, readSource, type Shared, type Source } from "./source.js";
+import { createEmpty } from "./target.js";
+import type { ImportYjsOptions, PageSchema, YjsImport, YjsPages, YjsPath } from "./types.js";
+
+const ATTACH_ABOVE = 32 * 1024;
+
+/** The documents that reconcile concurrent imports as they arrive. */
+const watched = new WeakSet<DocumentFace>();
+
+interface Outcome {
+  readonly run: Run;
+  readonly merger: ContainerMerger;
+  readonly changed: boolean;
+}
+
+export async function importDocument(target: unknown, ydoc: Y.Doc, options: ImportYjsOptions | undefined): Promise<YjsImport> {
+  const doc = checkedDocument(target);
+  checkOptions("importYjs", options, ["pages", "attachAbove", "mergeUnrelated", "signal"]);
+  const { attachAbove = ATTACH_ABOVE, mergeUnrelated = false, signal } = options ?? {};
+  if (typeof attachAbove !== "number" || !(attachAbove >= 0)) throw new DriftwoodError("INVALID_ARGUMENT", "attachAbove must be a number of characters, or Infinity");
+  const [session, source] = [DocumentFace.sessionOf(doc), readSource(ydoc)];
+  const pages = findPages(source, options?.pages);
+  // An app without pages need not install ProseMirror.
+  const support = pages.size > 0 ? await import("./pages.js") : undefined;
+  const mergers = new Map([...pages].map(([shared, { schema, path }]) => [shared, (run: Run, text: DocText) => support!.mergePage(run, shared, text, schema, path)]));
+  const pictures = await findPictures(source, attachAbove);
+  // A copy that lacks the relay's import would write all of it again, including what has been deleted since.
+  await caughtUp(doc, () => importsIn(session).length > 0, signal);
+
+  const attached = new Set<Picture>();
+  for (;;) {
+    signal?.throwIfAborted();
+    const reconciled = mayWrite(session) ? reconcile(session) : { changed: false, problems: [] };
+    const edit = prepare(session, source, mergers, pictures, mergeUnrelated);
+    const { run, merger, changed } = edit.result;
+    if (changed && !mayWrite(session)) throw new DriftwoodError("FORBIDDEN", "the Yjs document has edits that are not imported yet, but this user may only read; import them with the right to write");
+    const missing = neededPictures(session, run, pictures).filter((picture) => !attached.has(picture));
+    for (const picture of missing) {
+      await doc.attach(picture.blob);
+      attached.add(picture);
+    }
+    // The document may have changed meanwhile.
+    if (missing.length > 0) continue;
+    const isFirst = importsIn(session).length === 0;
+    if (changed) edit.apply();
+    // Which empty roots a Y.Doc has depends on the process, so they must not affect the import's replica ID.
+    if (isFirst && mayWrite(session)) for (const [name, kind] of merger.emptyRoots) doc.seed(`yjs:${kind}:${name}`, (seed) => createEmpty(seed[kind](name)));
+    watch(doc, session);
+    return {
+      changed: changed || reconciled.changed,
+      problems: [...reconciled.problems, ...run.problems],
+      cursor: (position) => convertPosition(session, source, position, (shared) => pages.has(shared) && ((text, offset) => support!.positionAt(pages.get(shared)!.schema, text, offset))),
+    };
+  }
+}
+
+const mayWrite = ({ status }: Session): boolean => status.current.access !== "read";
+
+function findPages({ roots }: Source, option: YjsPages | undefined): Map<Shared, { schema: PageSchema; path: YjsPath }> {
+  const [schemaAt, pages] = [schemaLookup(option), new Map<Shared, { schema: PageSchema; path: YjsPath }>()];
+  const visit = (shared: Shared, path: YjsPath): void => {
+    // The root of a page with inline content holds only texts, like an array of texts.
+    const isAmbiguous = path.length === 1 && shared.kind === "list" && shared.pieces.every((piece) => piece.type === "deleted" || (piece.type === "shared" && piece.shared.kind === "text"));
+    const mayBePage = shared.kind === "xml" || shared.kind === undefined || isAmbiguous;
+    const schema = mayBePage || typeof option === "object" ? schemaAt(path) : undefined;
+    if (schema && !mayBePage) throw new DriftwoodError("INVALID_ARGUMENT", `pages names "${path[0]}", which is a ${shared.kind} and not an XML fragment`);
+    if (schema) pages.set(shared, { schema, path });
+    else if (shared.kind === "map" || shared.kind === "list") for (const [step, piece] of partsOf(shared)) if (piece.type === "shared") visit(piece.shared, [...path, step]);
+  };
+  for (const [name, root] of roots) visit(root, [name]);
+  return pages;
+}
+
+function prepare(session: Session, source: Source, pages: PageMergers, pictures: ReadonlyMap<string, Picture>, mergeUnrelated: boolean): Draft<Outcome> {
+  const ledger = new Ledger(session, source.clients);
+  if (ledger.records.size === 0 && source.known.size > 0 && importsIn(session).length > 0) {
+    throw new DriftwoodError("IMPORT_CLOSED", "the document was discarded or its import records were removed, so an import would bring back deleted content; import into a new document");
+  }
+  const isRelated = IdSet.union([ledger.handled, ledger.failed, ledger.declined]).intersection(source.known).size > 0;
+  if (!isRelated && !mergeUnrelated && ledger.written.size > 0 && source.known.size > 0) {
+    throw new DriftwoodError("IMPORT_UNRELATED", "this Yjs document shares no edit with the imported one; check its name, or pass mergeUnrelated to add all of its content");
+  }
+  return draft(session, (copy, replica) => {
+    const run = new Run(source, ledger, pictures);
+    const merger = new ContainerMerger(run, pages);
+    if (source.hasPending) run.report([], "INCOMPLETE", "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again");
+    merger.mergeRoots(copy);
+    const record = run.record();
+    if (record) storeRecord(copy, replica, record, source.clients);
+    return { run, merger, changed: record !== undefined };
+  });
+}
+
+/** Includes the pictures that the document already refers to, because an interrupted process may not have uploaded them. */
+function neededPictures(session: Session, run: Run, pictures: ReadonlyMap<string, Picture>): Picture[] {
+  const referenced = new Map(pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()) : []);
+  return [...pictures.values()].filter((picture) => run.usedPictures.has(picture) || referenced.has(picture.sha256));
+}
+
+function watch(doc: DocumentFace, session: Session): void {
+  if (watched.has(doc)) return;
+  watched.add(doc);
+  doc.map(IMPORTS).subscribe((_, { origin }) => {
+    if (origin === "local" || session.closed || !mayWrite(session)) return;
+    try {
+      for (const { path, message } of reconcile(session).problems) doc.hear("warning", "IMPORT_DUPLICATE", `${JSON.stringify(path)}: ${message}`);
+    } catch (error) {
+      doc.report(asDriftwoodError(error));
+    }
+  });
+}

@@ -1,0 +1,72 @@
+/** The records of all imports into a document: which Yjs items it has received, and which dots hold them. It holds no content. */
+import { IMPORTS } from "../hidden-roots.js";
+import type { Session } from "../session.js";
+import type { DocMap } from "../types.js";
+import { type Clients, type Id, IdSet } from "./ids.js";
+import { damaged, decodeRecord, encodeRecord, type ImportRecord } from "./record.js";
+import { type Dot, itemAt } from "./target.js";
+
+/** Half of the limit for a value. */
+const PART_BYTES = 256 * 1024;
+
+export class Ledger {
+  /** By the replica ID of the import. */
+  readonly records = new Map<string, ImportRecord>();
+  readonly written: IdSet;
+  readonly obsolete: IdSet;
+  readonly deleted: IdSet;
+  /** Written or deleted. No import writes these items again. */
+  readonly handled: IdSet;
+  readonly declined: IdSet;
+  readonly failed: IdSet;
+  readonly checksums = new Map<Id, readonly number[]>();
+  readonly aliases = new Map<string, Id>();
+  /** Whether two imports have handled the same item without knowing of each other. */
+  readonly hasOverlap: boolean;
+  /** For each replica, the Yjs IDs by sequence number. */
+  readonly #ids = new Map<string, Id[]>();
+
+  constructor(session: Session, clients: Clients) {
+    const map = session.root<DocMap>(IMPORTS, "map");
+    for (const key of map.keys()) if (key.endsWith(":0")) this.records.set(key.slice(0, -2), decodeRecord(readParts(map, key.slice(0, -2)), clients));
+    const records = [...this.records.values()].sort((a, b) => a.generation - b.generation);
+    const all = (field: "written" | "obsolete" | "removed" | "declined" | "failed"): IdSet => IdSet.union(records.map((record) => record[field]));
+    [this.written, this.obsolete, this.declined, this.failed] = [all("written"), all("obsolete"), all("declined"), all("failed")];
+    this.deleted = IdSet.union([this.obsolete, all("removed")]);
+    this.handled = IdSet.union([this.written, this.deleted]);
+    this.hasOverlap = records.reduce((sum, { written }) => sum + written.size, this.obsolete.size) > this.handled.size;
+    for (const record of records) this.#index(record);
+  }
+
+  #index({ links, checksums, aliases }: ImportRecord): void {
+    for (const { replica, seq, id, length } of links) {
+      const ids = this.#ids.get(replica) ?? [];
+      for (let i = 0; i < length; i += 1) ids[seq + i] = id + i;
+      this.#ids.set(replica, ids);
+    }
+    for (const [id, sums] of checksums) this.checksums.set(id, sums);
+    for (const [block, id] of aliases) this.aliases.set(block, id);
+  }
+
+  /** The Yjs item that a dot holds, or `undefined` for a Driftwood edit. */
+  idAt({ replica, seq }: Dot): Id | undefined {
+    return this.#ids.get(replica)?.[seq];
+  }
+}
+
+export function storeRecord(session: Session, replica: string, record: ImportRecord, clients: Clients): void {
+  const [map, bytes] = [session.root<DocMap>(IMPORTS, "map"), encodeRecord(record, clients)];
+  for (let start = 0; start < bytes.length; start += PART_BYTES) map.set(`${replica}:${start / PART_BYTES}`, bytes.slice(start, start + PART_BYTES));
+}
+
+function readParts(map: DocMap, replica: string): Uint8Array {
+  const parts: Uint8Array[] = [];
+  for (let item; (item = itemAt(map, `${replica}:${parts.length}`)); ) parts.push(item.value instanceof Uint8Array ? item.value : damaged());
+  const bytes = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0));
+  let offset = 0;
+  for (const part of parts) {
+    bytes.set(part, offset);
+    offset += part.length;
+  }
+  return bytes;
+}

@@ -1,0 +1,35 @@
+/** The part of `driftwood-sync/yjs` that needs ProseMirror. It is loaded on demand. */
+import type { Schema } from "prosemirror-model";
+
+import { DriftwoodError } from "../error.js";
+import { Page } from "../prosemirror/page.js";
+import type { TextNode } from "../text.js";
+import type { DocText } from "../types.js";
+import { followCopies } from "./pages/copies.js";
+import { PageMerger } from "./pages/merge.js";
+import { readOutline } from "./pages/outline.js";
+import { shapePage } from "./pages/shape.js";
+import { storePage } from "./pages/store.js";
+import type { Run } from "./run.js";
+import type { Shared } from "./source.js";
+import type { PageSchema, YjsPath } from "./types.js";
+
+export { exportPage } from "./pages/export.js";
+
+/** Merges an XML fragment of y-prosemirror into a page. `text` belongs to a draft. */
+export function mergePage(run: Run, fragment: Shared, text: DocText, schema: PageSchema, path: YjsPath): void {
+  const page = new Page(schema as Schema, text);
+  (text as TextNode).observe((patches) => page.invalidate(patches));
+  const outline = readOutline(run, page);
+  new PageMerger(run, outline).mergeFragment(fragment, path);
+  followCopies(run, outline, path);
+  if (text.length === 0 && !outline.root.blocks.next && !outline.root.glyphs.next) return;
+  try {
+    storePage(run, page, shapePage(run, outline.root, path), path);
+  } catch (cause) {
+    if (!(cause instanceof DriftwoodError) || cause.code === "PANIC") throw cause;
+    throw new DriftwoodError(cause.code, `the page ${JSON.stringify(path)} could not be stored, so nothing was imported: ${cause.message}`, { cause });
+  }
+}
+
+export const positionAt = (schema: PageSchema, text: DocText, offset: number): number => new Page(schema as Schema, text).positionAt(offset);

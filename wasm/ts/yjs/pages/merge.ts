@@ -1,0 +1,166 @@
+/** Importing a page, step 2: adds the new elements, characters, marks and attributes of a fragment to the outline. */
+import type { Node, Schema } from "prosemirror-model";
+
+import { decodeMarks, plainType } from "../../prosemirror/codec.js";
+import { roleOf } from "../../prosemirror/tables.js";
+import type { Id } from "../ids.js";
+import { locateCopies, mergeUnits, PLAIN, type Unit, unitsOf } from "../inline.js";
+import { checksum, type Run, storable } from "../run.js";
+import { type Anchor, insertAfter, skipConcurrent, type Slot } from "../sequence.js";
+import { partsOf, type Piece, rangeOf, type Shared } from "../source.js";
+import { widthOf } from "../target.js";
+import type { YjsPath } from "../types.js";
+import { checked, markOf, markupOf, mergeAttributes, notInSchema } from "./elements.js";
+import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
+
+/** Where the next new child of a block goes. */
+interface Insertion {
+  anchor: Anchor<Branch>;
+}
+
+export class PageMerger {
+  readonly #schema: Schema;
+
+  constructor(
+    private readonly run: Run,
+    private readonly outline: Outline,
+  ) {
+    this.#schema = outline.root.markup.type.schema;
+  }
+
+  mergeFragment(fragment: Shared, path: YjsPath): void {
+    const { root } = this.outline;
+    root.markup = mergeAttributes(this.run, { ...fragment, nodeName: root.markup.type.name }, root.markup, path);
+    this.#mergeContent(fragment, root, path);
+  }
+
+  #mergeContent(element: Shared, branch: Branch, path: YjsPath): void {
+    branch.path = path;
+    if (branch.markup.inlineContent) this.#mergeInline(this.#unitsOf(element, path), branch, path, () => branch);
+    else this.#mergeBlocks(element, { anchor: branch.blocks }, path, false);
+  }
+
+  /** `isOrphaned` says that the page has lost the block of `parent`, so that `insertion` is in one of its ancestors. */
+  #mergeBlocks(parent: Shared, insertion: Insertion, parentPath: YjsPath, isOrphaned: boolean): void {
+    const { run, outline } = this;
+    for (const [index, piece] of partsOf(parent)) {
+      if (typeof index === "string") break;
+      const [path, slot] = [[...parentPath, index], outline.blocks.get(piece.id)];
+      if (piece.type === "deleted") {
+        for (const id of run.removed.idsIn(rangeOf(piece))) this.#advance(insertion, outline.blocks.get(id));
+      } else if (piece.type !== "shared") run.report(path, "UNSUPPORTED", "this is not an XML element");
+      else if (slot) {
+        slot.value.markup = mergeAttributes(run, piece.shared, slot.value.markup, path);
+        this.#mergeContent(piece.shared, slot.value, path);
+        this.#advance(insertion, slot);
+      } else if (run.added.has(piece.id)) this.#addBlock(piece.id, piece.shared, insertion, path, isOrphaned);
+      else this.#mergeLostBlock(piece.id, piece.shared, insertion, path);
+    }
+  }
+
+  /** Continues after a block, or after the wrapper that it has got in Driftwood. */
+  #advance(insertion: Insertion, slot: Slot<Branch> | undefined): void {
+    while (slot && slot.chain !== insertion.anchor.chain) slot = this.outline.owners.get(slot.chain);
+    if (slot) insertion.anchor = slot;
+  }
+
+  #insert(insertion: Insertion, element: Id, id: Id | undefined, branch: Branch): Branch {
+    // Driftwood's blocks come first, because they may be the second half of the previous one.
+    const yields = insertion.anchor !== insertion.anchor.chain;
+    insertion.anchor = insertAfter(skipConcurrent(this.run, insertion.anchor, element, yields), id, branch);
+    return branch;
+  }
+
+  #addBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath, isOrphaned: boolean): void {
+    const { run } = this;
+    const markup = run.attempt(path, id, () => {
+      if (this.#schema.nodes[element.nodeName ?? ""]?.isInline) notInSchema(`the schema's node "${element.nodeName}" is inline, but this one is a block`);
+      return markupOf(run, this.#schema, element, path);
+    });
+    if (!markup) return;
+    run.wrote(id);
+    // Only the content of a new cell outlives its deleted row or table.
+    if (isOrphaned && ["row", "cell"].includes(roleOf(markup.type)!)) this.#mergeBlocks(element, insertion, path, true);
+    else if (!isOrphaned || !markup.inlineContent || element.pieces.length > 0) this.#mergeContent(element, this.#insert(insertion, id, id, newBranch(markup)), path);
+  }
+
+  /** The block was deleted, joined or unwrapped. New text goes beside its surviving neighbours, or else into a plain paragraph. */
+  #mergeLostBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath): void {
+    const { glyphs, owners } = this.outline;
+    this.run.hasAdapted ||= this.#hasEdits(element);
+    if (!this.#schema.nodes[element.nodeName ?? ""]?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
+    const units = this.#unitsOf(element, path);
+    this.#mergeInline(units, undefined, path, () => this.#insert(insertion, id, undefined, newBranch(plainType(this.#schema).create())));
+    const last = units.filter((unit) => glyphs.has(unit.id)).at(-1);
+    if (last) this.#advance(insertion, owners.get(glyphs.get(last.id)!.chain));
+  }
+
+  #unitsOf(element: Shared, path: YjsPath): Unit[] {
+    const { run } = this;
+    return element.pieces.flatMap((piece): Unit[] => {
+      if (piece.type === "deleted") return run.removed.idsIn(rangeOf(piece)).map((id) => ({ id, content: undefined, style: PLAIN }));
+      if (piece.type !== "shared" || piece.shared.kind !== "text") return [{ id: piece.id, content: piece, style: PLAIN }];
+      run.wrote(piece.id);
+      return unitsOf(run, piece.shared, path, (key, value) => markOf(run, this.#schema, path, key, value));
+    });
+  }
+
+  #mergeInline(units: readonly Unit[], branch: Branch | undefined, path: YjsPath, home: () => Branch): void {
+    const [{ run }, { glyphs }] = [this, this.outline];
+    if (branch) locateCopies(run, units, branch.glyphs, glyphs);
+    if (branch && wasMoved(branch) && units.some(({ id, content }) => content === undefined && !glyphs.has(id))) {
+      run.report(path, "CONFLICT", "this block was moved in Driftwood, so text that was deleted from it in Yjs stays");
+    }
+    units.forEach(({ id, content }, index) => {
+      const glyph = typeof content === "object" && content.type === "shared" ? glyphs.get(id)?.value : undefined;
+      if (typeof glyph?.insert === "object") glyph.insert = this.#mergeInlineNode(content as Piece & { shared: Shared }, glyph.insert, [...path, index]);
+    });
+    const start = (): Anchor<PageGlyph> => {
+      const first = branch ? undefined : glyphs.get(units.find(({ id }) => glyphs.has(id))?.id ?? -1);
+      return first ? (first.chain.slots().find(({ next }) => next === first) ?? first.chain) : home().glyphs;
+    };
+    mergeUnits(run, units, path, glyphs, start, (piece, index) => this.#createInlineNode(piece, [...path, index]));
+  }
+
+  #createInlineNode(piece: Piece, path: YjsPath): Node | undefined {
+    return this.run.attempt(path, piece.id, () => {
+      if (piece.type !== "shared") return notInSchema("this is neither text nor an element");
+      const node = this.#wholeNode(piece.shared, path);
+      if (!node.isInline) notInSchema(`the schema's node "${node.type.name}" is a block, but this one is inline`);
+      if (!node.isLeaf) this.run.remember(piece.id, [checksum(node.content.toJSON())]);
+      return node;
+    });
+  }
+
+  /** A page stores the content of an inline node, such as a footnote, as one value. */
+  #mergeInlineNode({ id, shared }: { id: Id; shared: Shared }, current: Node, path: YjsPath): Node {
+    const { run } = this;
+    const node = mergeAttributes(run, shared, current, path);
+    const content = !node.isLeaf && this.#hasEdits(shared) && run.attempt(path, undefined, () => this.#wholeNode(shared, path).content);
+    if (!content || content.eq(node.content)) return node;
+    if (run.ledger.checksums.get(id)?.[0] !== checksum(node.content.toJSON())) {
+      run.decline(path, undefined, content.toJSON());
+      return node;
+    }
+    run.remember(id, [checksum(content.toJSON())]);
+    return node.copy(content);
+  }
+
+  #hasEdits({ pieces }: Shared): boolean {
+    const { added, removed } = this.run;
+    return pieces.some((piece) => [added, removed].some((set) => set.within(rangeOf(piece)).length > 0) || (piece.type === "shared" && this.#hasEdits(piece.shared)));
+  }
+
+  #wholeNode(element: Shared, path: YjsPath): Node {
+    const { type, attrs } = markupOf(this.run, this.#schema, element, path);
+    const units = this.#unitsOf(element, path).filter(({ content }) => content !== undefined);
+    const children = units.map(({ content, style }) => {
+      if (typeof content === "string") return this.#schema.text(content, decodeMarks(this.#schema, style.marks));
+      return content?.type === "shared" ? this.#wholeNode(content.shared, path) : notInSchema("this node holds an embed");
+    });
+    const node = checked(`the content of "${type.name}"`, () => type.createChecked(attrs, children));
+    storable(node.toJSON());
+    for (const { id, content } of units) this.run.wrote(id, widthOf(content));
+    return node;
+  }
+}

@@ -1,0 +1,88 @@
+/** Importing a page, step 1: reads the current page as a mutable tree, in which blocks and characters carry their Yjs IDs. */
+import type { Node } from "prosemirror-model";
+
+import type { Block } from "../../prosemirror/blocks.js";
+import { encodeMarks } from "../../prosemirror/codec.js";
+import { tokenOf } from "../../prosemirror/follow-moves.js";
+import type { Page } from "../../prosemirror/page.js";
+import { storedRuns } from "../../prosemirror/runs.js";
+import { clockOf, type Id } from "../ids.js";
+import type { Glyph } from "../inline.js";
+import type { Run } from "../run.js";
+import { Chain, indexSlots, type Slot } from "../sequence.js";
+import { type Character, charactersOf, widthOf } from "../target.js";
+import type { YjsPath } from "../types.js";
+
+/** A code point or an inline node. One that is already in the page has a position and a stored character. */
+export type PageGlyph = Glyph<Node> & { readonly pos?: number; readonly stored?: Character; isDropped?: true };
+export type StoredGlyph = PageGlyph & { readonly stored: Character };
+
+export interface Branch {
+  /** Gives the type, attributes and marks. Its content does not count. */
+  markup: Node;
+  readonly blocks: Chain<Branch>;
+  readonly glyphs: Chain<PageGlyph>;
+  /** The block in the current page, unless the branch is new. */
+  readonly block?: Block;
+  /** Where its element is in the Yjs document, if it has one there. */
+  path?: YjsPath;
+}
+
+export interface Outline {
+  readonly root: Branch;
+  readonly blocks: ReadonlyMap<Id, Slot<Branch>>;
+  readonly glyphs: Map<Id, Slot<PageGlyph>>;
+  /** For each chain, the block whose content it is. */
+  readonly owners: ReadonlyMap<object, Slot<Branch>>;
+}
+
+export const newBranch = (markup: Node, path?: YjsPath): Branch => ({ markup, blocks: new Chain(), glyphs: new Chain(), ...(path && { path }) });
+
+export const wasMoved = ({ block }: Branch): boolean => block !== undefined && tokenOf(block) !== undefined;
+
+/** An imported block's ID spells the ID of its Yjs element, so the ledger need not list it. */
+export const blockIdOf = ({ source }: Run, id: Id): string => `${source.clients.clientOf(id).toString(36)}-${clockOf(id).toString(36)}`;
+
+export function elementOf({ source, ledger }: Run, block: string): Id | undefined {
+  const [, client, clock] = /^([\da-z]{1,11})-([\da-z]{1,6})$/.exec(block) ?? [];
+  return ledger.aliases.get(block) ?? (client === undefined ? undefined : source.clients.id(parseInt(client, 36), parseInt(clock!, 36)));
+}
+
+/** The characters of a page by their offset. */
+export function charactersByOffset({ text }: Page): Character[] {
+  const byOffset: Character[] = [];
+  for (const character of charactersOf(text)) byOffset[character.offset] = character;
+  return byOffset;
+}
+
+export function glyphsOf(line: Block, characters: readonly Character[]): StoredGlyph[] {
+  const glyphs: StoredGlyph[] = [];
+  for (const { node, text, pos, at } of line.node.inlineContent ? storedRuns(line) : []) {
+    const marks = encodeMarks(node.marks);
+    let offset = 0;
+    for (const insert of text || [node]) {
+      glyphs.push({ insert, marks, pos: pos + offset, stored: characters[at + offset]! });
+      offset += widthOf(insert);
+    }
+  }
+  return glyphs;
+}
+
+export function readOutline(run: Run, page: Page): Outline {
+  const [blocks, glyphs, owners] = [new Map<Id, Slot<Branch>>(), new Map<Id, Slot<PageGlyph>>(), new Map<object, Slot<Branch>>()];
+  const characters = charactersByOffset(page);
+  const read = (block: Block): Branch => {
+    const branch: Branch = {
+      markup: block.node,
+      block,
+      blocks: Chain.of(block.children.map(read), (child) => elementOf(run, child.block!.id)),
+      glyphs: Chain.of<PageGlyph>(glyphsOf(block, characters), ({ stored }) => run.ledger.idAt(stored!)),
+    };
+    indexSlots(branch.blocks, blocks);
+    indexSlots(branch.glyphs, glyphs);
+    for (const slot of branch.blocks.slots()) owners.set(slot.value.blocks, slot).set(slot.value.glyphs, slot);
+    return branch;
+  };
+  // An empty text displays a paragraph that is not stored.
+  return { root: characters.length > 0 ? read(page.blocks.root) : newBranch(page.doc), blocks, glyphs, owners };
+}

@@ -1,0 +1,148 @@
+/** The record that one import leaves in the document, and its encoding. docs/internals/yjs.md specifies the format. */
+import { DriftwoodError } from "../error.js";
+import { type Clients, clockOf, type Id, type IdRange, IdSet } from "./ids.js";
+
+const FORMAT = 1;
+/** No document holds more characters and values. The bound keeps a forged record from exhausting the memory. */
+const LINKED_MAX = 2 ** 26;
+
+/** Consecutive dots that hold consecutive Yjs items. */
+export interface Link {
+  readonly replica: string;
+  readonly seq: number;
+  readonly id: Id;
+  length: number;
+}
+
+export interface ImportRecord {
+  /** The links and aliases of a higher generation override those of a lower one. */
+  readonly generation: number;
+  /** Ranks concurrent imports. It grows with the insertions and deletions in the Yjs state. */
+  readonly weight: number;
+  readonly written: IdSet;
+  /** Deleted in Yjs before any import wrote them. */
+  readonly obsolete: IdSet;
+  /** Deleted in Yjs after an import wrote them. */
+  readonly removed: IdSet;
+  /** Values that lost a conflict. */
+  readonly declined: IdSet;
+  /** Items that a document cannot hold. */
+  readonly failed: IdSet;
+  readonly links: readonly Link[];
+  /** Checksums of marks and attributes, whose values Yjs drops when they change. */
+  readonly checksums: ReadonlyMap<Id, readonly number[]>;
+  /** The blocks whose ID does not spell the ID of their Yjs element. */
+  readonly aliases: ReadonlyMap<string, Id>;
+}
+
+/** Equal records give equal bytes, whatever the order of `clients`. */
+export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array {
+  const bytes: number[] = [];
+  const number = (value: number): void => {
+    for (; value > 127; value = Math.floor(value / 128)) bytes.push((value % 128) + 128);
+    bytes.push(value);
+  };
+  const signed = (value: number): void => number(value < 0 ? -2 * value - 1 : 2 * value);
+  const list = <T>(items: readonly T[], write: (item: T) => void): void => {
+    number(items.length);
+    for (const item of items) write(item);
+  };
+  const string = (text: string): void => list([...new TextEncoder().encode(text)], number);
+  const [client, replica, checksum] = [internOnWrite(number, number), internOnWrite(number, string), internOnWrite(number, number)];
+  const clocks = new Map<number, number>();
+  const id = (value: Id, length = 0): void => {
+    const owner = clients.clientOf(value);
+    client(owner);
+    signed(clockOf(value) - (clocks.get(owner) ?? 0));
+    clocks.set(owner, clockOf(value) + length);
+  };
+  const range = ([start, end]: IdRange): void => {
+    number(end - start);
+    id(start, end - start);
+  };
+
+  for (const field of [FORMAT, record.generation, record.weight]) number(field);
+  // Written and obsolete IDs alternate, so their union has few ranges.
+  for (const { ranges } of [IdSet.union([record.written, record.obsolete]), record.obsolete, record.removed, record.declined, record.failed]) {
+    list([...ranges].sort(([a], [b]) => clients.clientOf(a) - clients.clientOf(b) || a - b), range);
+  }
+  let seq = 0;
+  list(record.links, (link) => {
+    replica(link.replica);
+    signed(link.seq - seq);
+    range([link.id, link.id + link.length]);
+    seq = link.seq + link.length;
+  });
+  list([...record.checksums], ([item, sums]) => {
+    id(item);
+    list(sums, checksum);
+  });
+  list([...record.aliases], ([block, item]) => {
+    string(block);
+    id(item);
+  });
+  return Uint8Array.from(bytes);
+}
+
+export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord {
+  let offset = 0;
+  const number = (): number => {
+    for (let value = 0, scale = 1; scale < Number.MAX_SAFE_INTEGER; scale *= 128) {
+      const byte = bytes[offset++] ?? damaged();
+      value += (byte & 127) * scale;
+      if (byte < 128) return value;
+    }
+    return damaged();
+  };
+  const signed = (value = number()): number => (value % 2 === 0 ? value / 2 : -(value + 1) / 2);
+  const list = <T>(read: () => T, length = number()): T[] => (length > bytes.length ? damaged() : Array.from({ length }, () => read()));
+  const string = (): string => new TextDecoder().decode(Uint8Array.from(list(number)));
+  const [client, replica, checksum] = [internOnRead(number, number), internOnRead(number, string), internOnRead(number, number)];
+  const clocks = new Map<number, number>();
+  const range = (length = number()): IdRange => {
+    const owner = client();
+    const clock = (clocks.get(owner) ?? 0) + signed();
+    if (clock < 0 || clockOf(clock + length) !== clock + length) damaged();
+    clocks.set(owner, clock + length);
+    return [clients.id(owner, clock), clients.id(owner, clock + length)];
+  };
+  const id = (): Id => range(0)[0];
+  const set = (): IdSet => new IdSet(list(range));
+
+  if (number() !== FORMAT) throw new DriftwoodError("FORMAT_TOO_NEW", "a later version of driftwood-sync has imported into this document; update the package");
+  const [generation, weight, handled, obsolete, removed, declined, failed] = [number(), number(), set(), set(), set(), set(), set()];
+  let [end, linked] = [0, 0];
+  const links = list((): Link => {
+    const [owner, seq, [first, last]] = [replica(), end + signed(), range()];
+    end = seq + last - first;
+    if ((linked += last - first) > LINKED_MAX) damaged();
+    return { replica: owner, seq, id: first, length: last - first };
+  });
+  const [checksums, aliases] = [new Map(list(() => [id(), list(checksum)] as const)), new Map(list(() => [string(), id()] as const))];
+  if (offset !== bytes.length) damaged();
+  return { generation, weight, written: handled.difference(obsolete), obsolete, removed, declined, failed, links, checksums, aliases };
+}
+
+/** Writes a value's index in a table, followed by the value if it is new. */
+function internOnWrite<T>(number: (index: number) => void, write: (value: T) => void): (value: T) => void {
+  const table = new Map<T, number>();
+  return (value) => {
+    number(table.get(value) ?? table.size);
+    if (table.has(value)) return;
+    table.set(value, table.size);
+    write(value);
+  };
+}
+
+function internOnRead<T>(number: () => number, read: () => T): () => T {
+  const table: T[] = [];
+  return () => {
+    const index = number();
+    if (index === table.length) table.push(read());
+    return table[index] ?? damaged();
+  };
+}
+
+export function damaged(): never {
+  throw new DriftwoodError("BAD_BYTES", 'the root "driftwood:yjs" holds a damaged import record; restore a version from before it was overwritten');
+}

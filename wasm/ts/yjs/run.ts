@@ -1,0 +1,153 @@
+/** The state of one pass of an import: what is new in the Yjs document, what the pass has written, and its problems. */
+import { DriftwoodError } from "../error.js";
+import { asValue, checkSize, digest, isObject, keyOf, VALUE_BYTES_MAX } from "../prosemirror/values.js";
+import type { Value } from "../types.js";
+import { type Id, type IdRange, IdSet } from "./ids.js";
+import type { Ledger } from "./ledger.js";
+import { mapStrings, type Picture } from "./pictures.js";
+import type { ImportRecord, Link } from "./record.js";
+import type { Source } from "./source.js";
+import type { Dot } from "./target.js";
+import type { YjsPath, YjsProblem } from "./types.js";
+
+/** The errors that concern one value. Any other error ends the import. */
+const REFUSALS = ["INVALID_VALUE", "LIMIT_VALUE", "LIMIT_KEY", "LIMIT_DEPTH", "SPLIT_SURROGATE", "UNSUPPORTED", "NOT_IN_SCHEMA"];
+const KEY_BYTES_MAX = 1024;
+
+export class Run {
+  /** The imported items that have been deleted in Yjs since. */
+  readonly removed: IdSet;
+  /** The live items that no import has written. */
+  readonly added: IdSet;
+  readonly usedPictures = new Set<Picture>();
+  /** Whether the pass has adapted an edit to one of Driftwood. It then outranks a concurrent import of the same state. */
+  hasAdapted = false;
+  readonly #problems = new Map<string, YjsProblem>();
+  readonly #written: [Id, Id][] = [];
+  readonly #declined: IdRange[] = [];
+  readonly #failed: IdRange[] = [];
+  readonly #links: Link[] = [];
+  readonly #checksums = new Map<Id, readonly number[]>();
+  readonly #aliases = new Map<string, Id>();
+  #overrides = false;
+
+  constructor(
+    readonly source: Source,
+    readonly ledger: Ledger,
+    private readonly pictures: ReadonlyMap<string, Picture>,
+  ) {
+    this.removed = source.deleted.difference(ledger.deleted).intersection(ledger.written);
+    this.added = source.known.difference(source.deleted).difference(ledger.handled);
+  }
+
+  get problems(): YjsProblem[] {
+    return [...this.#problems.values()];
+  }
+
+  report(path: YjsPath, code: string, message: string, value?: unknown): void {
+    this.#problems.set(JSON.stringify([path, message]), { path, code, message, ...(value !== undefined && { value }) });
+  }
+
+  /** Returns the result of `write`, or reports why the item `id` cannot be stored. The next import tries it again. */
+  attempt<T>(path: YjsPath, id: Id | undefined, write: () => T): T | undefined {
+    try {
+      return write();
+    } catch (error) {
+      if (!(error instanceof DriftwoodError && REFUSALS.includes(error.code))) throw error;
+      this.report(path, error.code, error.message);
+      if (id !== undefined) this.#failed.push([id, id + 1]);
+      return undefined;
+    }
+  }
+
+  /** Reports a value that lost a conflict. It stays out even if the winner is deleted in Driftwood. */
+  decline(path: YjsPath, id: Id | undefined, value: unknown): void {
+    this.report(path, "CONFLICT", "this was also changed elsewhere, and the document keeps that change", value);
+    this.lost(id);
+  }
+
+  lost(id: Id | undefined): void {
+    if (id !== undefined) this.#declined.push([id, id + 1]);
+  }
+
+  verify(path: YjsPath, isEqual: boolean): void {
+    if (!isEqual) this.report(path, "MISMATCH", "this does not read back as it was written; compare it with the Yjs document");
+  }
+
+  /** Replaces large `data:` URLs with those of attachments. */
+  withAttachments(value: unknown): unknown {
+    if (this.pictures.size === 0) return value;
+    return mapStrings(value, (text) => {
+      const picture = this.pictures.get(text);
+      if (picture) this.usedPictures.add(picture);
+      return picture?.url ?? text;
+    });
+  }
+
+  wrote(id: Id, length = 1): void {
+    const last = this.#written.at(-1);
+    if (last?.[1] === id) last[1] += length;
+    else this.#written.push([id, id + length]);
+  }
+
+  /** Records that a dot holds an item. */
+  link(id: Id, dot: Dot): void {
+    const [last, { replica, seq }] = [this.#links.at(-1), dot];
+    this.#overrides ||= this.ledger.idAt(dot) !== undefined;
+    if (last?.replica === replica && last.seq + last.length === seq && last.id + last.length === id) last.length += 1;
+    else this.#links.push({ replica, seq, id, length: 1 });
+  }
+
+  alias(block: string, id: Id): void {
+    this.#overrides ||= this.ledger.aliases.has(block);
+    this.#aliases.set(block, id);
+  }
+
+  /** Records a written mark or attribute with its checksums. */
+  remember(id: Id, checksums: readonly number[]): void {
+    this.#overrides ||= this.ledger.checksums.has(id);
+    this.#checksums.set(id, checksums);
+    this.wrote(id);
+  }
+
+  /** The record of this pass, or `undefined` if the pass found nothing new. */
+  record(): ImportRecord | undefined {
+    const { source, ledger, removed } = this;
+    const sets = {
+      removed,
+      written: new IdSet(this.#written).difference(ledger.handled),
+      obsolete: source.deleted.difference(ledger.handled),
+      declined: new IdSet(this.#declined).difference(ledger.declined),
+      failed: new IdSet(this.#failed).difference(ledger.failed),
+    };
+    if (this.#links.length === 0 && Object.values(sets).every(({ size }) => size === 0)) return undefined;
+    // A record that overrides nothing must not depend on which other imports this replica has seen.
+    const generation = this.#overrides ? ledger.records.size : 0;
+    const weight = 2 * (source.known.size + source.deleted.size) + Number(this.hasAdapted);
+    return { ...sets, generation, weight, links: this.#links, checksums: this.#checksums, aliases: this.#aliases };
+  }
+}
+
+/** Checks a mark, embed or attribute in advance, because one refused value would fail the write of its whole text. */
+export function storable(value: unknown): Value {
+  const converted = asValue(value);
+  checkSize(converted, VALUE_BYTES_MAX - 4_096);
+  return converted;
+}
+
+export function checkKey(key: string): void {
+  asValue(key);
+  if (new TextEncoder().encode(key).length > KEY_BYTES_MAX) throw new DriftwoodError("LIMIT_KEY", `the name exceeds ${KEY_BYTES_MAX} bytes`);
+}
+
+export function unsupported(reason: string): never {
+  throw new DriftwoodError("UNSUPPORTED", reason);
+}
+
+/** A nonzero checksum of 21 bits that ignores the order of keys. It is part of the stored format. */
+export const checksum = (value: unknown): number => (digest(keyOf(ordered(value))) % 2_097_143) + 1;
+
+function ordered(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(ordered);
+  return isObject(value) ? Object.keys(value).sort().map((key) => [key, ordered(value[key])]) : (value ?? null);
+}

@@ -1,0 +1,77 @@
+/** Places the new items of a Yjs sequence among the current elements of a text, list or block. */
+import type { Id } from "./ids.js";
+import type { Run } from "./run.js";
+
+/** A place after which a slot can be inserted. */
+export interface Anchor<T> {
+  next: Slot<T> | undefined;
+  readonly chain: Chain<T>;
+}
+
+export interface Slot<T> extends Anchor<T> {
+  /** The Yjs item, unless the element comes from a Driftwood edit. */
+  id: Id | undefined;
+  readonly value: T;
+  readonly isNew: boolean;
+}
+
+/** A linked list. As an anchor, it stands for its own start. */
+export class Chain<T> implements Anchor<T> {
+  next: Slot<T> | undefined;
+  readonly chain: Chain<T> = this;
+
+  /** Creates the chain of some existing elements. */
+  static of<T>(values: readonly T[], idOf: (value: T) => Id | undefined): Chain<T> {
+    const chain = new Chain<T>();
+    values.reduce<Anchor<T>>((anchor, value) => insertAfter(anchor, idOf(value), value, false), chain);
+    return chain;
+  }
+
+  slots(): Slot<T>[] {
+    const slots: Slot<T>[] = [];
+    for (let slot = this.next; slot; slot = slot.next) slots.push(slot);
+    return slots;
+  }
+}
+
+export function insertAfter<T>(anchor: Anchor<T>, id: Id | undefined, value: T, isNew = true): Slot<T> {
+  return (anchor.next = { id, value, isNew, next: anchor.next, chain: anchor.chain });
+}
+
+export function indexSlots<T>(chain: Chain<T>, index = new Map<Id, Slot<T>>()): Map<Id, Slot<T>> {
+  for (let slot = chain.next; slot; slot = slot.next) if (slot.id !== undefined) index.set(slot.id, slot);
+  return index;
+}
+
+/**
+ * Moves the anchor of the new item `id` past concurrent insertions. Those of other Yjs clients come first if their client ID is lower,
+ * as in Yjs. Driftwood's come first if `yields`.
+ */
+export function skipConcurrent<T>({ source: { known, clients } }: Run, anchor: Anchor<T>, id: Id, yields: boolean): Anchor<T> {
+  const isUnseen = (slot: Slot<T> | undefined): boolean => slot?.id !== undefined && !known.has(slot.id);
+  // A run of unseen items is passed whole or not at all, so that no word is split.
+  const passesUnseen = isUnseen(anchor.next) && clients.clientOf(anchor.next!.id!) < clients.clientOf(id);
+  while (anchor.next && (anchor.next.id === undefined ? yields : passesUnseen && isUnseen(anchor.next))) anchor = anchor.next;
+  return anchor;
+}
+
+/**
+ * Inserts each item for which `create` returns a value after its nearest predecessor in `located`, or else at `start`.
+ * If its direct predecessor was replaced in Driftwood, the item follows the replacement.
+ */
+export function place<I extends { readonly id: Id }, T>(
+  run: Run, items: readonly I[], located: ReadonlyMap<Id, Slot<T>>, start: () => Anchor<T>, create: (item: I, index: number) => T | undefined,
+): void {
+  let anchor: Anchor<T> | undefined;
+  let previous: "kept" | "gone" | "new" = "kept";
+  items.forEach((item, index) => {
+    const slot = located.get(item.id);
+    const value = slot ? undefined : create(item, index);
+    if (value !== undefined) {
+      anchor ??= start();
+      anchor = insertAfter(previous === "new" ? anchor : skipConcurrent(run, anchor, item.id, previous === "gone"), item.id, value);
+    }
+    anchor = slot ?? anchor;
+    previous = slot ? "kept" : value === undefined ? "gone" : "new";
+  });
+}
