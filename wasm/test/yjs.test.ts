@@ -93,6 +93,14 @@ test("a record of format 1 still places late edits", async () => {
   expect(doc.text("t").toDelta()).toEqual([{ insert: "ne! two" }]);
 });
 
+test("late text does not follow an equal word that was typed elsewhere", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getText("t").insert(0, "tide, wind, "));
+  doc.text("t").applyDelta([{ delete: 4 }, { retain: 8 }, { insert: "tide" }]);
+  ydoc.getText("t").insert(4, "!");
+  await importYjs(doc, ydoc);
+  expect(doc.text("t").toString()).toBe("!, wind, tide");
+});
+
 test("late edits follow a moved element", async () => {
   const { ydoc, doc } = await imported((ydoc) => ydoc.getArray("l").push(["a", "b", new Y.Text("c")]));
   doc.list("l").move(2, 0);

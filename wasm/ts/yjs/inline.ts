@@ -91,8 +91,23 @@ function styleOf(before: readonly number[], now: readonly { mark: StoredMark; su
 
 /** A move, undo or restore writes characters anew. This finds such copies in `chain` by their text, and adds them to `located`. */
 export function locateCopies<G extends Glyph<unknown>>(run: Run, units: readonly Unit[], chain: Chain<G>, located: Map<Id, Slot<G>>): void {
-  const missing = units.filter(({ id, content }) => content !== undefined && !located.has(id) && run.ledger.written.has(id));
-  const foreign = missing.length > 0 ? chain.slots().filter(({ id }) => id === undefined) : [];
+  // A copy lies between the same neighbours as its original. Equal text elsewhere is chance.
+  const gaps = new Map<Anchor<G>, Unit[]>([[chain, []]]);
+  let missing = gaps.get(chain)!;
+  for (const unit of units) {
+    const slot = located.get(unit.id);
+    if (slot?.chain === chain) gaps.set(slot, (missing = []));
+    else if (!slot && unit.content !== undefined && run.ledger.written.has(unit.id)) missing.push(unit);
+  }
+  for (const [anchor, originals] of gaps) {
+    if (originals.length === 0) continue;
+    const foreign: Slot<G>[] = [];
+    for (let slot = anchor.next; slot && !gaps.has(slot); slot = slot.next) if (slot.id === undefined) foreign.push(slot);
+    pairByText(originals, foreign, located);
+  }
+}
+
+function pairByText<G extends Glyph<unknown>>(missing: readonly Unit[], foreign: readonly Slot<G>[], located: Map<Id, Slot<G>>): void {
   if (foreign.length === 0) return;
   const spell = (part: unknown): string => (typeof part === "string" && part.length === 1 ? part : "\ufffc");
   const [a, b] = [missing.map(({ content }) => spell(content)).join(""), foreign.map(({ value }) => spell(value.insert)).join("")];
