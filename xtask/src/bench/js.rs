@@ -89,6 +89,7 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
             "--idle-seconds=1",
         ],
         &["bench/js/history.mjs", "--versions=10", "--keystrokes=20"],
+        &["bench/js/from-yjs.mjs", "20"],
     ] {
         let reads_proc = ["mirror.mjs", "history.mjs"].map(|name| args[0].ends_with(name));
         if reads_proc.contains(&true) && !cfg!(target_os = "linux") {
