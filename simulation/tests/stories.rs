@@ -6,6 +6,7 @@
 //! | `DRIFTWOOD_SEED` | the seed of the first story; later ones count up from it | 1 |
 //! | `DRIFTWOOD_STEPS` | play only the steps with these numbers, separated by commas | all |
 //! | `DRIFTWOOD_SHRINK` | 0: do not shrink a failing story | 1 |
+//! | `DRIFTWOOD_KEEP_GOING` | 1: list every failing seed, instead of stopping at the first | 0 |
 //! | `DRIFTWOOD_TRACE` | 1: print every step and message | 0 |
 
 mod ageing;
@@ -111,9 +112,10 @@ fn random_stories_keep_the_promises() {
     let unreached = Mutex::new(BTreeSet::from(
         rare_events(&Tally::default()).map(|(event, _)| event),
     ));
+    let keeps_going = number_of("DRIFTWOOD_KEEP_GOING") == Some(1);
     // Each story runs on one thread. Every seed below a failing one has been started, so the lowest failure is reproducible.
     let search = || {
-        while failures.lock().unwrap().is_empty() {
+        while keeps_going || failures.lock().unwrap().is_empty() {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + count {
                 return;
@@ -123,6 +125,7 @@ fn random_stories_keep_the_promises() {
                 unreached.lock().unwrap().remove(event);
             }
             if let Some(violation) = result.violations.first() {
+                println!("seed {seed} fails: {violation}");
                 failures.lock().unwrap().insert(seed, violation.clone());
             }
         }

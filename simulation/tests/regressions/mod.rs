@@ -4,6 +4,11 @@
 //! chooses the latencies and replica IDs. A change to the protocol shifts those, so each story runs with several seeds.
 //! Adjust the pauses until most seeds fail without the fix.
 
+mod files;
+mod limits;
+mod listings;
+mod storage;
+
 use driftwood_simulation::{run, Story};
 
 /// The number of seeds with which each story runs.

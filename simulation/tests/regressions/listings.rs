@@ -1,0 +1,1 @@
+//! Regression stories about listings.
