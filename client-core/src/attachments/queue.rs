@@ -198,6 +198,14 @@ impl<E: Clone> Queue<E> {
         }
     }
 
+    /// Lets the next failure of an upload be reported again, because the app has since got another error for the file.
+    pub(crate) fn forget_report(&mut self, file: &FileId) {
+        if let Some(upload) = self.uploads.all.get_mut(file) {
+            // `is_synced` recognizes the files of a purged document by this code.
+            upload.reported.take_if(|code| &**code != "PURGED");
+        }
+    }
+
     /// Answers [`Command::Check`]. A file that the relay has lost becomes unsent again.
     pub fn checked(&mut self, now: Time, file: &FileId, result: Result<RemoteState, Failure<E>>) {
         let Some(tracker) = self.open.get_mut(&file.document) else {

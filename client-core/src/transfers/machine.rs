@@ -438,7 +438,7 @@ impl<E: TransferError> Transfers<E> {
             if let Err(error) = records.change(&file, Change::Carry(size)) {
                 let error = failure(&file, "was not copied", &error).error;
                 if !was_reported {
-                    self.io.emit(Command::Report(file.clone(), error.clone()));
+                    self.report_unwritten(file.clone(), error.clone());
                 }
                 self.unrecorded.insert(file.clone(), (size, error));
             } else {
@@ -452,6 +452,12 @@ impl<E: TransferError> Transfers<E> {
             self.reload(records, name);
             self.touch(name);
         }
+    }
+
+    /// Reports that a file's record could not be written. A refusal that outlasts this failure is reported again.
+    fn report_unwritten(&mut self, file: FileId, error: E) {
+        self.queue.forget_report(&file);
+        self.io.emit(Command::Report(file, error));
     }
 
     fn carry_again(&mut self, records: &mut dyn Records<E>) {
@@ -541,7 +547,7 @@ impl<E: TransferError> Transfers<E> {
                 Queued::SetReference(file, it) => {
                     match records.change(&file, Change::Reference(it)) {
                         Ok(()) => self.reload(records, &file.document),
-                        Err(error) => self.io.emit(Command::Report(file, error)),
+                        Err(error) => self.report_unwritten(file, error),
                     }
                 }
                 Queued::Prefetch(name) => self.io.emit(Command::ReadReferences(name)),
