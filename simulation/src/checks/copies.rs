@@ -88,6 +88,8 @@ impl World {
         if let Some(journal) = shell
             .journal(name)
             .filter(|_| device.host.disk.fault.is_none() && shell.is_persistent(name))
+            // Until the client applies a removal, the app may hold the removed copy, whose versions go with it.
+            .filter(|_| !device.host.disk.has_new_removals())
         {
             let journaled = &mut self.monitor.watches[index].journaled;
             for version in journaled.entry(name.clone()).or_default().drain(..) {

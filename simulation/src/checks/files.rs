@@ -13,6 +13,9 @@ use crate::world::World;
 /// The time for a download from a connected relay.
 const DOWNLOAD_MS: u64 = 5_000;
 
+/// The time for a device to reconnect. It covers the longest backoff.
+const RECONNECT_MAX_MS: u64 = 60_000;
+
 impl World {
     /// Returns whether a device need not notice that its relay has freed a file. It must if its own reference arrives afterwards.
     fn is_freed(&self, index: usize, id: &FileId) -> bool {
@@ -22,7 +25,9 @@ impl World {
             let copy = host.disk.copy(host.user, &id.document);
             let letters = copy.map(|it| referred(&it.load(ReplicaId::new(0))));
             let mut letters = letters.into_iter().flatten();
-            self.monitor.references.contains_key(&key)
+            let held = self.server_of(index).holds.of(&id.document);
+            let reference = self.monitor.references.get(&key);
+            reference.is_some_and(|it| held.contains(*it))
                 && letters.any(|it| sha256(&content::file(it)) == *id.sha256)
         };
         let is_late = self.monitor.freed.get(&key);
@@ -194,7 +199,7 @@ impl World {
         if expected.is_empty() {
             return;
         }
-        self.wait(DOWNLOAD_MS);
+        self.wait_for_downloads();
         for (index, name, content) in expected {
             let (host, relay) = (&self.devices[index].host, &self.server_of(index).files);
             let id = FileId {
@@ -209,6 +214,20 @@ impl World {
                 self.report_on(Kind::FileNotDownloaded, index, &name);
             } else if !self.is_loss_explained(&id) {
                 self.report_on(Kind::ReferenceWithoutFile, index, &name);
+            }
+        }
+    }
+
+    /// Waits for the downloads. A device that had nothing to sync may still be in its backoff, and gets the time to reconnect.
+    fn wait_for_downloads(&mut self) {
+        let deadline = self.now + RECONNECT_MAX_MS;
+        loop {
+            let mut processes = self.devices.iter().filter_map(|it| it.process.as_ref());
+            let were_connected =
+                processes.all(|it| it.files.downloads.is_empty() || it.shell.can_transfer());
+            self.wait(DOWNLOAD_MS);
+            if were_connected || self.now >= deadline {
+                return;
             }
         }
     }
