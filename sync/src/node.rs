@@ -658,7 +658,7 @@ impl Node {
         version: &VersionVector,
     ) -> impl Iterator<Item = Output> + '_ {
         self.cx.start_call(now);
-        self.workspaces.set_stored(document, version);
+        self.workspaces.set_stored(self.cx.now, document, version);
         self.finish_call()
     }
 
@@ -788,7 +788,7 @@ impl Node {
                 // The copy may be older than the one that the indexes know, and then needs a download.
                 let was_open = (self.cx.documents.by_name(&document)).is_some_and(|it| it.open);
                 if !was_open && !version.is_empty() {
-                    self.workspaces.set_stored(&document, &version);
+                    self.workspaces.set_stored(self.cx.now, &document, &version);
                 }
                 self.open(&document, &version, own);
                 self.workspaces.document_saved(&self.cx, &document);

@@ -93,9 +93,9 @@ impl Workspaces {
         self.open.iter_mut().for_each(Workspace::retry_over_limit);
     }
 
-    pub(crate) fn set_stored(&mut self, name: &DocumentName, version: &VersionVector) {
+    pub(crate) fn set_stored(&mut self, now: Time, name: &DocumentName, version: &VersionVector) {
         for workspace in self.containing(name) {
-            workspace.set_closed(name, version);
+            workspace.set_closed(now, name, version);
         }
     }
 
@@ -111,6 +111,8 @@ impl Workspaces {
                 if uplink::is_purged(cx, name) && !workspace.lists_as_purged(name) {
                     let epoch = cx.purge_epochs.get(name).copied();
                     workspace.on_open_result(name, Some(ErrorCode::Purged), epoch);
+                } else if uplink::is_forbidden(cx, name) && workspace.is_stale(name) {
+                    workspace.on_open_result(name, Some(ErrorCode::Forbidden), None);
                 }
             }
         }

@@ -263,14 +263,14 @@ impl<S: Shell> Driver<S> {
         }
     }
 
-    /// Makes the workspaces that do not lead reread a closed document's version. Their listing has that of the closed instance, and
-    /// the leading client may have stored and announced a newer one already.
+    /// Makes the workspaces reread a closed document's version. Their listing has that of the closed instance, and
+    /// another client may have stored and announced a newer one already.
     pub(super) fn on_document_closed(&self, name: &DocumentName) {
         if !self.has_tab_link() {
             return;
         }
         for workspace in &*self.workspaces.borrow() {
-            if workspace.leads.get().is_none() && workspace.is_stored() && workspace.covers(name) {
+            if workspace.is_stored() && workspace.covers(name) {
                 workspace.listener.written(name.as_str());
             }
         }

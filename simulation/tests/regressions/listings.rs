@@ -1,1 +1,107 @@
-//! Regression stories about listings.
+//! Stories in which a workspace's listing must show a purge, a revocation or a deletion.
+
+use super::check;
+
+/// The disk becomes readable after the listing is complete, so the workspace must open the unlisted copy.
+#[test]
+fn revoked_copy_that_a_late_scan_finds_leaves_the_listing() {
+    check(
+        "seed 47667: a shared workspace, tokens for 40 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace, narrow window
+        1. device 0 writes in note 0; wait 26 ms
+        2. device 0 loses power for 0 ms; wait 202 ms
+        10. device 0 has a failing disk for 39678 ms; wait 162 ms
+        14. device 0 loses power for 321 ms; wait 168 ms
+        20. ann's right becomes None; wait 0 ms
+        22. ann's share of note 1 becomes Some(Write); wait 3000 ms",
+    );
+}
+
+/// The relay reports the purge while the full disk has no copy, so the workspace must ask again.
+#[test]
+fn purged_copy_that_is_stored_late_leaves_the_listing() {
+    check(
+        "seed 38581: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0, workspace
+        1. device 0 loses power for 29 ms; wait 213 ms
+        2. device 0 writes in note 0; wait 18 ms
+        4. device 0 has a full disk for 60000 ms; wait 2143 ms
+        5. device 0 writes in note 0; wait 356 ms
+        32. device 1 has its relay purge note 0; wait 24 ms
+        30. device 0 writes in note 1; wait 1451 ms",
+    );
+}
+
+/// The relay refuses an open document before its first write succeeds, and does not repeat the refusal.
+#[test]
+fn revocation_applies_to_a_copy_that_is_stored_afterwards() {
+    check(
+        "seed 29923: a shared workspace, tokens for 40 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace
+        device 2: Native, ann, relay 0, workspace, narrow window
+        8. device 1 has a full disk for 60000 ms; wait 17 ms
+        10. device 0 updates note 3; wait 497 ms
+        44. device 2 updates note 1; wait 0 ms
+        36. ann's right becomes None; wait 0 ms
+        37. ann's share of note 1 becomes Some(Read); wait 3000 ms
+        26. device 0 has a full disk for 60000 ms; wait 16620 ms",
+    );
+}
+
+/// A `Forbidden` error must not replace the stored purge, or the client refills the wiped relay after a restart.
+#[test]
+fn denied_access_keeps_a_known_purge() {
+    check(
+        "seed 59785: a shared workspace, tokens for 40 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Native, ann, relay 0, workspace
+        50. device 0 opens note 1; wait 59 ms
+        51. device 0 writes in note 1; wait 139 ms
+        48. device 1 has its relay purge note 1; wait 13398 ms
+        49. relay 0 is wiped; wait 25 ms
+        43. ann's right becomes None; wait 0 ms
+        44. ann's share of note 0 becomes Some(Read); wait 40000 ms
+        17. device 0 loses power for 0 ms; wait 4006 ms",
+    );
+}
+
+/// The relay's `Shut` message for the closed instance arrives before its refusal of the new one.
+#[test]
+fn document_that_is_reopened_during_its_purge_is_refused() {
+    check(
+        "seed 14028: a workspace for each user, tokens for 3600 s, quota Documents(1)
+        device 0: Native, bob, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window, tab of device 1
+        2. device 2 loses power for 0 ms; wait 0 ms
+        3. device 1 opens note 1; wait 32 ms
+        5. device 0 writes 1500 bytes in note 0; wait 2 ms
+        7. device 1 loses power for 0 ms; wait 38 ms
+        12. device 0 deletes note 0; wait 1717 ms
+        17. device 1 opens note 1; wait 8 ms
+        19. device 2 writes in note 1; wait 33 ms
+        20. device 2 has its relay purge note 1; wait 28 ms
+        18. device 2 opens note 1; wait 233 ms",
+    );
+}
+
+/// A tab rereads the version of a document that it closes, even if it leads at that time.
+#[test]
+fn former_leader_lists_the_version_that_its_sibling_has_stored() {
+    check(
+        "seed 34342: a shared workspace, tokens for 40 s, quota Bytes(2102)
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0, workspace, tab of device 1
+        3. device 1 writes 1500 bytes in note 3; wait 42 ms
+        4. device 2 gets no new token for 30027 ms; wait 1455 ms
+        6. device 2 is offline without notice for 62 ms; wait 23 ms
+        12. device 2 writes 1500 bytes in note 1; wait 96 ms
+        15. device 1 discards note 1; wait 2980 ms",
+    );
+}

@@ -8,7 +8,7 @@ use crate::base::rights::Right;
 use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::output::Output;
-use crate::replication::{packing, transfer};
+use crate::replication::{opens, packing, transfer};
 use crate::state::context::Context;
 use crate::state::document::Document;
 use crate::state::peer::Peer;
@@ -36,6 +36,11 @@ pub(crate) fn refuses(cx: &Context, link: LinkId, key: DocumentKey) -> bool {
 
 /// Records a peer's refusal and stops sending it changes.
 pub(crate) fn on_refusal(cx: &mut Context, link: LinkId, key: DocumentKey, code: ErrorCode) {
+    let is_open = cx.documents.get(key).is_some_and(|it| it.open);
+    if code == ErrorCode::Purged && is_open && cx.is_uplink(link) {
+        // If the document was reopened during the purge, the relay's `Shut` message has removed the peer already.
+        opens::keep_refused(cx, link, key, code);
+    }
     if let Some(document) = cx.documents.get_mut(key) {
         if let Some(peer) = document.peers.get_mut(&link) {
             peer.refused = Some(code);

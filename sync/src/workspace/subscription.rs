@@ -308,6 +308,10 @@ impl Workspace {
         purge_epoch: Option<u64>,
     ) {
         self.changed = true;
+        // A relay that denies access does not say whether the purge was lifted.
+        if refusal == Some(ErrorCode::Forbidden) && self.lists_as_purged(name) {
+            return;
+        }
         self.update(name, &|entry| {
             if entry.is_stored() && !matches!(entry.remote, Summary::Stored { .. }) {
                 entry.forbidden = refusal == Some(ErrorCode::Forbidden);
@@ -338,11 +342,18 @@ impl Workspace {
 
     /// Records the stored version of a closed document. It can be older than the one that the document had in memory, and the
     /// relay's copy is then downloaded.
-    pub(super) fn set_closed(&mut self, name: &DocumentName, version: &VersionVector) {
+    pub(super) fn set_closed(&mut self, now: Time, name: &DocumentName, version: &VersionVector) {
         let was_stale = self.is_stale(name);
         self.set_stored(name, version);
-        if !was_stale && self.index.get(name).is_some_and(WorkspaceEntry::is_listed) {
+        if was_stale {
+            return;
+        }
+        if self.index.get(name).is_some_and(WorkspaceEntry::is_listed) {
             self.schedule(name);
+        } else if self.phase == Phase::Live && self.is_stale(name) {
+            // Only opening an unlisted copy reveals a purge or a revocation. A new document is usually listed during the delay,
+            // which cancels the retry.
+            self.downloads.retry_later(now, name, false);
         }
     }
 
@@ -403,7 +414,7 @@ impl Workspace {
             .is_some_and(|it| it.state() == DocumentState::Purged)
     }
 
-    fn is_stale(&self, name: &DocumentName) -> bool {
+    pub(super) fn is_stale(&self, name: &DocumentName) -> bool {
         self.index
             .get(name)
             .is_some_and(|it| it.is_stale(self.keep))
