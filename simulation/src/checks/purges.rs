@@ -44,6 +44,8 @@ impl Monitor {
     pub(super) fn on_changed(&mut self, name: &DocumentName, change: &Change) {
         if let Some(purge) = self.purges.get_mut(name).filter(|_| change.base.is_empty()) {
             purge.is_upheld = false;
+            // The new document is listed until a relay refuses it.
+            purge.shown.clear();
         }
     }
 
@@ -156,10 +158,15 @@ impl World {
         if !purge.is_binding() || host.right_to(name).is_none() {
             return None;
         }
+        // The first release writes no outbox entry, so no upload is tried that could fail. The listing shows the purge instead.
+        let is_untried = host.disk.lists_as_purged(host.user, name)
+            && matches!(host.disk.copy(host.user, name), Some(it) if it.has_unsent_of_first_release());
         // The Rust client withdraws the acknowledgements, so that `driftwood forget` warns before it removes the only copy.
         let is_explained = (host.setup.profile == Profile::Native
             || self.may_stay_unsent(index, name))
-            && (purge.is_lost || shell.refusal(host, name) == Some(ErrorCode::Purged));
+            && (purge.is_lost
+                || is_untried
+                || shell.refusal(host, name) == Some(ErrorCode::Purged));
         if self.is_listed(index, name) {
             return Some(Kind::PurgedDocumentReturns);
         }

@@ -60,7 +60,7 @@ impl StoredCopy {
         (self.snapshot, self.deltas) = (Some(snapshot), Vec::new());
     }
 
-    pub(super) fn has_unsent_of_first_release(&self) -> bool {
+    pub(crate) fn has_unsent_of_first_release(&self) -> bool {
         self.is_from_first_release && !self.acks.relay.includes(&self.version)
     }
 
