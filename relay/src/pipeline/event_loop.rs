@@ -611,8 +611,9 @@ impl EventLoop {
                 delta,
                 from,
                 to,
-                origin: _,
+                origin,
             } => {
+                let compaction = self.compaction_after(&document, delta.len() as u64, origin);
                 self.unstored_bytes += delta.len();
                 self.due.search(&document, &delta);
                 self.ask(Task::Append {
@@ -622,6 +623,9 @@ impl EventLoop {
                     to,
                     taken: std::time::Instant::now(),
                 });
+                if let Some(task) = compaction {
+                    self.ask(task);
+                }
             }
             Output::Load {
                 link,

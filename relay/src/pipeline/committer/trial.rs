@@ -30,6 +30,8 @@ pub(crate) struct Trial {
     pub(crate) merges: bool,
     /// The documents to compact before the write is measured, to free up space for it.
     pub(crate) compact: Vec<DocumentName>,
+    /// Set if the delta is already stored, so that the trial ends after the compaction.
+    pub(crate) only_compacts: bool,
     /// How much the write grows the document. Until the trial merge has run, this is the delta's full size.
     pub(crate) growth: Growth,
     /// The decoded size of the document's stored deltas; `None` until it has been measured.
@@ -50,6 +52,7 @@ impl Trial {
             delta,
             merges: false,
             compact: Vec::new(),
+            only_compacts: false,
             growth: Growth::default(),
             decoded_bytes: None,
             decoded_counter: 0,
@@ -88,6 +91,11 @@ pub(crate) fn run_trial(
             Ok(()) | Err(BuildError::SetAside | BuildError::TooLarge(_)) => {}
             Err(error) => tracing::warn!(document = document.as_str(), %error, "compaction failed"),
         }
+    }
+    if trial.only_compacts {
+        let document = trial.document;
+        let _ = done.send(Done::Checkpointed { document });
+        return builds.tidy(store);
     }
     match merges.then(|| merge(store, builds, &trial)).flatten() {
         Some((before, growth)) => (trial.decoded_bytes, trial.growth) = (Some(before), growth),

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_net::clock;
 use driftwood_sync::{
-    counted_bytes, AnchorCheck, DocumentName, ErrorCode, Growth, Input, ProtocolError, Reporter,
+    counted_bytes, AnchorCheck, DocumentName, ErrorCode, Growth, Input, LinkId, LinkKind,
+    ProtocolError, Reporter,
 };
 
 use super::shared::Waiting;
@@ -41,6 +42,32 @@ impl EventLoop {
             anchors: Some(AnchorCheck::Failed),
             ..Trial::new(document, delta)
         })));
+    }
+
+    /// Returns the compaction that must follow a delta of `bytes`, if a linked relay has added much to a large log.
+    ///
+    /// A client's write near the limit compacts the log in its trial. A linked relay's delta has no trial, so repeated or
+    /// overwritten content could make the log too large to build before its next checkpoint.
+    pub(super) fn compaction_after(
+        &self,
+        document: &DocumentName,
+        bytes: u64,
+        origin: Option<LinkId>,
+    ) -> Option<Task> {
+        let max = self.budgets.builds.decoded_max();
+        // The minimum length keeps the work proportional to the bytes received.
+        if bytes < max / 16 || self.node.size(document) <= bytes.max(max / 4) {
+            return None;
+        }
+        let sender = self.node.links().find(|it| Some(it.link) == origin)?;
+        (sender.kind == LinkKind::Mesh).then(|| {
+            Task::Try(Box::new(Trial {
+                merges: true,
+                compact: vec![document.clone()],
+                only_compacts: true,
+                ..Trial::new(document.clone(), Arc::from([]))
+            }))
+        })
     }
 
     fn queue_trial(&mut self, mut trial: Box<Trial>) {
