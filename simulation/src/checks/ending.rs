@@ -107,6 +107,7 @@ impl World {
     /// Waits until no work remains, or the time is up. Returns what remains.
     fn settle(&mut self, max_ms: u64) -> Vec<Violation> {
         let (start, mut pause) = (self.now, 500);
+        let (mut watched_since, mut freed) = (start, self.freed_count());
         loop {
             self.wait(pause.min(start + max_ms - self.now));
             let (remaining, waited) = (self.remaining(), self.now - start);
@@ -114,7 +115,12 @@ impl World {
                 return remaining;
             }
             let is_refusal = |it: &Violation| refusal(it).is_some();
-            if waited == max_ms || waited >= WATCH_MS && remaining.iter().all(is_refusal) {
+            // Expiry makes room in a quota, which a client only finds out at its next retry.
+            if freed != self.freed_count() {
+                (watched_since, freed) = (self.now, self.freed_count());
+            }
+            let is_watched = self.now - watched_since >= WATCH_MS;
+            if waited == max_ms || is_watched && remaining.iter().all(is_refusal) {
                 // A periodic retry hides its document's error while it runs, so it gets the time to end.
                 if !remaining.iter().all(is_refusal) {
                     self.wait(1_500);
@@ -123,6 +129,11 @@ impl World {
             }
             pause = (pause * 2).min(16_000);
         }
+    }
+
+    /// The number of documents and files that the relays have freed.
+    fn freed_count(&self) -> usize {
+        self.monitor.tally.expiries + self.monitor.tally.freed_files
     }
 
     fn check_refusals(&mut self, refused: Vec<Violation>) {
@@ -135,7 +146,9 @@ impl World {
         for index in 0..self.devices.len() {
             self.cut_links(End::Device(index), false);
         }
+        let freed = self.freed_count();
         let remaining = self.settle(RECONNECT_MS);
+        let has_new_room = self.freed_count() > freed;
         for violation in refused {
             let (Some(code), Some((index, _)), Some(name)) =
                 (refusal(&violation), violation.device, &violation.document)
@@ -147,6 +160,9 @@ impl World {
                     && other.document.as_ref() == Some(name)
                     && other.device.is_some_and(|(other, _)| other == index)
             };
+            if has_new_room && code != ErrorCode::Forbidden && !remaining.iter().any(is_same) {
+                continue;
+            }
             let is_file = matches!(violation.kind, Kind::FileNotUploaded(..));
             let kind = if is_file && remaining.iter().any(is_same) {
                 continue;
