@@ -54,6 +54,8 @@ pub(crate) struct Workspace {
     /// Entries to mark as missing when the running listing completes, unless one of the relay's `Listing` messages
     /// contains them.
     unconfirmed: BTreeSet<DocumentName>,
+    /// The documents whose last download reached memory but not storage.
+    unstored: BTreeSet<DocumentName>,
 }
 
 impl Workspace {
@@ -75,6 +77,7 @@ impl Workspace {
             resubscribe_at: None,
             symbols: FIRST_SYMBOLS,
             unconfirmed: BTreeSet::new(),
+            unstored: BTreeSet::new(),
         };
         workspace.set_keep(keep);
         workspace
@@ -345,10 +348,15 @@ impl Workspace {
     pub(super) fn set_closed(&mut self, now: Time, name: &DocumentName, version: &VersionVector) {
         let was_stale = self.is_stale(name);
         self.set_stored(name, version);
+        let was_unstored = self.unstored.remove(name);
         if was_stale {
             return;
         }
-        if self.index.get(name).is_some_and(WorkspaceEntry::is_listed) {
+        if was_unstored && self.is_stale(name) {
+            // Without a delay, the download would repeat in a loop for as long as the disk is full.
+            self.downloads.dequeue(name);
+            self.downloads.retry_later(now, name, true);
+        } else if self.index.get(name).is_some_and(WorkspaceEntry::is_listed) {
             self.schedule(name);
         } else if self.phase == Phase::Live && self.is_stale(name) {
             // Only opening an unlisted copy reveals a purge or a revocation. A new document is usually listed during the delay,
@@ -359,6 +367,12 @@ impl Workspace {
 
     pub(super) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
         self.changed = true;
+        if !ok
+            && !self.is_stale(name)
+            && self.index.get(name).is_some_and(WorkspaceEntry::is_listed)
+        {
+            self.unstored.insert(name.clone());
+        }
         if !self.downloads.end_job(name) || !self.is_stale(name) {
             return;
         }
