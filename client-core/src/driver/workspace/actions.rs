@@ -11,7 +11,7 @@ use super::Workspace;
 use crate::driver::io::{Content as _, Shell};
 use crate::driver::{Document, Error, State};
 use crate::status::Goal;
-use crate::workspace::{Action, Deletion, Purpose, Readiness};
+use crate::workspace::{Action, Deletion, Knowledge, Purpose, Readiness};
 
 /// A task of [`Workspace::run`].
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +41,10 @@ impl<S: Shell> Workspace<S> {
         let Task::Prepare(purpose) = task else {
             return self.run_on_document(name, task, is_cancelled).await;
         };
+        if purpose == Purpose::Edit {
+            self.reread_if_empty(name).await;
+            self.check_open(is_cancelled)?;
+        }
         if self.wait_before(name, purpose).is_some() {
             self.run_on_document(name, task, is_cancelled).await?;
         }
@@ -53,8 +57,33 @@ impl<S: Shell> Workspace<S> {
             None if purpose == Purpose::Edit && self.is_incomplete(name) => {
                 Err(Error::Incomplete.into())
             }
+            None if purpose == Purpose::Edit && self.lacks_download(name) => {
+                Err(Error::NotDownloaded(name.clone()).into())
+            }
             None => Ok(false),
         }
+    }
+
+    /// Merges the stored copy into an empty document that has been open since before a sync or a suspension. Another tab may have
+    /// created the document meanwhile.
+    async fn reread_if_empty(&self, name: &DocumentName) {
+        let is_resuming = self.client.leased_id().is_none();
+        let is_due = |it: &Rc<S::Content>| {
+            self.client.options.has_outbox()
+                && it.version().is_empty()
+                && (is_resuming || it.progress().is_loaded)
+        };
+        if let Some(document) = self.client.document(name).filter(is_due) {
+            document.merge_stored().await;
+        }
+    }
+
+    /// Returns whether a listed document is open and was never downloaded. The listing can arrive during the wait for an unknown
+    /// document, and a lost connection ends that wait.
+    fn lacks_download(&self, name: &DocumentName) -> bool {
+        let is_empty = |it: Rc<S::Content>| it.version().is_empty() && !it.progress().is_loaded;
+        self.client.document(name).is_some_and(is_empty)
+            && self.client.core().knowledge(&self.prefix, name) == Knowledge::Listed
     }
 
     /// Returns whether an open document has neither its stored copy nor a relay's.
