@@ -81,6 +81,12 @@ impl Core {
                     self.workspaces.to_refresh.push(document);
                 }
                 Command::Notify(Notice::Event(Event::RelayEpoch { link, epoch })) => {
+                    if self.comparison.replaces_epoch(&self.session, epoch) {
+                        // These downloads would be stored as acknowledged, and too late for the comparison.
+                        while let Some(document) = self.workspaces.fetched.pop_front() {
+                            self.refresh(document.name);
+                        }
+                    }
                     self.comparison.on_epoch(link, epoch);
                 }
                 Command::Notify(Notice::Event(Event::RelayVersion { document, version })) => {
@@ -213,8 +219,12 @@ impl Core {
 impl Core {
     /// Starts syncing a document. If it is open already, this adds a copy whose content the shell has merged into it.
     pub fn open(&mut self, name: &DocumentName, copy: &LocalCopy, own: Option<ReplicaId>) {
+        let has_false_acks = self.session.contradicts_late_copy(name, copy);
         self.session.open(name, copy, own);
         self.scheduler.opened(name);
+        if has_false_acks {
+            return self.comparison.withdraw(&mut self.session, name);
+        }
         self.comparison.on_opened(&mut self.session, name);
     }
 
@@ -496,10 +506,20 @@ impl Core {
 
     /// Reports that [`Command::ReadComparison`] or [`Command::ListCopies`] has failed. It is repeated later.
     pub fn comparison_failed(&mut self, now: Time) {
-        self.comparison.on_failure(now);
+        self.comparison.on_failure(&mut self.session, now);
         // The outcome of each workspace was pending during the read.
         let notice = Command::Notify(Notice::Workspace);
         self.session.commands.push_back(notice);
+    }
+
+    /// Returns whether a failed read keeps the client from finding out what the relay has lost.
+    pub(crate) fn has_comparison_failed(&self) -> bool {
+        self.comparison.retry_at.is_some()
+    }
+
+    /// Reports that the storage can be read again.
+    pub(crate) fn storage_readable(&mut self) {
+        self.comparison.retry_now();
     }
 
     /// Reports that the writes which had failed are now durable.

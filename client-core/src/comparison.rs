@@ -91,7 +91,13 @@ impl Comparison {
         }
     }
 
-    fn withdraw(&mut self, session: &mut Session, name: &DocumentName) {
+    /// Returns whether a connection that has ended had another epoch.
+    pub(crate) fn replaces_epoch(&self, session: &Session, epoch: Option<u64>) -> bool {
+        let mut all = self.epochs.iter();
+        all.any(|(link, other)| *other != epoch && !session.has_link(*link))
+    }
+
+    pub(crate) fn withdraw(&mut self, session: &mut Session, name: &DocumentName) {
         // A copy that cannot be read opens in memory, and has yet to be compared.
         if !session.progress(name).is_some_and(|it| it.is_volatile) {
             self.opened_since_write += usize::from(self.unopened.remove(name));
@@ -117,8 +123,11 @@ impl Comparison {
     }
 
     pub(crate) fn on_opened(&mut self, session: &mut Session, name: &DocumentName) {
+        let has_no_list = self.retry_at.is_some()
+            && !self.is_running
+            && self.state.as_ref().is_some_and(|it| it.is_pending(name));
         // An incomplete list may lack this document.
-        if self.doubts(name) || (self.is_incomplete && !self.is_first) {
+        if self.doubts(name) || ((self.is_incomplete || has_no_list) && !self.is_first) {
             self.unconfirmed.remove(name);
             self.withdraw(session, name);
         }
@@ -250,10 +259,22 @@ impl Comparison {
         }
     }
 
-    pub(crate) fn on_failure(&mut self, now: Time) {
+    pub(crate) fn on_failure(&mut self, session: &mut Session, now: Time) {
+        let newest = self.epochs.last().and_then(|(_, epoch)| *epoch);
+        let is_other_store = (self.state.as_ref().zip(newest))
+            .is_some_and(|(state, epoch)| !state.epochs.contains(&epoch));
+        if self.phase == Phase::Reading && is_other_store {
+            // The state in memory is enough to show the loss.
+            return self.on_read(session, None);
+        }
         if matches!(self.phase, Phase::Reading | Phase::Listing) {
             (self.phase, self.retry_at) = (Phase::Idle, Some(now + RETRY_DELAY));
         }
+    }
+
+    /// Repeats a failed read without waiting for its delay.
+    pub(crate) fn retry_now(&mut self) {
+        self.is_read_due |= self.retry_at.take().is_some();
     }
 
     pub(crate) fn on_storage_recovered(&mut self) {

@@ -109,6 +109,8 @@ impl Scheduler {
             && self.in_flight.len() < places
             && session
                 .progress(name)
+                // A document that is behind its stored copy must be read again.
+                .filter(|it| it.queued.includes(&it.to_upload))
                 .is_some_and(|it| it.unsent() > 0 && it.fault.is_none());
         if continues {
             self.in_flight.insert(name.clone());

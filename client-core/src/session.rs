@@ -292,7 +292,15 @@ impl Session {
         let progress = self
             .update(name)
             .filter(|it| has_relay && !it.acks.relay.includes(version));
-        progress.map(|it| it.to_upload.merge(version)).is_some()
+        let Some(progress) = progress else {
+            return false;
+        };
+        // Another tab may have added content to a discarded document whose upload this one has abandoned.
+        if !progress.queued.includes(version) {
+            progress.reconsider_upload();
+        }
+        progress.to_upload.merge(version);
+        true
     }
 }
 

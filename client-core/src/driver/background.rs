@@ -5,6 +5,7 @@ use driftwood_sync::{DocumentName, Level};
 
 use super::io::{Content as _, Shell};
 use super::{Document, Driver, Error, Follow};
+use crate::client::Core;
 use crate::outbox::OutboxEntry;
 use crate::progress::LocalCopy;
 use crate::status::Goal;
@@ -64,7 +65,9 @@ impl<S: Shell> Driver<S> {
             match shell.read_outbox(owner.clone()).await {
                 Ok(stored) => {
                     entries = stored;
-                    self.storage.hides_unsent.set(false);
+                    if self.storage.hides_unsent.take() {
+                        self.update(Core::storage_readable);
+                    }
                 }
                 Err(error) => {
                     self.on_read_failure();

@@ -74,6 +74,10 @@ impl<S: Shell> Driver<S> {
         if let Some(index) = relay {
             let relay = &mut self.connection.relays.borrow_mut()[index];
             (relay.link, relay.has_accepted, kind) = (Some(link), false, LinkKind::Up);
+        } else {
+            for name in &self.storage.unannounced.take() {
+                self.shell().on_written(name);
+            }
         }
         self.input(Input::Connected { link, kind });
     }

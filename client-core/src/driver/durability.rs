@@ -41,6 +41,8 @@ pub(super) struct StorageState<S: Shell> {
     pub(super) hides_unsent: Cell<bool>,
     /// The documents that were closed without having read their copy, until a workspace reports that copy.
     pub(super) unread: RefCell<BTreeSet<DocumentName>>,
+    /// The documents that were stored while no other tab was linked, since the first suspension.
+    pub(super) unannounced: RefCell<BTreeSet<DocumentName>>,
     /// The number of writes that have ever failed.
     failures: Cell<u32>,
     /// The delay before the last failed write is repeated.
@@ -57,6 +59,7 @@ impl<S: Shell> Default for StorageState<S> {
             recovery: Cell::default(),
             hides_unsent: Cell::default(),
             unread: RefCell::default(),
+            unannounced: RefCell::default(),
             failures: Cell::default(),
             retry_delay: Cell::default(),
             lease: RefCell::default(),
@@ -144,6 +147,10 @@ impl<S: Shell> Driver<S> {
     /// Handles a version that is durable now.
     pub(super) fn flushed(&self, name: &DocumentName, version: &VersionVector) {
         self.note_written(name);
+        // A resuming page repeats its failed writes before it has rejoined the other tabs.
+        if self.lifetime.suspensions.get() > 0 && !self.has_tab_link() {
+            self.storage.unannounced.borrow_mut().insert(name.clone());
+        }
         // A background document can close before the changes that it received are stored.
         let Some(document) = self.document(name) else {
             return;
@@ -152,6 +159,7 @@ impl<S: Shell> Driver<S> {
         let is_behind = !held.includes(&version);
         if is_behind {
             // The document was closed while these changes could not be stored, and was opened again without them.
+            self.core_mut().mark_unsent(name, &version);
             let common = |(replica, seq): (_, u64)| (replica, seq.min(held.get(replica)));
             version = version.iter().map(common).collect();
         }

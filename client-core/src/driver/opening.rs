@@ -247,6 +247,7 @@ impl<S: Shell> Document<S> {
         self.last_progress.replace(progress);
         self.is_open.set(false);
         let next = client.create_document(name.clone(), self.ids.borrow().clone(), decoded, None);
+        next.set_replica(self.ids.borrow().current());
         next.owner.replace(self.owner.borrow().clone());
         next.has_metadata.set(self.has_metadata.get());
         next.outbox.swap(&self.outbox);

@@ -24,7 +24,9 @@ impl<S: Shell> Driver<S> {
 
     pub(super) async fn connect_storage(&self, extra: Duration) -> Result<(), S::Error> {
         self.shell().open_storage(extra).await?;
-        self.storage.open_failure.take();
+        if self.storage.open_failure.take().is_some() {
+            self.update(Core::storage_readable);
+        }
         Ok(())
     }
 
@@ -109,6 +111,7 @@ impl<S: Shell> Document<S> {
             acks,
             is_volatile: false,
         };
+        client.core_mut().storage_readable();
         self.open_in_core(&local);
         self.ids.borrow_mut().set_salt(salt);
         self.persistent.set(true);

@@ -7,6 +7,7 @@ use driftwood_sync::{DocumentName, LinkId, LinkKind};
 
 use super::{Call, Session};
 use crate::command::{Command, Notice};
+use crate::progress::LocalCopy;
 
 impl Session {
     pub(crate) fn uplinks(&self) -> impl Iterator<Item = LinkId> + '_ {
@@ -21,6 +22,13 @@ impl Session {
         document.is_some_and(|it| !theirs.includes(&it.expected))
     }
 
+    /// Returns whether a document has synced in memory, and the relay has acknowledged less than its stored copy records.
+    pub(crate) fn contradicts_late_copy(&self, name: &DocumentName, copy: &LocalCopy) -> bool {
+        self.progress(name).is_some_and(|it| {
+            it.is_volatile && self.node.is_synced(name) && !it.acks.relay.includes(&copy.acks.relay)
+        })
+    }
+
     /// Makes all changes count as unsent, except those that a relay has acknowledged on its current link. Returns `false` if the
     /// document is closed, empty or purged, or its upload was abandoned.
     pub(crate) fn withdraw_acks(&mut self, name: &DocumentName) -> bool {
@@ -33,7 +41,7 @@ impl Session {
         }
         document.withdrawn.merge(&take(&mut progress.acks).relay);
         document.expected = VersionVector::new();
-        progress.to_upload.clone_from(&progress.queued);
+        progress.to_upload.merge(&progress.queued);
         self.call(Call::WithdrawAcks(name.clone()));
         self.report_withdrawal(name);
         true

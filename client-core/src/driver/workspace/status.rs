@@ -101,6 +101,7 @@ impl<S: Shell> Driver<S> {
         let documents = self.documents.borrow();
         let is_unreadable = backlog.is_unreadable
             || self.storage.hides_unsent.get()
+            || self.core().has_comparison_failed()
             || (documents.values())
                 .any(|it| it.name.as_str().starts_with(prefix) && it.is_unread());
         match outcome {
