@@ -53,7 +53,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     }
     let steps: Vec<_> = story.numbers().iter().map(usize::to_string).collect();
     println!("{story}\n{violation}");
-    println!("to keep this story, paste it into a test in simulation/tests/regressions/mod.rs");
+    println!("to keep this story, paste it into a test in simulation/tests/regressions");
     println!(
         "replay: DRIFTWOOD_SEED={seed} DRIFTWOOD_STORIES=1 DRIFTWOOD_STEPS={} DRIFTWOOD_TRACE=1 DRIFTWOOD_SHRINK=0 \
          cargo test -p driftwood-simulation --test stories -- --nocapture random_stories",

@@ -101,6 +101,14 @@ impl World {
             (Claim::Synced, Some(known)) => (claim, known),
             _ => (claim, &stored),
         });
+        // A sibling's edit ends the abandonment of an upload for `synced()` only once this tab has that edit.
+        let abandoned = self
+            .monitor
+            .abandoned
+            .get(&(index, host.user, name.clone()));
+        let made = made.filter(|&(_, version)| {
+            *version == stored || !abandoned.is_some_and(|it| it.includes(version))
+        });
         for (claim, version) in made.chain([(Claim::Saved(Level::Relay), &saved)]) {
             let is_uncompared = claim == Claim::NotUnsent && self.now < watch.compares_at;
             if !(held.includes(version)
@@ -126,7 +134,7 @@ impl World {
         let document = shell.document(name);
         // A browser keeps working while its disk fails, so a download counts once it is queued.
         let downloaded = match host.setup.profile {
-            Profile::Browser if host.disk.fault.is_some() => {
+            Profile::Browser if host.disk.fault.is_some() || shell.has_failed_write() => {
                 host.disk.queued_version(host.user, name)
             }
             _ => stored.clone(),

@@ -431,6 +431,11 @@ impl Shell {
         self.client.open_failure().is_some()
     }
 
+    /// Returns whether a write has failed and waits for its retry, although a sibling tab may have written since.
+    pub(crate) fn has_failed_write(&self) -> bool {
+        self.client.write_failure().is_some()
+    }
+
     pub(super) fn is_dialling(&self) -> bool {
         self.client.is_dialling.get()
     }

@@ -10,7 +10,7 @@ use driftwood_client_core::attachments::FileId;
 use driftwood_client_core::driver::{self, RemovalKind};
 use driftwood_client_core::gc::Scan;
 use driftwood_client_core::{journal, Acks, ComparisonState};
-use driftwood_crdt::{Doc, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, DocumentState, WorkspaceEntry};
 
 use super::LocalFile;
@@ -79,8 +79,15 @@ impl StoredCopy {
             None => Doc::new(replica),
         };
         doc.keep_tombstones(true);
-        for delta in &self.deltas {
-            let merged = doc.merge_without_events(delta);
+        for (index, delta) in self.deltas.iter().enumerate() {
+            let merged = doc.merge_without_events(delta).or_else(|_| {
+                // As in the browser, a delta that repeats changes supplies the tombstones that an earlier download left out.
+                for earlier in &self.deltas[..index] {
+                    let earlier = Delta::decode(earlier).expect("it has been merged");
+                    let _checked_by_the_merge = doc.restore_tombstones(&earlier);
+                }
+                doc.merge_without_events(delta)
+            });
             merged.expect("a device's log can always be loaded");
         }
         doc

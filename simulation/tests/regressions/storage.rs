@@ -1,1 +1,212 @@
-//! Regression stories about storage.
+//! Regression stories about storage that fails, answers late or is shared with another tab.
+
+use super::check;
+
+/// The driver sets the replica ID of the background document that continues an upload.
+#[test]
+fn discard_during_a_continued_upload_uses_the_documents_replica_id() {
+    check(
+        "seed 17141: a shared workspace, tokens for 3600 s, quota Bytes(3032)
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Native, ann, relay 0, narrow window
+        0. device 1 discards note 0; wait 6 ms
+        1. device 1 writes 1500 bytes in note 0; wait 17007 ms
+        2. device 1 switches to the other user; wait 213 ms
+        3. device 1 writes 1500 bytes in note 0; wait 3 ms
+        4. device 0 writes 1500 bytes in note 0; wait 11 ms
+        5. device 1 discards note 0; wait 36 ms",
+    );
+}
+
+/// The second download has tombstones that the first one left out, and that a later delta needs.
+#[test]
+fn log_with_a_lean_and_a_full_download_loads() {
+    check(
+        "seed 23669: a shared workspace, tokens for 3600 s, history
+        device 0: Browser, ann, relay 0
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0, workspace
+        28. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 327 } like device 1; wait 600 ms
+        34. device 1 writes in note 0; wait 300 ms
+        57. device 2 reads the versions of note 0; wait 600 ms
+        35. device 1 writes in note 0; wait 300 ms
+        36. device 1 writes in note 0; wait 300 ms
+        37. device 1 writes in note 0; wait 300 ms
+        58. device 2 writes secret 1 with 0 bytes in note 0; wait 2000 ms
+        38. device 2 opens note 0; wait 1000 ms
+        39. device 2 is offline for 777600000 ms; wait 0 ms
+        40. device 1 erases a letter in note 0; wait 300 ms
+        41. device 1 erases a letter in note 0; wait 300 ms
+        42. device 1 erases a letter in note 0; wait 300 ms
+        43. device 1 writes in note 0; wait 1000 ms
+        44. eight days pass; wait 0 ms
+        45. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 2450 } like device 1; wait 100 ms
+        46. device 2 writes in note 0; wait 600 ms
+        47. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 199 } like device 0; wait 100 ms
+        48. device 2 is offline for 0 ms; wait 1000 ms
+        29. note 0 gets a Visit { is_hasty: false, is_killed: false, lifetime_ms: 452 } like device 2; wait 600 ms
+        30. note 0 gets a Visit { is_hasty: false, is_killed: true, lifetime_ms: 1087 } like device 2; wait 600 ms
+        0. device 0 attaches a file to note 0; wait 39 ms
+        56. device 1 names the present of note 0; wait 60 ms
+        4. device 0 has a full disk for 1570 ms; wait 2041 ms
+        6. device 0 opens note 0; wait 249 ms",
+    );
+}
+
+/// The storage can become readable before the comparison is due again.
+#[test]
+fn workspace_is_not_synced_until_its_failed_comparison_is_repeated() {
+    check(
+        "seed 87348: a shared workspace, tokens for 3600 s, quota Bytes(7501)
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, bob, relay 0, workspace, narrow window
+        device 2: Browser, bob, relay 0, narrow window
+        4. device 0 writes 1500 bytes in note 0; wait 10669 ms
+        13. device 0 has a failing disk for 60000 ms; wait 39 ms
+        14. device 1 discards note 0; wait 47 ms
+        17. device 1 writes 1500 bytes in note 0; wait 725 ms
+        20. device 1 discards note 0; wait 7121 ms
+        21. device 0 erases a letter in note 0; wait 3 ms
+        24. device 2 sleeps for 42786 ms; wait 786 ms
+        26. device 1 has a full disk for 60000 ms; wait 66 ms
+        27. relay 0 is wiped; wait 117 ms
+        28. device 1 restores note 0; wait 12575 ms",
+    );
+}
+
+/// The relay stated its version before the copy could be read.
+#[test]
+fn late_copy_does_not_bring_back_the_acknowledgements_of_a_wiped_relay() {
+    check(
+        "seed 50297: a workspace for each user, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace, narrow window
+        device 2: Browser, ann, relay 0, workspace, narrow window, tab of device 1
+        9. device 0 writes in note 0; wait 2837 ms
+        14. device 0 has a failing disk for 25343 ms; wait 30 ms
+        22. relay 0 is wiped; wait 26 ms
+        23. device 0 opens note 0; wait 3550 ms
+        26. device 0 writes in note 0; wait 0 ms",
+    );
+}
+
+/// A new epoch drops the downloads that wait for the storage.
+#[test]
+fn download_from_before_a_wipe_is_not_stored_as_acknowledged() {
+    check(
+        "seed 47762: a workspace for each user, tokens for 40 s, quota Bytes(3524)
+        device 0: Browser, ann, relay 0
+        device 1: Browser, bob, relay 0, workspace
+        device 2: Browser, ann, relay 0, workspace, narrow window
+        36. device 2 updates note 0; wait 0 ms
+        1. device 2 has a failing disk for 1492 ms; wait 0 ms
+        3. device 0 writes 1500 bytes in note 1; wait 910 ms
+        8. relay 0 is wiped; wait 0 ms
+        32. ann's right becomes Some(Read); wait 0 ms",
+    );
+}
+
+/// The document was unknown when the wait began.
+#[test]
+fn update_fails_if_the_connection_ends_between_listing_and_download() {
+    check(
+        "seed 39721: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        15. device 1 updates note 1; wait 0 ms
+        16. device 1 updates note 2; wait 0 ms
+        17. device 1 updates note 3; wait 20 ms
+        4. device 1 removes a file from note 3; wait 152 ms
+        5. device 0 switches to the other user; wait 21 ms
+        6. device 0 updates note 1; wait 60 ms
+        7. device 0 switches to the other user; wait 0 ms",
+    );
+}
+
+/// An empty open document is read again before a bulk edit.
+#[test]
+fn update_after_a_suspension_sees_the_other_tabs_document() {
+    check(
+        "seed 69778: a shared workspace, tokens for 40 s
+        device 0: Native, bob, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace
+        device 2: Browser, bob, relay 0, workspace
+        device 3: Browser, bob, relay 0, workspace, tab of device 2
+        9. device 3 opens note 1; wait 10 ms
+        18. device 3 has its page cached for 44373 ms; wait 98 ms
+        3. device 2 updates note 1; wait 272 ms
+        5. device 3 updates note 1; wait 10 ms",
+    );
+}
+
+/// Otherwise this tab deletes the edit's outbox entry.
+#[test]
+fn other_tabs_edit_ends_an_abandoned_upload() {
+    check(
+        "seed 51061: a shared workspace, tokens for 40 s, quota Documents(1), 2 linked relays
+        device 0: Browser, bob, relay 1, workspace, narrow window
+        device 1: Native, bob, relay 0, narrow window
+        device 2: Browser, bob, relay 1, workspace, narrow window, tab of device 0
+        1. device 0 writes 1500 bytes in note 1; wait 56 ms
+        28. device 2 writes in note 0; wait 114 ms
+        3. device 0 discards note 0; wait 7 ms
+        19. device 2 opens note 0; wait 0 ms
+        23. bob's share of note 1 becomes None; wait 40000 ms
+        25. device 0 writes in note 0; wait 0 ms
+        26. device 0 has its page cached for 2796 ms; wait 0 ms",
+    );
+}
+
+/// The document can close again before it has merged that write.
+#[test]
+fn write_that_succeeds_after_a_reopening_counts_as_unsent() {
+    check(
+        "seed 12348: a workspace for each user, tokens for 40 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0
+        device 2: Browser, bob, relay 0, workspace, tab of device 0
+        8. device 2 updates note 0; wait 33 ms
+        10. device 0 reloads the page; wait 1005 ms
+        47. device 2 updates note 0; wait 0 ms
+        48. device 2 updates note 1; wait 0 ms
+        50. device 2 updates note 3; wait 0 ms
+        12. device 2 has a full disk for 1365 ms; wait 207 ms
+        13. relay 0 is wiped; wait 8257 ms
+        14. device 2 writes in note 1; wait 1297 ms",
+    );
+}
+
+/// The client remembers the previous epoch.
+#[test]
+fn new_epoch_withdraws_acknowledgements_although_the_storage_is_unreadable() {
+    check(
+        "seed 83932: a workspace for each user, tokens for 3600 s, expiry
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Native, ann, relay 0
+        15. device 0 writes in note 1; wait 500 ms
+        19. device 0 is offline for 36783 ms; wait 0 ms
+        20. relay 0 is restored from its last backup; wait 36783 ms
+        2. device 0 has a failing disk for 60000 ms; wait 2322 ms
+        3. device 0 erases a letter in note 1; wait 15394 ms
+        6. device 0 has a full disk for 20000 ms; wait 0 ms
+        7. device 0 writes in note 1; wait 594 ms",
+    );
+}
+
+/// The other tab would wait for that copy forever.
+#[test]
+fn resumed_page_announces_the_writes_that_it_has_repeated() {
+    check(
+        "seed 72908: a workspace for each user, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 0
+        18. device 3 is offline without notice for 51013 ms; wait 1756 ms
+        19. device 0 has a full disk for 60000 ms; wait 1319 ms
+        33. device 0 writes in note 0; wait 244 ms
+        34. device 0 has its page cached for 193 ms; wait 7 ms",
+    );
+}
