@@ -18,7 +18,7 @@ function property(name: string, check: (author: Author) => Promise<void>): void 
 }
 
 const isReported = (token: string, problems: readonly YjsProblem[]): boolean =>
-  problems.some(({ code, value }) => code === "CONFLICT" && JSON.stringify(value).includes(token.slice(token.indexOf("=") + 1).replace(/^"|"$/g, "")));
+  problems.some(({ code, value }) => code === "CONFLICT" && JSON.stringify(value ?? null).includes(token.slice(token.indexOf("=") + 1).replace(/^"|"$/g, "")));
 
 property("a document imports equal and once, and exports equal", async (author) => {
   const [ydoc, first, second] = [author.history(), await replica(), await replica()];
@@ -68,7 +68,7 @@ property("late edits arrive once beside Driftwood's edits", async (author) => {
   expect([...tokens].sort()).toEqual([...kept, ...added].sort());
   expect(tokens.filter((token) => kept.includes(token))).toEqual(kept);
   expect(tokens.filter((token) => theirs.includes(token))).toEqual(theirs.filter((token) => tokens.includes(token)));
-  expect(problems.filter(({ code }) => code !== "CONFLICT")).toEqual([]);
+  expect(problems.filter(({ code }) => code !== "CONFLICT" && code !== "POSSIBLE_COPY")).toEqual([]);
   expect((await importYjs(merged, late)).changed).toBe(false);
 });
 

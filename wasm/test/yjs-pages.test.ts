@@ -173,7 +173,7 @@ test.each(seeds(3, 300))("random late edits arrive once, DRIFTWOOD_SEED=%i", asy
   edit(old);
   edit(current);
   const [ours, theirs, twin] = [lettersOf(current), lettersOf(old), await replica(current.doc)];
-  expect((await bring()).problems.filter(({ code }) => code !== "CONFLICT")).toEqual([]);
+  expect((await bring()).problems.filter(({ code }) => code !== "CONFLICT" && code !== "POSSIBLE_COPY")).toEqual([]);
   await bring(twin);
   expect(json(nodeOf(pages.page, (await replica(twin, current.doc)).text("page")))).toBe(json(current.view.state.doc));
   const typed = [...ours, ...theirs].filter((letter) => !base.includes(letter));

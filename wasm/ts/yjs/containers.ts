@@ -3,7 +3,6 @@ import { DriftwoodError } from "../error.js";
 import { isSameValue } from "../same-value.js";
 import type { Session } from "../session.js";
 import type { DocList, DocMap, DocText, Value } from "../types.js";
-import { isImport } from "./draft.js";
 import type { Id, IdSet } from "./ids.js";
 import { pruneElement, pruneKey } from "./prune.js";
 import { checkKey, type Run, unsupported } from "./run.js";
@@ -27,8 +26,6 @@ interface Element {
 }
 
 const DEPTH_MAX = 64;
-
-const isImported = ({ replica }: Dot): boolean => isImport(replica);
 
 export class ContainerMerger {
   /** The roots that the import leaves without content. */
@@ -122,7 +119,7 @@ export class ContainerMerger {
       // Types that two Yjs clients created under one key share a container, until a state shows which of them Yjs kept.
       if (item.container?.kind === "map" && piece?.type === "shared" && !run.added.has(piece.id)) this.#pruneOthers(piece.shared, item.container, isRemoved);
       else if (!item.container) pruneKey(map, key, isRemoved);
-      else if (piece?.type !== "shared" || run.added.has(piece.id)) pruneKey(map, key, isImported);
+      else if (piece?.type !== "shared" || run.added.has(piece.id)) pruneKey(map, key, run.isImported);
     }
     if (piece?.type === "shared") run.attempt(path, piece.id, () => this.#mergeChild(piece, map, key, path));
     else if (piece) run.attempt(path, piece.id, () => this.#mergeValue(piece, map, key, path, item !== undefined && !map.has(key)));
@@ -203,7 +200,7 @@ export class ContainerMerger {
     for (const slot of chain.slots()) {
       const [{ length }, { piece, index = 0 }] = [list, live.get(slot.id) ?? ({} as Partial<Element>)];
       if (slot.isNew) run.attempt([...path, index], slot.id, () => this.#insert(piece!, list, at, [...path, index]));
-      else if (run.removed.has(slot.id)) pruneElement(list, at, isImported);
+      else if (run.removed.has(slot.id)) pruneElement(list, at, run.isImported);
       else if (piece?.type === "shared" && located.get(piece.id) === slot) {
         const container = itemAt(list, at)?.container;
         if (container && container.kind === this.#kindOf(piece.shared, [...path, index])) this.#merge(piece.shared, container as Target, [...path, index]);

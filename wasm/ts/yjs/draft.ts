@@ -18,8 +18,8 @@ export type Edit<T> = (draft: Session, replica: string) => T;
 
 export interface Draft<T> {
   readonly result: T;
-  /** Makes the edit in the document, which must not have changed since. */
-  apply(): void;
+  /** Makes the edit in the document, which must not have changed since. Returns its replica ID. */
+  apply(): string;
 }
 
 const replicaOf = (low: number): string => PREFIX + low.toString(16).padStart(8, "0");
@@ -31,7 +31,7 @@ export const importsIn = (session: Session): string[] => [...decodeVersion(sessi
 
 export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
   const [operations, result] = runApart(session, (copy) => edit(copy, replicaOf(0)), (raw, fill) => raw.previewDraft(TAG, 0, fill));
-  const apply = (): void => {
+  const apply = (): string => {
     session.guard?.checkWritable();
     let low = new DataView(sha256(operations).buffer).getUint32(0);
     // After a restore has undone an import, the same edit needs other dots.
@@ -39,6 +39,7 @@ export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
     const [changes] = runApart(session, (copy) => edit(copy, replicaOf(low)), (raw, fill) => raw.applyDraft(TAG, low, fill));
     session.take("local", changes);
     session.settle();
+    return replicaOf(low);
   };
   return { result, apply };
 }

@@ -6,6 +6,9 @@ export type IdRange = readonly [start: Id, end: Id];
 
 const CLOCKS = 2 ** 32;
 
+/** Yjs client IDs have 32 bits. Those from here on stand for Driftwood replicas. */
+const CARRIED = 2 ** 48;
+
 export const clockOf = (id: Id): number => id % CLOCKS;
 
 export class Clients {
@@ -17,10 +20,32 @@ export class Clients {
     return this.#indexes.get(client)! * CLOCKS + clock;
   }
 
+  /** An ID for a character of Driftwood that an import moves, so that concurrent moves are recognised as duplicates. */
+  carried({ replica, seq }: { replica: string; seq: number }): Id {
+    return this.id(CARRIED + parseInt(replica.slice(-12), 16), 2 * seq);
+  }
+
+  isCarried(id: Id | undefined): boolean {
+    return id !== undefined && this.clientOf(id) >= CARRIED;
+  }
+
   clientOf(id: Id): number {
     return this.#clients[Math.floor(id / CLOCKS)]!;
   }
 }
+
+/** Joins consecutive IDs, and keeps their order. */
+export function rangesOf(ids: Iterable<Id>): IdRange[] {
+  const ranges: [Id, Id][] = [];
+  for (const id of ids) {
+    const last = ranges.at(-1);
+    if (last?.[1] === id) last[1] += 1;
+    else ranges.push([id, id + 1]);
+  }
+  return ranges;
+}
+
+export const idsOf = (ranges: readonly IdRange[]): Id[] => ranges.flatMap(([start, end]) => Array.from({ length: end - start }, (_, i) => start + i));
 
 /** An immutable set, held as sorted ranges. */
 export class IdSet {
@@ -59,7 +84,7 @@ export class IdSet {
 
   /** The members that lie in a range, in order. */
   idsIn(range: IdRange): Id[] {
-    return this.within(range).flatMap(([start, end]) => Array.from({ length: end - start }, (_, i) => start + i));
+    return idsOf(this.within(range));
   }
 
   intersection(other: IdSet): IdSet {

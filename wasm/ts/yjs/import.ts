@@ -3,10 +3,10 @@ import type * as Y from "yjs";
 
 import { checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
-import { asDriftwoodError, DriftwoodError } from "../error.js";
-import { IMPORTS } from "../hidden-roots.js";
+import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
 import type { DocText } from "../types.js";
+import { findErased, reportMismatches, reportPossibleCopies } from "./audit.js";
 import { ContainerMerger, type PageMergers } from "./containers.js";
 import { convertPosition } from "./cursors.js";
 import { type Draft, draft, importsIn } from "./draft.js";
@@ -19,11 +19,9 @@ import { Run } from "./run.js";
 import { partsOf, readSource, type Shared, type Source } from "./source.js";
 import { createEmpty } from "./target.js";
 import type { ImportYjsOptions, PageSchema, YjsImport, YjsPages, YjsPath } from "./types.js";
+import { mayWrite, watch } from "./watch.js";
 
 const ATTACH_ABOVE = 32 * 1024;
-
-/** The documents that reconcile concurrent imports as they arrive. */
-const watched = new WeakSet<DocumentFace>();
 
 interface Outcome {
   readonly run: Run;
@@ -60,10 +58,10 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
     // The document may have changed meanwhile.
     if (missing.length > 0) continue;
     const isFirst = importsIn(session).length === 0;
-    if (changed) edit.apply();
+    const replica = changed ? edit.apply() : undefined;
     // Which empty roots a Y.Doc has depends on the process, so they must not affect the import's replica ID.
     if (isFirst && mayWrite(session)) for (const [name, kind] of merger.emptyRoots) doc.seed(`yjs:${kind}:${name}`, (seed) => createEmpty(seed[kind](name)));
-    watch(doc, session);
+    watch(doc, session, replica);
     return {
       changed: changed || reconciled.changed,
       problems: [...reconciled.problems, ...run.problems],
@@ -71,8 +69,6 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
     };
   }
 }
-
-const mayWrite = ({ status }: Session): boolean => status.current.access !== "read";
 
 function findPages({ roots }: Source, option: YjsPages | undefined): Map<Shared, { schema: PageSchema; path: YjsPath }> {
   const [schemaAt, pages] = [schemaLookup(option), new Map<Shared, { schema: PageSchema; path: YjsPath }>()];
@@ -102,7 +98,10 @@ function prepare(session: Session, source: Source, pages: PageMergers, pictures:
     const run = new Run(source, ledger, pictures);
     const merger = new ContainerMerger(run, pages);
     if (source.hasPending) run.report([], "INCOMPLETE", "Yjs holds back updates whose predecessors are missing; apply the full state to the Y.Doc, and import it again");
+    const erased = findErased(run, copy);
     merger.mergeRoots(copy);
+    reportPossibleCopies(run, erased);
+    reportMismatches(run);
     const record = run.record();
     if (record) storeRecord(copy, replica, record, source.clients);
     return { run, merger, changed: record !== undefined };
@@ -113,17 +112,4 @@ function prepare(session: Session, source: Source, pages: PageMergers, pictures:
 function neededPictures(session: Session, run: Run, pictures: ReadonlyMap<string, Picture>): Picture[] {
   const referenced = new Map(pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()) : []);
   return [...pictures.values()].filter((picture) => run.usedPictures.has(picture) || referenced.has(picture.sha256));
-}
-
-function watch(doc: DocumentFace, session: Session): void {
-  if (watched.has(doc)) return;
-  watched.add(doc);
-  doc.map(IMPORTS).subscribe((_, { origin }) => {
-    if (origin === "local" || session.closed || !mayWrite(session)) return;
-    try {
-      for (const { path, message } of reconcile(session).problems) doc.hear("warning", "IMPORT_DUPLICATE", `${JSON.stringify(path)}: ${message}`);
-    } catch (error) {
-      doc.report(asDriftwoodError(error));
-    }
-  });
 }

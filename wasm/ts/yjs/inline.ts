@@ -11,7 +11,7 @@ import type { Id } from "./ids.js";
 import { checksum, type Run } from "./run.js";
 import { type Anchor, type Chain, place, type Slot } from "./sequence.js";
 import { type Piece, rangeOf, type Shared } from "./source.js";
-import { NO_MARKS } from "./target.js";
+import { type Character, NO_MARKS, widthOf } from "./target.js";
 import type { YjsPath } from "./types.js";
 
 export type StoredMark = readonly [name: string, value: Value];
@@ -19,6 +19,8 @@ export type StoredMark = readonly [name: string, value: Value];
 /** The marks of a stretch of Yjs text, and how they differ from the imported ones. */
 interface Style {
   readonly marks: Attributes;
+  /** The checksums of `marks`. */
+  readonly sums: readonly number[];
   readonly added: readonly StoredMark[];
   /** Checksums. */
   readonly removed: readonly number[];
@@ -35,9 +37,12 @@ export interface Unit {
 export interface Glyph<O> {
   insert: string | O;
   marks: Attributes;
+  /** Set if the document already has it. */
+  readonly stored?: Character;
+  isDropped?: true;
 }
 
-export const PLAIN: Style = { marks: NO_MARKS, added: [], removed: [] };
+export const PLAIN: Style = { marks: NO_MARKS, sums: [], added: [], removed: [] };
 /** A shorter match between two texts may be chance. */
 const COPY_MIN = 4;
 
@@ -84,6 +89,7 @@ export function unitsOf(run: Run, text: Shared, path: YjsPath, convert: (key: st
 function styleOf(before: readonly number[], now: readonly { mark: StoredMark; sum: number }[]): Style {
   return {
     marks: Object.fromEntries(now.map(({ mark }) => mark)),
+    sums: now.map(({ sum }) => sum),
     added: now.filter(({ sum }) => !before.includes(sum)).map(({ mark }) => mark),
     removed: before.filter((old) => !now.some(({ sum }) => sum === old)),
   };
@@ -125,6 +131,7 @@ export function mergeUnits<O>(
   for (const { id, content, style } of units) {
     const glyph = content !== undefined && style.added.length + style.removed.length > 0 ? located.get(id)?.value : undefined;
     if (glyph) glyph.marks = restyled(run, path, glyph.marks, style);
+    if (glyph || run.added.has(id)) run.baseline(id, widthOf(content), style.sums);
   }
   let [end, inherited] = [0, NO_MARKS];
   place(run, units, located, start, ({ id, content, style }, index) => {

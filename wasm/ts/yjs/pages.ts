@@ -5,7 +5,8 @@ import { DriftwoodError } from "../error.js";
 import { Page } from "../prosemirror/page.js";
 import type { TextNode } from "../text.js";
 import type { DocText } from "../types.js";
-import { followCopies } from "./pages/copies.js";
+import { locateOriginals } from "./copies.js";
+import { followBlocks } from "./pages/copies.js";
 import { PageMerger } from "./pages/merge.js";
 import { readOutline } from "./pages/outline.js";
 import { shapePage } from "./pages/shape.js";
@@ -21,8 +22,9 @@ export function mergePage(run: Run, fragment: Shared, text: DocText, schema: Pag
   const page = new Page(schema as Schema, text);
   (text as TextNode).observe((patches) => page.invalidate(patches));
   const outline = readOutline(run, page);
+  locateOriginals(run, outline.glyphs);
   new PageMerger(run, outline).mergeFragment(fragment, path);
-  followCopies(run, outline, path);
+  followBlocks(run, outline, path);
   if (text.length === 0 && !outline.root.blocks.next && !outline.root.glyphs.next) return;
   try {
     storePage(run, page, shapePage(run, outline.root, path), path);

@@ -7,12 +7,14 @@
 import type { Session } from "../session.js";
 import type { Container, DocList, DocMap, DocText, Value } from "../types.js";
 import { draft, isImport } from "./draft.js";
-import { Clients, type Id, IdSet } from "./ids.js";
+import { Clients } from "./ids.js";
 import { Ledger, storeRecord } from "./ledger.js";
 import { pruneElement } from "./prune.js";
-import { Run } from "./run.js";
+import { reconcileText } from "./reconcile-text.js";
+import { bestCopies, Repair } from "./repair.js";
+import type { Run } from "./run.js";
 import {
-  type Character, charactersOf, createEmpty, deleteCharacters, type Dot, elementDot, elementDots, endsBlock, insertContainer, itemAt, rootsOf, type Target, valuesAt,
+  allDots, charactersOf, createEmpty, type Dot, dotsIn, elementDot, elementDots, insertContainer, itemAt, rootsOf, type Target, valuesAt,
 } from "./target.js";
 import type { YjsProblem } from "./types.js";
 
@@ -22,8 +24,9 @@ export function reconcile(session: Session): { changed: boolean; problems: YjsPr
   if (!ledger.hasOverlap) return { changed: false, problems: [] };
   const edit = draft(session, (copy, replica) => {
     const version = (): string => copy.ask((raw) => raw.version()).join();
-    const [before, run] = [version(), new Run({ clients, roots: new Map(), known: new IdSet(), deleted: new IdSet(), hasPending: false }, ledger, new Map())];
+    const [before, run] = [version(), new Repair(clients, ledger, allDots(copy))];
     for (const root of rootsOf(copy).values()) visit(run, root);
+    run.retireAllBut(allDots(copy));
     const record = run.record();
     if (record) storeRecord(copy, replica, record, clients);
     return { changed: version() !== before, problems: run.problems };
@@ -32,30 +35,19 @@ export function reconcile(session: Session): { changed: boolean; problems: YjsPr
   return edit.result;
 }
 
-function visit(run: Run, container: Container | undefined): void {
+function visit(run: Repair, container: Container | undefined): void {
   if (container?.kind === "map") reconcileMap(run, container);
   else if (container?.kind === "list") reconcileList(run, container);
-  else if (container?.kind === "text") reconcileText(run.ledger, container);
+  else if (container?.kind === "text") reconcileText(run, container);
 }
 
-/** For each Yjs item, the index of its best copy: that from the latest Yjs state. */
-function bestCopies(ledger: Ledger, dots: readonly Dot[]): Map<Id | undefined, number> {
-  const weight = ({ replica }: Dot): number => ledger.records.get(replica)?.weight ?? Infinity;
-  const best = new Map<Id | undefined, number>();
-  dots.forEach((dot, index) => {
-    const id = ledger.idAt(dot);
-    const other = dots[best.get(id) ?? -1];
-    if (id !== undefined && (!other || (weight(dot) === weight(other) ? dot.replica > other.replica : weight(dot) > weight(other)))) best.set(id, index);
-  });
-  return best;
-}
-
-function reconcileMap(run: Run, map: DocMap): void {
+function reconcileMap(run: Repair, map: DocMap): void {
   const { ledger } = run;
   const isCurrent = (dot: Dot | undefined): boolean => !dot || !ledger.deleted.has(ledger.idAt(dot));
   for (const key of map.keys()) {
     const [visible, values] = [itemAt(map, key)?.container, valuesAt(map, key)];
     const [current, hadContent] = [values.find(isCurrent), dotsIn(visible).length > 0];
+    if (current && current === values[0]) run.reportIfDeleted(current, () => [...map.path(), key]);
     visit(run, visible);
     if (visible ? dotsIn(visible).length > 0 : current === values[0]) continue;
     // One key can hold values and containers of several kinds, of which it shows one.
@@ -103,13 +95,14 @@ function copier(run: Run, source: Target): (target: Target) => void {
   return (target) => writers.forEach((write) => write(target as DocMap | DocList));
 }
 
-function reconcileList(run: Run, list: DocList): void {
+function reconcileList(run: Repair, list: DocList): void {
   const [{ ledger }, dots] = [run, elementDots(list)];
   const [best, containers] = [bestCopies(ledger, dots), dots.map((_, index) => itemAt(list, index)?.container)];
   for (let index = dots.length - 1; index >= 0; index -= 1) {
     const id = ledger.idAt(dots[index]!);
     const winner = best.get(id) ?? index;
-    if (ledger.obsolete.has(id)) pruneElement(list, index, ({ replica }) => isImport(replica));
+    run.reportIfDeleted(dots[index]!, () => [...list.path(), index]);
+    if (ledger.obsolete.has(id)) pruneElement(list, index, run.isImported);
     else if (winner === index) visit(run, containers[index]);
     else if (isCovered(ledger, containers[index], containers[winner], dots[winner]!)) list.delete(index);
     else run.report([...list.path(), index], "DUPLICATE", "two imports wrote this element at once, and this copy has edits that the other lacks; merge the two");
@@ -123,25 +116,4 @@ function isCovered(ledger: Ledger, copy: Container | undefined, winner: Containe
     const id = dot && ledger.idAt(dot);
     return id !== undefined && (held.has(id) || ledger.deleted.has(id) || ledger.records.get(replica)?.written.has(id));
   });
-}
-
-/** The dots in a container, at any depth. `undefined` stands for a kind of container that no import writes. */
-function dotsIn(container: Container | undefined): (Dot | undefined)[] {
-  if (container?.kind === "map") return container.keys().flatMap((key) => [...valuesAt(container, key), ...dotsIn(itemAt(container, key)?.container)]);
-  if (container?.kind === "list") return elementDots(container).flatMap((dot, index) => [dot, ...dotsIn(itemAt(container, index)?.container)]);
-  if (container?.kind === "text") return charactersOf(container);
-  return container ? [undefined] : [];
-}
-
-function reconcileText(ledger: Ledger, text: DocText): void {
-  const characters = charactersOf(text);
-  const [best, surplus] = [bestCopies(ledger, characters), [] as Character[]];
-  let isLineEmpty = true;
-  characters.forEach((character, index) => {
-    const [id, isEnd] = [ledger.idAt(character), endsBlock(character.marks)];
-    const isSurplus = (isEnd ? ledger.obsolete : ledger.deleted).has(id) || (best.get(id) ?? index) !== index;
-    if (isSurplus && (!isEnd || isLineEmpty)) surplus.push(character);
-    else isLineEmpty = isEnd;
-  });
-  deleteCharacters(text, surplus);
 }

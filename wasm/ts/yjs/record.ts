@@ -1,6 +1,6 @@
 /** The record that one import leaves in the document, and its encoding. docs/internals/yjs.md specifies the format. */
 import { DriftwoodError } from "../error.js";
-import { type Clients, clockOf, type Id, type IdRange, IdSet } from "./ids.js";
+import { type Clients, clockOf, type Id, type IdRange, IdSet, idsOf, rangesOf } from "./ids.js";
 
 const FORMAT = 1;
 /** No document holds more characters and values. The bound keeps a forged record from exhausting the memory. */
@@ -12,6 +12,19 @@ export interface Link {
   readonly seq: number;
   readonly id: Id;
   length: number;
+}
+
+/** Characters that Yjs deleted and inserted again, in the order of the text. The two lists are parallel. */
+export interface Copy {
+  readonly originals: readonly Id[];
+  readonly ids: readonly Id[];
+}
+
+/** The checksums of the marks that characters have in Yjs, or that of a block's type and attributes. */
+export interface Baseline {
+  readonly id: Id;
+  length: number;
+  readonly sums: readonly number[];
 }
 
 export interface ImportRecord {
@@ -33,6 +46,14 @@ export interface ImportRecord {
   readonly checksums: ReadonlyMap<Id, readonly number[]>;
   /** The blocks whose ID does not spell the ID of their Yjs element. */
   readonly aliases: ReadonlyMap<string, Id>;
+  readonly baselines: readonly Baseline[];
+  readonly copies: readonly Copy[];
+  /** Deleted in Driftwood, and then in Yjs. */
+  readonly erased: IdSet;
+  /** Items that read back differently. */
+  readonly mismatched: IdSet;
+  /** For an import's replica ID, the items whose duplicates from that import have been repaired. */
+  readonly retired: ReadonlyMap<string, IdSet>;
 }
 
 /** Equal records give equal bytes, whatever the order of `clients`. */
@@ -60,12 +81,11 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
     number(end - start);
     id(start, end - start);
   };
+  const set = ({ ranges }: IdSet): void => list([...ranges].sort(([a], [b]) => clients.clientOf(a) - clients.clientOf(b) || a - b), range);
 
   for (const field of [FORMAT, record.generation, record.weight]) number(field);
   // Written and obsolete IDs alternate, so their union has few ranges.
-  for (const { ranges } of [IdSet.union([record.written, record.obsolete]), record.obsolete, record.removed, record.declined, record.failed]) {
-    list([...ranges].sort(([a], [b]) => clients.clientOf(a) - clients.clientOf(b) || a - b), range);
-  }
+  for (const ids of [IdSet.union([record.written, record.obsolete]), record.obsolete, record.removed, record.declined, record.failed]) set(ids);
   let seq = 0;
   list(record.links, (link) => {
     replica(link.replica);
@@ -80,6 +100,19 @@ export function encodeRecord(record: ImportRecord, clients: Clients): Uint8Array
   list([...record.aliases], ([block, item]) => {
     string(block);
     id(item);
+  });
+  const { baselines, copies, erased, mismatched, retired } = record;
+  if (baselines.length + copies.length + erased.size + mismatched.size + retired.size === 0) return Uint8Array.from(bytes);
+  list(baselines, (baseline) => {
+    range([baseline.id, baseline.id + baseline.length]);
+    list(baseline.sums, checksum);
+  });
+  list(copies, ({ originals, ids }) => [originals, ids].forEach((side) => list(rangesOf(side), range)));
+  set(erased);
+  set(mismatched);
+  list([...retired], ([owner, ids]) => {
+    replica(owner);
+    set(ids);
   });
   return Uint8Array.from(bytes);
 }
@@ -112,15 +145,20 @@ export function decodeRecord(bytes: Uint8Array, clients: Clients): ImportRecord 
   if (number() !== FORMAT) throw new DriftwoodError("FORMAT_TOO_NEW", "a later version of driftwood-sync has imported into this document; update the package");
   const [generation, weight, handled, obsolete, removed, declined, failed] = [number(), number(), set(), set(), set(), set(), set()];
   let [end, linked] = [0, 0];
+  const bounded = ([first, last] = range()): IdRange => ((linked += last - first) > LINKED_MAX ? damaged() : [first, last]);
   const links = list((): Link => {
-    const [owner, seq, [first, last]] = [replica(), end + signed(), range()];
+    const [owner, seq, [first, last]] = [replica(), end + signed(), bounded()];
     end = seq + last - first;
-    if ((linked += last - first) > LINKED_MAX) damaged();
     return { replica: owner, seq, id: first, length: last - first };
   });
   const [checksums, aliases] = [new Map(list(() => [id(), list(checksum)] as const)), new Map(list(() => [string(), id()] as const))];
-  if (offset !== bytes.length) damaged();
-  return { generation, weight, written: handled.difference(obsolete), obsolete, removed, declined, failed, links, checksums, aliases };
+  const hasMore = offset < bytes.length;
+  const more = <T>(read: () => T): T[] => (hasMore ? list(read) : []);
+  const baselines = more(([first, last] = bounded()): Baseline => ({ id: first, length: last - first, sums: list(checksum) }));
+  const copies = more((): Copy => ({ originals: idsOf(list(bounded)), ids: idsOf(list(bounded)) }));
+  const [erased, mismatched, retired] = [new IdSet(more(bounded)), new IdSet(more(range)), new Map(more(() => [replica(), set()] as const))];
+  if (offset !== bytes.length || copies.some(({ originals, ids }) => originals.length !== ids.length)) damaged();
+  return { generation, weight, written: handled.difference(obsolete), obsolete, removed, declined, failed, links, checksums, aliases, baselines, copies, erased, mismatched, retired };
 }
 
 /** Writes a value's index in a table, followed by the value if it is new. */

@@ -1,11 +1,12 @@
 /** The state of one pass of an import: what is new in the Yjs document, what the pass has written, and its problems. */
 import { DriftwoodError } from "../error.js";
 import { asValue, checkSize, digest, isObject, keyOf, VALUE_BYTES_MAX } from "../prosemirror/values.js";
-import type { Value } from "../types.js";
-import { type Id, type IdRange, IdSet } from "./ids.js";
+import type { Attributes, Value } from "../types.js";
+import { isImport } from "./draft.js";
+import { type Id, type IdRange, IdSet, rangesOf } from "./ids.js";
 import type { Ledger } from "./ledger.js";
 import { mapStrings, type Picture } from "./pictures.js";
-import type { ImportRecord, Link } from "./record.js";
+import type { Baseline, Copy, ImportRecord, Link } from "./record.js";
 import type { Source } from "./source.js";
 import type { Dot } from "./target.js";
 import type { YjsPath, YjsProblem } from "./types.js";
@@ -22,6 +23,13 @@ export class Run {
   readonly usedPictures = new Set<Picture>();
   /** Whether the pass has adapted an edit to one of Driftwood. It then outranks a concurrent import of the same state. */
   hasAdapted = false;
+  readonly copies: Copy[] = [];
+  /** The originals and copies on which the pass has repeated Driftwood's edits. */
+  readonly matched = new Set<Id | undefined>();
+  readonly erased: Id[] = [];
+  readonly mismatched: IdRange[] = [];
+  readonly retired = new Map<string, Id[]>();
+  readonly #baselines: Baseline[] = [];
   readonly #problems = new Map<string, YjsProblem>();
   readonly #written: [Id, Id][] = [];
   readonly #declined: IdRange[] = [];
@@ -39,6 +47,9 @@ export class Run {
     this.removed = source.deleted.difference(ledger.deleted).intersection(ledger.written);
     this.added = source.known.difference(source.deleted).difference(ledger.handled);
   }
+
+  /** Whether a dot holds content from Yjs. */
+  readonly isImported = (dot: Dot): boolean => isImport(dot.replica) && !this.source.clients.isCarried(this.ledger.idAt(dot));
 
   get problems(): YjsProblem[] {
     return [...this.#problems.values()];
@@ -90,6 +101,10 @@ export class Run {
     else this.#written.push([id, id + length]);
   }
 
+  hasWritten(id: Id): boolean {
+    return this.#written.some(([start, end]) => start <= id && id < end);
+  }
+
   /** Records that a dot holds an item. */
   link(id: Id, dot: Dot): void {
     const [last, { replica, seq }] = [this.#links.at(-1), dot];
@@ -110,6 +125,15 @@ export class Run {
     this.wrote(id);
   }
 
+  /** Records how an item is formatted in Yjs, which forgets that when it copies the item. */
+  baseline(id: Id, length: number, sums: readonly number[]): void {
+    const [last, isNew] = [this.#baselines.at(-1), this.added.has(id)];
+    if (isNew && sums.length === 0) return;
+    this.#overrides ||= !isNew;
+    if (last && last.id + last.length === id && last.sums.join() === sums.join()) last.length += length;
+    else this.#baselines.push({ id, length, sums });
+  }
+
   /** The record of this pass, or `undefined` if the pass found nothing new. */
   record(): ImportRecord | undefined {
     const { source, ledger, removed } = this;
@@ -119,12 +143,15 @@ export class Run {
       obsolete: source.deleted.difference(ledger.handled),
       declined: new IdSet(this.#declined).difference(ledger.declined),
       failed: new IdSet(this.#failed).difference(ledger.failed),
+      mismatched: new IdSet(this.mismatched).difference(ledger.mismatched),
+      erased: new IdSet(rangesOf(this.erased)),
+      retired: new Map([...this.retired].map(([replica, ids]) => [replica, new IdSet(rangesOf(ids))])),
     };
     if (this.#links.length === 0 && Object.values(sets).every(({ size }) => size === 0)) return undefined;
     // A record that overrides nothing must not depend on which other imports this replica has seen.
     const generation = this.#overrides ? ledger.records.size : 0;
     const weight = 2 * (source.known.size + source.deleted.size) + Number(this.hasAdapted);
-    return { ...sets, generation, weight, links: this.#links, checksums: this.#checksums, aliases: this.#aliases };
+    return { ...sets, generation, weight, links: this.#links, checksums: this.#checksums, aliases: this.#aliases, baselines: this.#baselines, copies: this.copies };
   }
 }
 
@@ -146,6 +173,12 @@ export function unsupported(reason: string): never {
 
 /** A nonzero checksum of 21 bits that ignores the order of keys. It is part of the stored format. */
 export const checksum = (value: unknown): number => (digest(keyOf(ordered(value))) % 2_097_143) + 1;
+
+/** Whether Driftwood has changed the marks of an imported character. */
+export function isRestyled(ledger: Ledger, id: Id | undefined, marks: Attributes): boolean {
+  const [base, own] = [ledger.baselineOf(id), Object.entries(marks)];
+  return base.length !== own.length || own.some((mark) => !base.includes(checksum(mark)));
+}
 
 function ordered(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(ordered);

@@ -47,11 +47,11 @@ export function indexSlots<T>(chain: Chain<T>, index = new Map<Id, Slot<T>>()): 
  * Moves the anchor of the new item `id` past concurrent insertions. Those of other Yjs clients come first if their client ID is lower,
  * as in Yjs. Driftwood's come first if `yields`.
  */
-export function skipConcurrent<T>({ source: { known, clients } }: Run, anchor: Anchor<T>, id: Id, yields: boolean): Anchor<T> {
-  const isUnseen = (slot: Slot<T> | undefined): boolean => slot?.id !== undefined && !known.has(slot.id);
+export function skipConcurrent<T>({ source: { known, clients }, ledger }: Run, anchor: Anchor<T>, id: Id, yields: boolean): Anchor<T> {
+  const isUnseen = (slot: Slot<T> | undefined): boolean => slot?.id !== undefined && ![slot.id, ...ledger.originalsOf(slot.id)].some((item) => known.has(item));
   // A run of unseen items is passed whole or not at all, so that no word is split.
   const passesUnseen = isUnseen(anchor.next) && clients.clientOf(anchor.next!.id!) < clients.clientOf(id);
-  while (anchor.next && (anchor.next.id === undefined ? yields : passesUnseen && isUnseen(anchor.next))) anchor = anchor.next;
+  while (anchor.next && (anchor.next.id === undefined || clients.isCarried(anchor.next.id) ? yields : passesUnseen && isUnseen(anchor.next))) anchor = anchor.next;
   return anchor;
 }
 

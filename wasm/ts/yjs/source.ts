@@ -7,6 +7,7 @@ import type * as Y from "yjs";
 
 import { DriftwoodError } from "../error.js";
 import { Clients, type Id, type IdRange, IdSet } from "./ids.js";
+import type { YjsPath } from "./types.js";
 
 export type Content =
   | { readonly type: "deleted" }
@@ -128,6 +129,15 @@ export function* partsOf({ pieces, entries }: Shared): Generator<[step: string |
   let index = 0;
   for (const piece of pieces) yield [piece.type === "deleted" ? index : index++, piece];
   for (const [key, { live }] of entries) if (live) yield [key, live];
+}
+
+/** Visits the live types at any depth. */
+export function eachShared({ roots }: Source, visit: (shared: Shared, path: YjsPath) => void): void {
+  const descend = (shared: Shared, path: YjsPath): void => {
+    visit(shared, path);
+    for (const [step, piece] of partsOf(shared)) if (piece.type === "shared") descend(piece.shared, [...path, step]);
+  };
+  for (const [name, root] of roots) descend(root, [name]);
 }
 
 /** A piece as plain data, for a report. */

@@ -81,6 +81,16 @@ export function charactersOf(text: DocText, joins?: (dot: Dot) => boolean): Char
   return characters;
 }
 
+/** The dots in a container, at any depth. `undefined` stands for a kind of container that no import writes. */
+export function dotsIn(container: Container | undefined): (Dot | undefined)[] {
+  if (container?.kind === "map") return container.keys().flatMap((key) => [...valuesAt(container, key), ...dotsIn(itemAt(container, key)?.container)]);
+  if (container?.kind === "list") return elementDots(container).flatMap((dot, index) => [dot, ...dotsIn(itemAt(container, index)?.container)]);
+  if (container?.kind === "text") return charactersOf(container);
+  return container ? [undefined] : [];
+}
+
+export const allDots = (session: Session): Dot[] => [...rootsOf(session).values()].flatMap(dotsIn).filter((dot) => dot !== undefined);
+
 /** `characters` must be in order. */
 export function deleteCharacters(text: DocText, characters: readonly Character[]): void {
   for (let i = characters.length - 1; i >= 0; i -= 1) {

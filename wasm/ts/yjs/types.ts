@@ -16,10 +16,10 @@ export type YjsPages = Readonly<Record<string, PageSchema>> | ((path: YjsPath) =
 /** Something that was not carried over as it was. */
 export interface YjsProblem {
   readonly path: YjsPath;
-  /** `NO_SCHEMA`, `NOT_IN_SCHEMA`, `UNSUPPORTED`, `INCOMPLETE`, `CONFLICT`, `DUPLICATE`, `MISMATCH`, or the error code of a refused write. */
+  /** `NO_SCHEMA`, `NOT_IN_SCHEMA`, `UNSUPPORTED`, `INCOMPLETE`, `CONFLICT`, `POSSIBLE_COPY`, `DUPLICATE`, `MISMATCH`, or the error code of a refused write. */
   readonly code: string;
   readonly message: string;
-  /** For a `CONFLICT`, the Yjs value that was left out. */
+  /** For a `CONFLICT`, the Yjs value that was left out. For a `POSSIBLE_COPY`, the content that was added. */
   readonly value?: unknown;
 }
 

@@ -1,166 +1,162 @@
-/**
- * Repeats Driftwood's edits on text that y-prosemirror has copied.
- *
- * y-prosemirror splits, joins, wraps, moves or retypes a block by deleting its text and inserting a copy. That copy lacks what was typed in
- * Driftwood, and has what was deleted there. This module finds a copy by its text. A deleted character matches any, because only its ID is left.
- */
-import { checksum, type Run } from "../run.js";
+/** Repeats Driftwood's changes of blocks on the copies that y-prosemirror has made of them, and reports those that it cannot repeat. */
+import { Fragment } from "prosemirror-model";
+
+import { roleOf } from "../../prosemirror/tables.js";
+import { carry, followCopies, type GlyphSlot, mayHaveCopies } from "../copies.js";
+import { idsOf } from "../ids.js";
+import type { Run } from "../run.js";
 import { type Anchor, insertAfter, type Slot } from "../sequence.js";
-import { widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
-import type { Branch, Outline, PageGlyph } from "./outline.js";
+import { isBaseline, markupSums } from "./elements.js";
+import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
 
-type GlyphSlot = Slot<PageGlyph>;
+type BlockSlot = Slot<Branch>;
 
-/** A character that Yjs has deleted, with the concurrent insertions beside it. It has no slot if Driftwood has deleted it too. */
-interface Original {
-  readonly slot?: GlyphSlot;
-  readonly before: GlyphSlot[];
-  readonly after: GlyphSlot[];
+const descendants = ({ blocks }: Branch): BlockSlot[] => blocks.slots().flatMap((slot) => [slot, ...descendants(slot.value)]);
+const glyphsIn = (block: BlockSlot): GlyphSlot[] => [block, ...descendants(block.value)].flatMap(({ value }) => value.glyphs.slots());
+
+export function followBlocks(run: Run, outline: Outline, path: YjsPath): void {
+  if (mayHaveCopies(run)) new BlockFollower(run, outline, path).follow();
 }
 
-/** A new character and its predecessor in the line. */
-interface Addition {
-  readonly slot: GlyphSlot;
-  readonly previous: Anchor<PageGlyph>;
-  readonly path: YjsPath;
-}
-
-/** The originals `from..to` correspond to the additions `shift` places further. */
-interface Match {
-  readonly from: number;
-  readonly to: number;
-  readonly shift: number;
-}
-
-/** The length of the samples by which a copy is looked up. */
-const SAMPLE = 3;
-const CANDIDATES_MAX = 64;
-/** A match with fewer equal characters counts only if it covers a whole deletion. */
-const PARTIAL_MIN = 12;
-
-const spell = (slot: GlyphSlot | undefined): string | undefined => (typeof slot?.value.insert === "object" ? `<${slot.value.insert.type.name}>` : slot?.value.insert);
-
-function sampleAt(items: readonly ({ readonly slot?: GlyphSlot } | undefined)[], index: number): string | undefined {
-  const parts = Array.from({ length: SAMPLE }, (_, i) => spell(items[index + i]?.slot));
-  return parts.includes(undefined) ? undefined : parts.join("");
-}
-
-export function followCopies(run: Run, outline: Outline, path: YjsPath): void {
-  if (run.removed.ranges.length > 0) new CopyFinder(run, outline, path).follow();
-}
-
-class CopyFinder {
-  /** `undefined` separates the runs of new text, and replaces what has been matched. */
-  readonly #additions: (Addition | undefined)[] = [];
-  readonly #deletions: Original[][] = [];
-  readonly #samples = new Map<string | undefined, number[]>();
-  readonly #importedMarks: ReadonlySet<number | undefined>;
+class BlockFollower {
+  readonly #blocks: BlockSlot[];
+  readonly #new: BlockSlot[];
+  /** Unlike that of the outline, this includes the new blocks. */
+  readonly #owners = new Map<object | undefined, BlockSlot>();
+  readonly #copies = new Map<BlockSlot | undefined, BlockSlot>();
+  /** The blocks that a repeated split accounts for. */
+  readonly #split = new Set<BlockSlot>();
 
   constructor(
     private readonly run: Run,
     private readonly outline: Outline,
-    path: YjsPath,
+    private readonly path: YjsPath,
   ) {
-    this.#importedMarks = new Set([...run.ledger.checksums.values()].map(([, mark]) => mark));
-    this.#collect(outline.root, path);
-    this.#additions.forEach((_, index) => {
-      const sample = sampleAt(this.#additions, index);
-      if (sample !== undefined && !this.#samples.get(sample)?.push(index)) this.#samples.set(sample, [index]);
-    });
+    this.#blocks = descendants(outline.root);
+    this.#new = this.#blocks.filter(({ isNew }) => isNew);
+    for (const slot of this.#blocks) this.#owners.set(slot.value.blocks, slot).set(slot.value.glyphs, slot);
   }
 
   follow(): void {
-    for (const originals of this.#deletions) {
-      for (let [index, start] = [0, 0]; index < originals.length; index += 1) {
-        const candidates = this.#samples.get(sampleAt(originals, index)) ?? [];
-        while (candidates.length > 0 && !this.#additions[candidates[0]!]) candidates.shift();
-        const matches = candidates.slice(0, CANDIDATES_MAX).flatMap((at) => this.#extend(originals, start, index, at - index) ?? []);
-        const [best] = matches.sort((a, b) => b.to - b.from - (a.to - a.from));
-        if (!best) continue;
-        this.#repeatEdits(originals, best);
-        [index, start] = [best.to - 1, best.to];
-      }
+    const { run, outline, path } = this;
+    const lines = [...this.#blocks, { id: undefined, value: outline.root }].map(({ id, value }) => (
+      { glyphs: value.glyphs, path: value.path ?? path, isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
+    const origins = followCopies(run, lines, (id) => outline.glyphs.has(id) || outline.blocks.has(id));
+    if (this.#new.length + origins.size === 0) return;
+    for (const block of this.#new) this.#pairLine(block, origins);
+    for (const block of this.#blocks) {
+      if (run.removed.has(block.id)) {
+        if (!this.#split.has(block)) this.#repeatMarkup(block, this.#copies.get(block) ?? this.#copyOfLeaf(block), block);
+        if (this.#copies.has(block) && wasMoved(block.value)) this.#report(block, "a move");
+        this.#moveOwnChildren(block);
+      } else if (block.id === undefined && !this.#split.has(block) && glyphsIn(block).some(({ id }) => run.removed.has(id))) this.#report(block, "a split or wrap");
+    }
+    const lost = new Set(idsOf(run.removed.ranges).filter((id) => !outline.blocks.has(id)).flatMap((id) => run.ledger.baselineOf(id)));
+    for (const { value } of this.#new) {
+      if (value.blocks.next && lost.has(markupSums(value.markup)[0]!)) run.report(value.path ?? path, "CONFLICT", `this "${value.markup.type.name}" may be a copy of one that was removed in Driftwood; check it`);
     }
   }
 
-  #collect(branch: Branch, pagePath: YjsPath): void {
-    for (const { value } of branch.blocks.slots()) this.#collect(value, pagePath);
-    const slots = branch.glyphs.slots();
-    let originals: Original[] | undefined;
-    let insertions: GlyphSlot[] = [];
-    slots.forEach((slot, index) => {
-      if (slot.isNew) {
-        this.#additions.push({ slot, previous: slots[index - 1] ?? branch.glyphs, path: branch.path ?? pagePath });
-        if (!slot.next?.isNew) this.#additions.push(undefined);
-      } else if (this.run.removed.has(slot.id)) {
-        const original: Original = { slot, before: !originals && insertions.length === index ? insertions : [], after: [] };
-        if (!originals) this.#deletions.push((originals = this.#deletedBeside(slot, -1)));
-        for (const part of [original, ...this.#deletedBeside(slot, 1)]) originals.push(part);
-        insertions = original.after;
-      } else if (this.run.source.known.has(slot.id)) [originals, insertions] = [undefined, []];
-      else insertions.push(slot);
-    });
+  #report(block: BlockSlot, what: string): void {
+    const [{ markup, block: stored }, path] = [block.value, this.#copies.get(block)?.value.path ?? this.path];
+    this.run.report(path, "CONFLICT", `Yjs replaced the "${markup.type.name}" at position ${stored?.pos}, and ${what} from Driftwood could not be repeated; check the new block`);
   }
 
-  /** The neighbours of a character that both sides have deleted. An import writes consecutive characters under consecutive dots. */
-  #deletedBeside({ value: { stored } }: GlyphSlot, step: 1 | -1): Original[] {
-    const [run, outline] = [this.run, this.outline];
-    const found: Original[] = [];
-    for (let seq = stored!.seq + step; ; seq += step) {
-      const id = run.ledger.idAt({ replica: stored!.replica, seq });
-      if (id === undefined || !run.removed.has(id) || outline.glyphs.has(id) || outline.blocks.has(id)) return found;
-      found.push({ before: [], after: [] });
+  /** Finds the blocks whose text a new block holds. If they are the parts of one that Driftwood has split, it splits the new one too. */
+  #pairLine(copy: BlockSlot, origins: ReadonlyMap<GlyphSlot, GlyphSlot>): void {
+    const starts = new Map<GlyphSlot, BlockSlot>();
+    const parts: BlockSlot[] = [];
+    for (const glyph of copy.value.glyphs.slots()) {
+      const part = this.#owners.get(origins.get(glyph)?.chain);
+      if (!part || part === parts.at(-1)) continue;
+      if (parts.push(part) > 1) starts.set(glyph, part);
+      if (this.#followsJoin(origins.get(glyph)!)) this.#report(part, "a join");
+      this.#pair(part, copy);
+    }
+    const [element, other] = parts.filter(({ id }) => id !== undefined);
+    const isSplit = starts.size > 0 && !other && parts.every((part, i) => i === 0 || parts[i - 1]!.next === part);
+    if (!element || !isSplit || !this.#fits(copy, parts.map(() => copy))) return;
+    const glyphs = copy.value.glyphs.slots();
+    let anchor: Anchor<PageGlyph> = copy.value.glyphs;
+    anchor.next = undefined;
+    for (const glyph of glyphs) {
+      if (starts.has(glyph)) {
+        copy = insertAfter(copy, undefined, newBranch(copy.value.markup, copy.value.path));
+        this.#copies.set(starts.get(glyph), copy);
+        anchor = copy.value.glyphs;
+      }
+      anchor = insertAfter(anchor, glyph.id, glyph.value, glyph.isNew);
+    }
+    this.run.hasAdapted = true;
+    for (const part of parts) {
+      this.#split.add(part);
+      this.#repeatMarkup(part, this.#copies.get(part), element);
     }
   }
 
-  /** Grows a match in both directions from `index`, but not below `start`. */
-  #extend(originals: readonly Original[], start: number, index: number, shift: number): Match | undefined {
-    const additions = this.#additions;
-    const reach = (step: 1 | -1, limit: number): number => {
-      let last = index;
-      for (let i = index + step; i !== limit && additions[i + shift]; i += step) {
-        const [{ slot }, copy] = [originals[i]!, additions[i + shift]!.slot];
-        if (slot ? spell(slot) !== spell(copy) : !this.#areOneInsertion(additions[i + shift - step]!.slot, copy, step)) break;
-        if (slot || i + step === limit || !additions[i + shift + step]) last = i;
-      }
-      return last;
-    };
-    if (!additions[index + shift]) return undefined;
-    const [from, to] = [reach(-1, start - 1), reach(1, originals.length) + 1];
-    const isWhole = to - from === originals.length && !(additions[from + shift - 1] && additions[to + shift]);
-    return isWhole || originals.slice(from, to).filter(({ slot }) => slot).length >= PARTIAL_MIN ? { from, to, shift } : undefined;
+  /** Whether a character began a block when it was imported, and Driftwood has deleted the end of the previous one. */
+  #followsJoin(glyph: GlyphSlot): boolean {
+    const [{ ledger, erased, matched }, { replica, seq }] = [this.run, glyph.value.stored!];
+    const previous = ledger.idAt({ replica, seq: seq - 1 });
+    return glyph.chain.next !== glyph && previous !== undefined && !matched.has(previous) && erased.includes(previous);
   }
 
-  /** A copy has ascending clocks. Text that was typed into it later does not continue them. */
-  #areOneInsertion(from: GlyphSlot, to: GlyphSlot, step: 1 | -1): boolean {
-    const [low, high] = step > 0 ? [from.id!, to.id!] : [to.id!, from.id!];
-    const [range] = low < high ? this.run.added.within([low, high]) : [];
-    return range?.[0] === low && range[1] === high;
+  #pair(block: BlockSlot | undefined, copy: BlockSlot | undefined): void {
+    if (!block || !copy?.isNew || this.#copies.has(block)) return;
+    this.#copies.set(block, copy);
+    this.#pair(this.#owners.get(block.chain), this.#owners.get(copy.chain));
   }
 
-  #repeatEdits(originals: readonly Original[], { from, to, shift }: Match): void {
-    for (let index = from; index < to; index += 1) {
-      const [{ slot, before, after }, { slot: copy, previous, path }] = [originals[index]!, this.#additions[index + shift]!];
-      this.#additions[index + shift] = undefined;
-      this.run.hasAdapted ||= !slot || before.length + after.length > 0;
-      if (!slot) {
-        copy.value.isDropped = true;
-        this.run.wrote(copy.id!, widthOf(copy.value.insert));
-        this.run.report(path, "CONFLICT", "Yjs wrote this block anew, with text that was deleted in Driftwood; that text stays deleted");
+  /** Whether the schema allows `replacements` in the place of a block. */
+  #fits(block: BlockSlot, replacements: readonly BlockSlot[]): boolean {
+    const { markup } = this.#owners.get(block.chain)?.value ?? this.outline.root;
+    const siblings = block.chain.slots().filter(({ id }) => !this.run.removed.has(id)).flatMap((slot) => (slot === block ? replacements : slot));
+    return markup.type.contentMatch.matchFragment(Fragment.from(siblings.map(({ value }) => value.markup))) !== null;
+  }
+
+  /** A changed block without text is recognised by its imported attributes, if no other has them. */
+  #copyOfLeaf({ id, value: { markup } }: BlockSlot): BlockSlot | undefined {
+    const { run } = this;
+    if (!markup.isLeaf || isBaseline(run, id, markup)) return undefined;
+    const [copy, other] = this.#new.filter(({ value }) => isBaseline(run, id, value.markup));
+    return !copy || other || this.#blocks.some((slot) => slot.id !== id && run.removed.has(slot.id) && isBaseline(run, slot.id, copy.value.markup)) ? undefined : copy;
+  }
+
+  /** `element` is the imported block, of which `block` may be a part. */
+  #repeatMarkup(block: BlockSlot, copy: BlockSlot | undefined, element: BlockSlot): void {
+    const [{ run }, { markup }] = [this, block.value];
+    if (isBaseline(run, element.id, markup) || copy?.value.markup.sameMarkup(markup)) return;
+    if (!copy || copy.value.markup.type.spec.content !== markup.type.spec.content || !this.#fits(copy, [block])) return this.#report(block, "a new type or attribute");
+    const late = copy.value.markup;
+    if (!isBaseline(run, element.id, late)) run.decline(copy.value.path ?? this.path, undefined, { type: late.type.name, attrs: { ...late.attrs } });
+    copy.value.markup = markup;
+    run.hasAdapted = true;
+  }
+
+  /** Moves the blocks that Driftwood has added to a container into its copy. */
+  #moveOwnChildren(parent: BlockSlot): void {
+    const target = this.#copies.get(parent)?.value;
+    if (!target) return;
+    const canMove = !roleOf(target.markup.type) && target.markup.type.spec.content === parent.value.markup.type.spec.content;
+    let [previous, anchor]: [Anchor<Branch>, Anchor<Branch> | undefined] = [parent.value.blocks, target.blocks];
+    for (const child of parent.value.blocks.slots()) {
+      const isOwn = [child, ...descendants(child.value), ...glyphsIn(child)].every(({ id, isNew }) => id === undefined && !isNew);
+      if (isOwn && canMove && anchor?.chain === target.blocks) {
+        anchor = this.#carryBlock(child, anchor);
+        previous.next = child.next;
         continue;
       }
-      const ownMarks = Object.entries(slot.value.marks).filter((mark) => !this.#importedMarks.has(checksum(mark)));
-      if (ownMarks.length > 0) copy.value.marks = { ...copy.value.marks, ...Object.fromEntries(ownMarks) };
-      carry(before, previous);
-      carry(after, copy);
+      if (isOwn) this.#report(parent, "the insertion of a block");
+      [previous, anchor] = [child, this.#copies.get(child)];
     }
   }
-}
 
-function carry(slots: readonly GlyphSlot[], anchor: Anchor<PageGlyph>): void {
-  for (const { id, value } of slots) {
-    value.isDropped = true;
-    anchor = insertAfter(anchor, id, { insert: value.insert, marks: value.marks }, false);
+  #carryBlock({ value }: BlockSlot, anchor: Anchor<Branch>): BlockSlot {
+    const branch = newBranch(value.markup);
+    this.run.hasAdapted = true;
+    carry(this.run, value.glyphs.slots(), branch.glyphs);
+    value.blocks.slots().reduce<Anchor<Branch>>((last, child) => this.#carryBlock(child, last), branch.blocks);
+    return insertAfter(anchor, undefined, branch);
   }
 }

@@ -2,7 +2,7 @@
 import type { Node, Schema } from "prosemirror-model";
 
 import { DriftwoodError } from "../../error.js";
-import { encodeMarks } from "../../prosemirror/codec.js";
+import { encodeMarks, plainType } from "../../prosemirror/codec.js";
 import { isObject, isSame } from "../../prosemirror/values.js";
 import type { Value } from "../../types.js";
 import type { StoredMark } from "../inline.js";
@@ -54,6 +54,11 @@ export function markupOf(run: Run, schema: Schema, { nodeName, entries }: Shared
   for (const { name, id, value } of values) if (value !== undefined && run.added.has(id)) rememberAttribute(run, node, name, id, value);
   return node;
 }
+
+/** The baseline of a block: the checksum of its type and attributes, or none for a plain paragraph. */
+export const markupSums = (node: Node): number[] => (node.hasMarkup(plainType(node.type.schema)) ? [] : [checksum([node.type.name, { ...node.attrs }])]);
+
+export const isBaseline = ({ ledger }: Run, id: number | undefined, node: Node): boolean => ledger.baselineOf(id)[0] === markupSums(node)[0];
 
 /** Most attributes have their default value, which needs no checksum. */
 function rememberAttribute(run: Run, { type }: Node, name: string, id: number, value: unknown): void {

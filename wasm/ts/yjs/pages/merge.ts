@@ -10,7 +10,7 @@ import { type Anchor, insertAfter, skipConcurrent, type Slot } from "../sequence
 import { partsOf, type Piece, rangeOf, type Shared } from "../source.js";
 import { widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
-import { checked, markOf, markupOf, mergeAttributes, notInSchema } from "./elements.js";
+import { checked, isBaseline, markOf, markupOf, markupSums, mergeAttributes, notInSchema } from "./elements.js";
 import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
 
 /** Where the next new child of a block goes. */
@@ -50,7 +50,9 @@ export class PageMerger {
         for (const id of run.removed.idsIn(rangeOf(piece))) this.#advance(insertion, outline.blocks.get(id));
       } else if (piece.type !== "shared") run.report(path, "UNSUPPORTED", "this is not an XML element");
       else if (slot) {
-        slot.value.markup = mergeAttributes(run, piece.shared, slot.value.markup, path);
+        const before = slot.value.markup;
+        slot.value.markup = mergeAttributes(run, piece.shared, before, path);
+        if (slot.value.markup !== before && isBaseline(run, piece.id, before)) run.baseline(piece.id, 1, markupSums(slot.value.markup));
         this.#mergeContent(piece.shared, slot.value, path);
         this.#advance(insertion, slot);
       } else if (run.added.has(piece.id)) this.#addBlock(piece.id, piece.shared, insertion, path, isOrphaned);
@@ -79,6 +81,7 @@ export class PageMerger {
     });
     if (!markup) return;
     run.wrote(id);
+    run.baseline(id, 1, markupSums(markup));
     // Only the content of a new cell outlives its deleted row or table.
     if (isOrphaned && ["row", "cell"].includes(roleOf(markup.type)!)) this.#mergeBlocks(element, insertion, path, true);
     else if (!isOrphaned || !markup.inlineContent || element.pieces.length > 0) this.#mergeContent(element, this.#insert(insertion, id, id, newBranch(markup)), path);
@@ -90,7 +93,10 @@ export class PageMerger {
     this.run.hasAdapted ||= this.#hasEdits(element);
     if (!this.#schema.nodes[element.nodeName ?? ""]?.inlineContent) return this.#mergeBlocks(element, insertion, path, true);
     const units = this.#unitsOf(element, path);
-    this.#mergeInline(units, undefined, path, () => this.#insert(insertion, id, undefined, newBranch(plainType(this.#schema).create())));
+    this.#mergeInline(units, undefined, path, () => {
+      if (this.run.ledger.deleted.has(id)) this.run.report(path, "CONFLICT", "another Yjs client deleted or replaced this block, so the text that was typed in it is a paragraph of its own");
+      return this.#insert(insertion, id, undefined, newBranch(plainType(this.#schema).create()));
+    });
     const last = units.filter((unit) => glyphs.has(unit.id)).at(-1);
     if (last) this.#advance(insertion, owners.get(glyphs.get(last.id)!.chain));
   }

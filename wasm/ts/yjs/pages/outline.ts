@@ -14,7 +14,7 @@ import { type Character, charactersOf, widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
 
 /** A code point or an inline node. One that is already in the page has a position and a stored character. */
-export type PageGlyph = Glyph<Node> & { readonly pos?: number; readonly stored?: Character; isDropped?: true };
+export type PageGlyph = Glyph<Node> & { readonly pos?: number };
 export type StoredGlyph = PageGlyph & { readonly stored: Character };
 
 export interface Branch {

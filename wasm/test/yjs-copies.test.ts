@@ -1,0 +1,161 @@
+/** Content that Yjs copies, or that two imports write, keeps Driftwood's edits or is reported. */
+import { readFileSync } from "node:fs";
+import { runInNewContext } from "node:vm";
+import { getSchema, Node as Extension } from "@tiptap/core";
+import { StarterKit } from "@tiptap/starter-kit";
+import type { Node } from "prosemirror-model";
+import { Transform } from "prosemirror-transform";
+import { expect, test } from "vitest";
+import { updateYFragment } from "y-prosemirror";
+import * as Y from "yjs";
+
+import { applyToPage, nodeOf } from "driftwood-sync/prosemirror";
+import { importYjs } from "driftwood-sync/yjs";
+
+import { client, exchange, replica } from "./yjs/support.js";
+
+const schema = getSchema([StarterKit, Extension.create({ name: "image", group: "block", addAttributes: () => ({ src: { default: null } }) })]);
+const block = (type: string) => (...parts: (Node | string)[]): Node => schema.node(type, null, parts.map((part) => (typeof part === "string" ? schema.text(part) : part)));
+const [page, p, h, quote, ul, ol] = [block("doc"), block("paragraph"), block("heading"), block("blockquote"), block("bulletList"), block("orderedList")];
+const [li, image, bold] = [(text: string) => block("listItem")(p(text)), (src: string) => schema.node("image", { src }), (text: string) => schema.text(text, [schema.mark("bold")])];
+const [TIDE, CODE, ERASED] = ["High water is at noon", "The door code is 4711 today", "The door code is  today"];
+
+async function switched(...blocks: Node[]) {
+  const [ydoc, doc] = [client(7), await replica()];
+  const text = doc.text("page");
+  const late = async (content: Node[], from = ydoc, to = doc): Promise<string[]> => {
+    updateYFragment(from, from.getXmlFragment("page"), page(...content), { mapping: new Map(), isOMark: new Map() });
+    return (await importYjs(to, client(1, from), { pages: { page: schema } })).problems.map(({ code }) => code);
+  };
+  await late(blocks);
+  return {
+    ydoc, doc, late, other: client(9, ydoc),
+    edit: (change: (tr: Transform) => Transform) => applyToPage(doc, text, change(new Transform(nodeOf(schema, text)))),
+    erase: (words: string, where = text) => where.erase(where.toString().indexOf(words), words.length),
+    shows: (...content: Node[]) => expect(JSON.stringify(nodeOf(schema, text))).toBe(JSON.stringify(page(...content))),
+  };
+}
+
+test("erased text stays out of a copy's copy, and of another device's copy", async () => {
+  const { late, other, erase, shows } = await switched(p(CODE));
+  erase("4711");
+  for (const type of [h, p, h]) {
+    expect(await late([type(CODE)])).toEqual(["CONFLICT"]);
+    shows(type(ERASED));
+  }
+  expect(await late([h(CODE)], other)).toEqual(["DUPLICATE", "CONFLICT"]);
+  shows(h(ERASED), h(ERASED));
+});
+
+test.each([`${CODE}\n`, CODE.slice(2)])("a copy is reported if too little is left after erasing %j", async (words) => {
+  const { late, other, erase } = await switched(p(CODE), p(TIDE));
+  erase(words);
+  expect(await late([h(CODE), p(TIDE)])).toEqual(["POSSIBLE_COPY"]);
+  expect(await late([h(CODE), p(TIDE)], other)).toEqual(["POSSIBLE_COPY"]);
+});
+
+test.each<[string, Node, (tr: Transform) => Transform, Node, Node, string[]]>([
+  ["an attribute", image("old"), (tr) => tr.setNodeAttribute(0, "src", "new"), quote(image("old")), quote(image("new")), []],
+  ["a removed mark", p(bold("one two"), " six"), (tr) => tr.removeMark(1, 5), h(bold("one two six")), h("one ", bold("two six")), []],
+  ["a type and a split", p("one two"), (tr) => tr.setNodeMarkup(0, schema.nodes["heading"]).split(5), quote(p("one two")), quote(h("one "), h("two")), []],
+  ["a list item", ul(li("one"), li("two")), (tr) => tr.insert(8, li("new")), ol(li("one"), li("two")), ol(li("one"), li("new"), li("two")), []],
+  ["a wrap", p(TIDE), (tr) => tr.wrap(tr.doc.resolve(1).blockRange()!, [{ type: quote(p()).type }]), h(TIDE), h(TIDE), ["CONFLICT"]],
+  ["an unwrap", ul(li(TIDE)), (tr) => tr.lift(tr.doc.resolve(3).blockRange()!, 0), quote(ul(li(TIDE))), quote(ul(li(TIDE))), ["CONFLICT"]],
+  ["a join", quote(p("one"), p("two")), (tr) => tr.join(6), ul(li("one"), li("two")), ul(li("one"), li("two")), ["POSSIBLE_COPY"]],
+  ["a join of long blocks", quote(p(TIDE), p(CODE)), (tr) => tr.join(24), ul(li(TIDE), li(CODE)), ul(li(TIDE), li(CODE)), ["CONFLICT"]],
+  ["a mark on a short text", p("ab"), (tr) => tr.addMark(1, 3, schema.mark("bold")), h("ab"), h("ab"), ["CONFLICT"]],
+])("a late copy repeats or reports %s", async (_, base, ours, theirs, merged, codes) => {
+  const { late, edit, shows } = await switched(base);
+  edit(ours);
+  expect([...new Set(await late([theirs]))]).toEqual(codes);
+  shows(merged);
+  expect(await late([theirs])).toEqual([]);
+});
+
+test("a block that an undo restored is not doubled by a late copy", async () => {
+  const { doc, late, edit, shows } = await switched(p(TIDE), p(CODE));
+  const undo = doc.undoManager();
+  edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size));
+  undo.undo();
+  await late([p(TIDE), h(CODE)]);
+  shows(p(TIDE), h(CODE));
+});
+
+test("late typing follows another device's copy", async () => {
+  const { late, other, shows } = await switched(p("one two"));
+  await late([h("one two")]);
+  expect(await late([p("one and two")], other)).toEqual([]);
+  shows(h("one and two"));
+});
+
+async function importedTwice() {
+  const first = await switched(p(TIDE));
+  const [second, warnings] = [await replica(first.doc), [] as string[]];
+  await first.late([p(TIDE), p(CODE)]);
+  await first.late([p(`${TIDE}!`), p(CODE)], first.ydoc, second);
+  first.doc.on("warning", ({ code }) => warnings.push(code));
+  return { ...first, second, warnings };
+}
+
+test.each([0, 1])("the repair of a duplicate keeps typing, and an erasure in copy %i", async (side) => {
+  const { doc, second, erase, shows, warnings } = await importedTwice();
+  const texts = [doc.text("page"), second.text("page")] as const;
+  erase("4711", texts[side]);
+  texts[0].insert(texts[0].toString().indexOf("door"), "back ");
+  texts[1].insert(texts[1].toString().indexOf("today"), "only ");
+  exchange(doc, second);
+  shows(p(`${TIDE}!`), p("The back door code is  only today"));
+  await Promise.resolve();
+  expect(warnings).toEqual([]);
+});
+
+test.each([[CODE, false], ["4711", true]])("an erasure of %j that a repair cannot repeat gives a warning", async (words, isRepairedFirst) => {
+  const { doc, second, erase, warnings } = await importedTwice();
+  if (isRepairedFirst) second.import(doc.export());
+  erase(words);
+  exchange(doc, second);
+  await expect.poll(() => warnings).toContain("IMPORT_DUPLICATE");
+});
+
+test("an undo in a Y.Text keeps Driftwood's erasure and typing", async () => {
+  const [ydoc, doc] = [client(1), await replica()];
+  const text = ydoc.getText("t");
+  text.insert(0, `😀${CODE}`);
+  await importYjs(doc, ydoc);
+  doc.text("t").erase(19, 4);
+  doc.text("t").insert(6, "back ");
+  const undo = new Y.UndoManager(text);
+  for (let i = 0; i < 2; i += 1) {
+    text.delete(0, text.length);
+    undo.undo();
+    expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ code: "CONFLICT" }]);
+    expect(doc.text("t").toString()).toBe("😀The back door code is  today");
+  }
+});
+
+test("the guide's browser sample leaves what an old tab types meanwhile for its next run", async () => {
+  const [sample] = /const ydoc = new Y.Doc\(\);\nconst old = [^`]*/.exec(readFileSync(new URL("../../docs/guides/from-yjs.md", import.meta.url), "utf8"))!;
+  const doc = await replica();
+  let stored = client(3);
+  class IndexeddbPersistence {
+    constructor(_: string, ydoc: Y.Doc) {
+      Y.applyUpdate(ydoc, Y.encodeStateAsUpdate(stored));
+      stored.getText("t").insert(0, "typed");
+    }
+    destroy(): void {}
+    clearData(): void {
+      stored = client(4);
+    }
+  }
+  const context = { Y, IndexeddbPersistence, schema, doc: { saved() {} }, importYjs: (_, ydoc: Y.Doc) => importYjs(doc, ydoc) };
+  for (let i = 0; i < 2; i += 1) await runInNewContext(`(async () => {${sample}})()`, context);
+  expect(doc.text("t").toString()).toBe("typed");
+});
+
+test("a mismatch is reported until Yjs replaces the value", async () => {
+  const [ydoc, doc] = [client(1), await replica()];
+  ydoc.getMap("m").set("k", 5n);
+  for (const changed of [true, false]) expect(await importYjs(doc, ydoc)).toMatchObject({ changed, problems: [{ code: "MISMATCH", path: ["m", "k"] }] });
+  ydoc.getMap("m").set("k", 5);
+  expect((await importYjs(doc, ydoc)).problems).toEqual([]);
+});

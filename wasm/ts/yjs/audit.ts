@@ -1,0 +1,70 @@
+/** The reports that need a view of the whole document. */
+import type { Session } from "../session.js";
+import { PARTIAL_MIN } from "./copies.js";
+import { type Id, type IdRange, IdSet, idsOf, rangesOf } from "./ids.js";
+import type { Run } from "./run.js";
+import { eachShared, partsOf, type Piece, plainValue, rangeOf } from "./source.js";
+import { allDots } from "./target.js";
+import type { YjsPath } from "./types.js";
+
+/** The items that Driftwood has deleted, and that this Yjs state may have copied, because it has deleted them too. Call it before the merge. */
+export function findErased(run: Run, session: Session): Id[] {
+  const { ledger, source, removed } = run;
+  if (removed.size === 0 && (run.added.size === 0 || ledger.copies.size + ledger.erased.size === 0)) return [];
+  const [present, copies] = [new Set(allDots(session).map((dot) => ledger.idAt(dot))), [...ledger.copies.keys()] as Id[]];
+  const links = [...ledger.records.values()].flatMap((record) => record.links.map(({ id, length }): IdRange => [id, id + length]));
+  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges)) if (!present.has(id)) run.erased.push(id);
+  const followed = new Set(copies.filter((id) => source.known.has(id)).flatMap((id) => ledger.originalsOf(id)));
+  // Another client may have copied the same originals. Its copy goes unrecognised if too little is left of the imported one.
+  const faint = new Set([...ledger.records.values()].flatMap((record) => record.copies).filter(({ ids }) => ids.filter((id) => present.has(id)).length < PARTIAL_MIN));
+  const gone = copies.filter((id) => !present.has(id) && !ledger.deleted.has(id) && (!source.known.has(id) || faint.has(ledger.copies.get(id)!.copy)));
+  const earlier = [...idsOf(ledger.erased.ranges).filter((id) => !followed.has(id)), ...gone.flatMap((id) => ledger.originalsOf(id))];
+  return [...run.erased, ...earlier.filter((id) => source.deleted.has(id))];
+}
+
+/** Neither side has the content of an erased item. Unless its copy was recognised, any new content can therefore be that copy. */
+export function reportPossibleCopies(run: Run, erased: readonly Id[]): void {
+  const open = new IdSet(rangesOf(erased.filter((id) => !run.matched.has(id))));
+  if (open.size === 0) return;
+  const values: IdRange[] = [];
+  eachShared(run.source, ({ kind, pieces, entries }) => {
+    for (const { earlier } of entries.values()) for (const range of earlier) values.push(range);
+    if (kind === "list") for (const piece of pieces) values.push(rangeOf(piece));
+  });
+  const mayBeText = open.difference(new IdSet(values)).size > 0;
+  const isNew = (id: Id): boolean => run.added.has(id) && !run.matched.has(id) && !run.ledger.failed.has(id) && !run.ledger.declined.has(id);
+  const newText = (piece: Piece): string => {
+    if (piece.type === "string") return piece.text.replace(/./gsu, (character, offset: number) => (isNew(piece.id + offset) ? character : ""));
+    return piece.type === "embed" && isNew(piece.id) ? "\ufffc" : "";
+  };
+  const isOpen = (range: IdRange): boolean => open.within(range).length > 0;
+  const report = (path: YjsPath, value: unknown): void =>
+    run.report(path, "POSSIBLE_COPY", "this was added, but may be a copy that Yjs made of content that was deleted or moved in Driftwood; check it, and delete or erase it if so", value);
+  eachShared(run.source, (shared, path) => {
+    const text = mayBeText ? shared.pieces.map(newText).join("") : "";
+    if (text) report(path, text);
+    const hasErasedElement = shared.kind === "list" && shared.pieces.map(rangeOf).some(isOpen);
+    for (const [step, piece] of partsOf(shared)) {
+      if (!isNew(piece.id)) continue;
+      const isLeaf = piece.type === "shared" && piece.shared.kind === "xml" && piece.shared.pieces.length === 0;
+      const earlier = shared.kind === "map" ? (shared.entries.get(String(step))?.earlier ?? []) : [];
+      const replacesType = piece.type === "shared" && earlier.length > 0;
+      if (hasErasedElement || (mayBeText && (isLeaf || replacesType)) || (earlier.some(isOpen) && run.hasWritten(piece.id))) report([...path, step], plainValue(piece));
+    }
+  });
+}
+
+/** Records the mismatches of this pass, and reports those of earlier imports again while Yjs has the item. */
+export function reportMismatches(run: Run): void {
+  const paths = new Set(run.problems.filter(({ code }) => code === "MISMATCH").map(({ path }) => JSON.stringify(path)));
+  if (paths.size + run.ledger.mismatched.size === 0) return;
+  eachShared(run.source, (shared, parent) => {
+    for (const [step, piece] of partsOf(shared)) {
+      if (piece.type === "deleted") continue;
+      const path = shared.kind === "text" ? parent : [...parent, step];
+      if (run.ledger.mismatched.has(piece.id)) run.verify(path, false);
+      // A root has no ID, so its items stand for it.
+      if (paths.has(JSON.stringify(path)) || (parent.length === 1 && paths.has(JSON.stringify(parent)))) run.mismatched.push(rangeOf(piece));
+    }
+  });
+}
