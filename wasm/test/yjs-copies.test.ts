@@ -81,6 +81,15 @@ test("a block that an undo restored is not doubled by a late copy", async () => 
   shows(p(TIDE), h(CODE));
 });
 
+test.each([[[p(TIDE)]], [[p(TIDE), p(ERASED)]]])("a late deletion of what an undo restored is reported (%#)", async (content) => {
+  const { doc, late, edit, shows } = await switched(p(TIDE), p(CODE));
+  const undo = doc.undoManager();
+  edit((tr) => tr.delete(TIDE.length + 2, tr.doc.content.size));
+  undo.undo();
+  expect(await late(content)).toEqual(["CONFLICT"]);
+  shows(p(TIDE), p(CODE));
+});
+
 test("late typing follows another device's copy", async () => {
   const { late, other, shows } = await switched(p("one two"));
   await late([h("one two")]);

@@ -3,6 +3,7 @@
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createRequire } from "node:module";
+import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
@@ -178,4 +179,36 @@ test("with a relay, an import uploads a missing picture, hides its records, and 
   await notes.delete("notes/a", { discard: true });
   await until(() => doc.map("m").size === 0);
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
+});
+
+test.each([0, 10])("a discard after %i deletions refuses a first import, and a plain deletion does not", async (deletions) => {
+  const [relay, ydoc] = [await historyRelay(), client(1)];
+  ydoc.getText("t").insert(0, "old");
+  const notes = await workspace("notes/", { relay: relay.url, token: tokenOf("writer") });
+  onTestFinished(() => notes.close());
+  for (const discard of [false, true]) {
+    const name = `notes/${discard}`;
+    const doc = await notes.open(name);
+    doc.map("m").set("k", 1);
+    await doc.saved("relay");
+    for (let i = 0; i < deletions; i += 1) {
+      await notes.delete(name);
+      await notes.restore(name);
+    }
+    await notes.delete(name, { discard });
+    await notes.synced();
+    const outcome = await importYjs(await relay.join(name, "migration"), ydoc).catch((error: unknown) => error);
+    expect(outcome).toMatchObject(discard ? { code: "IMPORT_CLOSED" } : { changed: true });
+  }
+});
+
+test("a signal ends an export's wait for its first sync", async () => {
+  const [server, stop] = [createServer((socket) => socket.destroy()), new AbortController()];
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void server.close());
+  const doc = await open("unsynced", { relay: `ws://127.0.0.1:${(server.address() as AddressInfo).port}` });
+  onTestFinished(() => doc.close());
+  const exported = exportYjs(doc, { signal: stop.signal });
+  setTimeout(() => stop.abort(new Error("too slow")));
+  await expect(exported).rejects.toThrow("too slow");
 });

@@ -75,6 +75,38 @@ test.each<[string, string, Edit, Edit, string]>([
   expect([(await bring()).changed, current.errors]).toEqual([false, []]);
 });
 
+const GRID = "<table><tr><td>a1</td><td>a2</td><td></td></tr><tr><td>b1</td><td>b2</td><td>b3</td></tr></table>";
+const toggling = (words: string): Edit => (user) => on(user, words).toggleHeaderCell().run();
+const headerRow: Edit = (user) => on(user, "a1").toggleHeaderRow().run();
+
+test.each<[string, Edit, Edit, string, string[]]>([
+  ["typing", typing("a2", "X"), headerRow, "a1,a2X,|b1,b2,b3", []],
+  ["typing in a later row", typing("b2", "X"), toggling("b2"), "a1,a2,|b1,b2X,b3", []],
+  ["typing in an empty cell", (user) => user.view.dispatch(user.view.state.tr.insertText("X", after(user, "a2") + 4)), headerRow, "a1,a2,X|b1,b2,b3", []],
+  ["a new column", adding("a1", "addColumnAfter", "c"), headerRow, "a1,c0,a2,c1|b1,c2,b2,b3", []],
+  ["a new row", adding("a1", "addRowAfter", "r"), headerRow, "a1,a2,r0|r1,r2,r3|b1,b2,b3", []],
+  ["a deleted column", (user) => on(user, "b2").deleteColumn().run(), toggling("b2"), "a1,,|b1,b2,b3", ["POSSIBLE_COPY"]],
+  ["typing on both sides", typing("b2", "X"), (user) => [toggling("b2")(user), on(user, "b2").insertContent("new").run()], "a1,a2,|b1,new|X,b3", ["CONFLICT"]],
+])("a late header toggle keeps the columns after %s", async (_, ours, late, expected, codes) => {
+  const { old, current, bring } = await tiptapPage(GRID);
+  ours(current);
+  late(old);
+  expect((await bring()).problems.map(({ code }) => code)).toEqual(codes);
+  expect(outline(current.view.state.doc)).toBe(expected);
+  expect(current.editor.getHTML().match(/<th/g)).toEqual(old.editor.getHTML().match(/<th/g));
+  typing("a1", "!")(old);
+  await bring();
+  expect([outline(current.view.state.doc), current.errors]).toEqual([expected.replace("a1", "a1!"), []]);
+});
+
+test("a late header toggle whose cells cannot be paired is reported", async () => {
+  const { old, current, bring } = await tiptapPage(GRID);
+  typing("a2", "X")(current);
+  headerRow(old);
+  on(old, "a1").addColumnAfter().run();
+  expect((await bring()).problems).toMatchObject([{ code: "CONFLICT", path: ["page", 0] }]);
+});
+
 test.each<[string, Edit, string]>([
   ["splits", splitting("Note"), "Note|: the code is , keep it."],
   ["wraps", (user) => on(user, "Note").toggleBulletList().run(), "Note: the code is , keep it."],
@@ -143,7 +175,7 @@ function randomEdit(user: User, random: (n: number) => number, word: () => strin
     () => view.dispatch(tr.addMark(pos, end, schema.mark("bold"))),
     () => view.dispatch(tr.removeMark(pos, end)),
     ...["Enter", "Enter", "Shift-Enter", "Backspace", "Tab", "Shift-Tab", "Mod-Alt-2", "Mod-Alt-3", "Mod-Shift-8"].map((key) => () => press(user, key)),
-    ...(commands ? ["addRowAfter", "addColumnBefore", "deleteRow", "deleteColumn", "toggleBlockquote", "setHorizontalRule"].map((name) => () => commands[name]()) : []),
+    ...(commands ? ["addRowAfter", "addColumnBefore", "deleteRow", "deleteColumn", "toggleHeaderRow", "toggleHeaderCell", "toggleBlockquote", "setHorizontalRule"].map((name) => () => commands[name]()) : []),
   ];
   edits[random(edits.length)]!();
 }

@@ -6,7 +6,7 @@ import * as Y from "yjs";
 import { pictureRef } from "driftwood-sync/prosemirror";
 import { exportYjs, importYjs } from "driftwood-sync/yjs";
 
-import { client, replica } from "./yjs/support.js";
+import { client, exchange, replica } from "./yjs/support.js";
 
 async function imported(fill: (ydoc: Y.Doc) => unknown) {
   const [ydoc, doc] = [client(1), await replica()];
@@ -71,6 +71,36 @@ test("erased content is neither in the import records nor brought back", async (
   expect([records.length, Buffer.concat(records).includes("secret")]).toEqual([2, false]);
   doc.erase(doc.map("driftwood:yjs"));
   await expect(importYjs(doc, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
+});
+
+test("a late import that is concurrent with the erasure of the records does not reopen the document", async () => {
+  const { ydoc, doc } = await imported((ydoc) => ydoc.getText("t").insert(0, "secret"));
+  const other = await replica(doc);
+  doc.erase(doc.text("t"));
+  doc.erase(doc.map("driftwood:yjs"));
+  ydoc.getText("t").insert(0, "late");
+  await importYjs(other, ydoc);
+  exchange(doc, other);
+  await expect(importYjs(other, ydoc)).rejects.toMatchObject({ code: "IMPORT_CLOSED" });
+  expect(other.toJSON()).toEqual({ t: "late" });
+});
+
+test("a late deletion of text or a key that an undo rewrote is reported", async () => {
+  const { ydoc, doc } = await imported((ydoc) => [ydoc.getText("t").insert(0, "one two six"), ydoc.getMap("m").set("k", 1)]);
+  const undo = doc.undoManager();
+  for (const text of [doc.text("t"), ydoc.getText("t")]) text.delete(4, 4);
+  for (const map of [doc.map("m"), ydoc.getMap("m")]) map.delete("k");
+  while (undo.canUndo) undo.undo();
+  expect((await importYjs(doc, ydoc)).problems).toMatchObject([{ code: "CONFLICT", path: ["m", "k"] }, { code: "CONFLICT", path: ["t"] }]);
+  expect(doc.toJSON()).toEqual({ m: { k: 1 }, t: "one two six" });
+});
+
+test("a value with the key constructor exports, and imports again", async () => {
+  const [doc, again, car] = [await replica(), await replica(), { constructor: "Ferrari" }];
+  doc.map("m").set("car", car);
+  for (const value of [null, car, {}]) doc.list("l").push(value);
+  expect((await importYjs(again, client(1, await exportYjs(doc)))).problems).toEqual([]);
+  expect(again.toJSON()).toEqual({ m: { car }, l: [null, car, {}] });
 });
 
 test("an erased value stays erased when Yjs prefers it to a late one", async () => {

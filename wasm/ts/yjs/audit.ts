@@ -13,7 +13,7 @@ export function findErased(run: Run, session: Session): Id[] {
   if (removed.size === 0 && (run.added.size === 0 || ledger.copies.size + ledger.erased.size === 0)) return [];
   const [present, copies] = [new Set(allDots(session).map((dot) => ledger.idAt(dot))), [...ledger.copies.keys()] as Id[]];
   const links = [...ledger.records.values()].flatMap((record) => record.links.map(({ id, length }): IdRange => [id, id + length]));
-  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges)) if (!present.has(id)) run.erased.push(id);
+  for (const id of idsOf(new IdSet([...links, ...rangesOf(copies)]).intersection(removed).ranges)) if (!present.has(id)) run.erased.add(id);
   const followed = new Set(copies.filter((id) => source.known.has(id)).flatMap((id) => ledger.originalsOf(id)));
   // Another client may have copied the same originals. Its copy goes unrecognised if too little is left of the imported one.
   const faint = new Set([...ledger.records.values()].flatMap((record) => record.copies).filter(({ ids }) => ids.filter((id) => present.has(id)).length < PARTIAL_MIN));

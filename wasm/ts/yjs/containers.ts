@@ -120,6 +120,7 @@ export class ContainerMerger {
       if (item.container?.kind === "map" && piece?.type === "shared" && !run.added.has(piece.id)) this.#pruneOthers(piece.shared, item.container, isRemoved);
       else if (!item.container) pruneKey(map, key, isRemoved);
       else if (piece?.type !== "shared" || run.added.has(piece.id)) pruneKey(map, key, run.isImported);
+      if (!live && map.has(key) && earlier.some((range) => run.removed.idsIn(range).some((id) => run.erased.has(id)))) run.reportSkippedDeletion(path);
     }
     if (piece?.type === "shared") run.attempt(path, piece.id, () => this.#mergeChild(piece, map, key, path));
     else if (piece) run.attempt(path, piece.id, () => this.#mergeValue(piece, map, key, path, item !== undefined && !map.has(key)));

@@ -22,6 +22,8 @@ export interface Line {
   readonly path: YjsPath;
   /** Whether Yjs has deleted the block, after an undo or a move in Driftwood gave all of its text new dots. */
   readonly isRewritten?: boolean;
+  /** The new text that has taken this one's place in a table. A copy there is recognised at any length. */
+  readonly successor?: Chain<AnyGlyph> | undefined;
 }
 
 /** A character that Yjs has deleted, with the concurrent insertions beside it. It has no slot if Driftwood has deleted it too. */
@@ -79,6 +81,9 @@ class CopyFinder {
   readonly #additions: (Addition | undefined)[] = [];
   readonly #deletions: Original[][] = [];
   readonly #samples = new Map<string | undefined, number[]>();
+  readonly #successors = new Map<object | undefined, object | undefined>();
+  /** For each text that begins with an addition, the index of that addition. */
+  readonly #starts = new Map<object | undefined, number>();
   readonly #origins = new Map<GlyphSlot, GlyphSlot>();
 
   constructor(
@@ -86,6 +91,7 @@ class CopyFinder {
     private readonly lines: readonly Line[],
     private readonly isPresent: (id: Id) => boolean,
   ) {
+    for (const { glyphs, successor } of lines) if (successor) this.#successors.set(glyphs, successor);
     for (const line of lines) this.#collectAdditions(line);
     for (const line of lines) this.#collectDeletions(line, (id) => run.removed.has(id));
     for (const { glyphs, isRewritten } of lines) if (isRewritten) this.#deletions.push(glyphs.slots().map((slot) => ({ id: undefined, slot, before: [], after: [] })));
@@ -97,7 +103,7 @@ class CopyFinder {
   }
 
   follow(): Map<GlyphSlot, GlyphSlot> {
-    for (const originals of this.#deletions) {
+    for (const originals of this.#deletions.filter((deletion) => !this.#followSuccessor(deletion))) {
       for (let [index, start] = [0, 0]; index < originals.length; index += 1) {
         const candidates = this.#samples.get(sampleAt(originals, index)) ?? [];
         while (candidates.length > 0 && !this.#additions[candidates[0]!]) candidates.shift();
@@ -117,6 +123,17 @@ class CopyFinder {
     return this.#origins;
   }
 
+  /** Returns whether the successor of a text begins with a copy of the whole deletion. */
+  #followSuccessor(originals: readonly Original[]): boolean {
+    const index = originals.findIndex(({ slot }) => slot);
+    const slot = originals[index]?.slot;
+    const shift = this.#starts.get(this.#successors.get(slot?.chain));
+    const match = shift !== undefined && spell(slot) === spell(this.#additions[index + shift]?.slot) && this.#extend(originals, 0, index, shift);
+    if (!match || match.to - match.from < originals.length) return false;
+    this.#repeatEdits(originals, match);
+    return true;
+  }
+
   /** Whether a character is an earlier import's copy of one that this state may have copied too. */
   #isTwin(id: Id | undefined): boolean {
     const { ledger, source: { deleted } } = this.run;
@@ -126,6 +143,7 @@ class CopyFinder {
   #collectAdditions({ glyphs, path }: Line): void {
     glyphs.slots().forEach((slot, index, slots) => {
       if (!slot.isNew) return;
+      if (index === 0) this.#starts.set(glyphs, this.#additions.length);
       this.#additions.push({ slot, previous: slots[index - 1] ?? glyphs, path });
       if (!slot.next?.isNew) this.#additions.push(undefined);
     });

@@ -35,6 +35,7 @@ export async function exportDocument(source: unknown, options: ExportYjsOptions 
     });
     if (exporter.missing.size === 0) {
       for (const problem of exporter.problems) onProblem(problem);
+      exporter.replaceStandIns(ydoc);
       return ydoc;
     }
     for (const url of exporter.missing) files.set(url, await doc.attachment(pictureRef(url)!, { wait: false, ...(signal && { signal }) }).then(dataUrlOf, asDriftwoodError));
@@ -48,6 +49,7 @@ function refuse({ path, message }: YjsProblem): never {
 class Exporter {
   readonly problems: YjsProblem[] = [];
   readonly missing = new Set<string>();
+  readonly #standIns = new Map<unknown, unknown>();
 
   constructor(
     private readonly schemaAt: (path: YjsPath) => PageSchema | undefined,
@@ -60,8 +62,24 @@ class Exporter {
     this.problems.push({ path, code, message });
   }
 
-  /** A copy of a value with its pictures inlined. */
+  /** Yjs can encode an object with the key `constructor`, but its setters take that key for the class. They get a stand-in. */
   value(value: unknown, path: YjsPath): unknown {
+    const inlined = this.#inlined(value, path);
+    if (typeof inlined !== "object" || inlined === null || !Object.hasOwn(inlined, "constructor")) return inlined;
+    const standIn = {};
+    this.#standIns.set(standIn, inlined);
+    return standIn;
+  }
+
+  replaceStandIns({ store }: Y.Doc): void {
+    if (this.#standIns.size === 0) return;
+    for (const item of [...store.clients.values()].flat()) {
+      if (item instanceof Y.Item && item.content instanceof Y.ContentAny) item.content.arr = item.content.arr.map((value: unknown) => this.#standIns.get(value) ?? value);
+    }
+  }
+
+  /** A copy of a value with its pictures inlined. */
+  #inlined(value: unknown, path: YjsPath): unknown {
     return mapStrings(value, (text) => {
       if (!this.files || !pictureRef(text)) return text;
       const file = this.files.get(text);
@@ -107,7 +125,7 @@ class Exporter {
     if (schema) return this.support!.exportPage(text, schema, create(Y.XmlFragment), path, this);
     if (delta.some(({ attributes }) => endsBlock(attributes))) this.report(path, "NO_SCHEMA", "this text is a page; pass its ProseMirror schema in the option pages");
     create(Y.Text).applyDelta(delta.map(({ insert, attributes }) => ({
-      insert: typeof insert === "string" ? insert : this.json(this.value(insert, path), path),
+      insert: typeof insert === "string" ? insert : this.json(this.#inlined(insert, path), path),
       attributes: this.json(attributes ?? {}, path),
     })));
   }

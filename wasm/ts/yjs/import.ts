@@ -7,6 +7,7 @@ import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
 import type { DocText } from "../types.js";
 import { findErased, reportMismatches, reportPossibleCopies } from "./audit.js";
+import { isClosed } from "./closed.js";
 import { ContainerMerger, type PageMergers } from "./containers.js";
 import { convertPosition } from "./cursors.js";
 import { type Draft, draft, importsIn } from "./draft.js";
@@ -87,8 +88,8 @@ function findPages({ roots }: Source, option: YjsPages | undefined): Map<Shared,
 
 function prepare(session: Session, source: Source, pages: PageMergers, pictures: ReadonlyMap<string, Picture>, mergeUnrelated: boolean): Draft<Outcome> {
   const ledger = new Ledger(session, source.clients);
-  if (ledger.records.size === 0 && source.known.size > 0 && importsIn(session).length > 0) {
-    throw new DriftwoodError("IMPORT_CLOSED", "the document was discarded or its import records were removed, so an import would bring back deleted content; import into a new document");
+  if (source.known.size > 0 && isClosed(session, ledger)) {
+    throw new DriftwoodError("IMPORT_CLOSED", "the document was discarded, has expired or has lost its import records, so an import would bring back deleted content; import into a new document");
   }
   const isRelated = IdSet.union([ledger.handled, ledger.failed, ledger.declined]).intersection(source.known).size > 0;
   if (!isRelated && !mergeUnrelated && ledger.written.size > 0 && source.known.size > 0) {

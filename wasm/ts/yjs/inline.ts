@@ -113,6 +113,22 @@ export function locateCopies<G extends Glyph<unknown>>(run: Run, units: readonly
   }
 }
 
+/** Whether Driftwood has text of its own in the place of text that both sides have deleted, and enough to be a copy of it. */
+export function skipsDeletion<G>({ erased }: Run, units: readonly Unit[], chain: Chain<G>, located: ReadonlyMap<Id, Slot<G>>): boolean {
+  const gaps = new Map<Anchor<G>, number>();
+  let anchor: Anchor<G> = chain;
+  for (const { id } of erased.size > 0 ? units : []) {
+    const slot = located.get(id);
+    if (slot?.chain === chain) anchor = slot;
+    else if (!slot && erased.has(id)) gaps.set(anchor, (gaps.get(anchor) ?? 0) + 1);
+  }
+  return [...gaps].some(([start, deleted]) => {
+    let own = 0;
+    for (let slot = start.next; slot && slot.id === undefined; slot = slot.next) own += 1;
+    return own >= deleted;
+  });
+}
+
 function pairByText<G extends Glyph<unknown>>(missing: readonly Unit[], foreign: readonly Slot<G>[], located: Map<Id, Slot<G>>): void {
   if (foreign.length === 0) return;
   const spell = (part: unknown): string => (typeof part === "string" && part.length === 1 ? part : "\ufffc");

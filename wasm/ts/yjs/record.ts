@@ -28,7 +28,7 @@ export interface Baseline {
 }
 
 export interface ImportRecord {
-  /** The links and aliases of a higher generation override those of a lower one. */
+  /** The links and aliases of a higher generation override those of a lower one. Only a first import has generation 0. */
   readonly generation: number;
   /** Ranks concurrent imports. It grows with the insertions and deletions in the Yjs state. */
   readonly weight: number;

@@ -26,7 +26,8 @@ export class Run {
   readonly copies: Copy[] = [];
   /** The originals and copies on which the pass has repeated Driftwood's edits. */
   readonly matched = new Set<Id | undefined>();
-  readonly erased: Id[] = [];
+  /** The items of `removed` whose dots Driftwood has deleted or rewritten. */
+  readonly erased = new Set<Id>();
   readonly mismatched: IdRange[] = [];
   readonly retired = new Map<string, Id[]>();
   readonly #baselines: Baseline[] = [];
@@ -75,6 +76,11 @@ export class Run {
   decline(path: YjsPath, id: Id | undefined, value: unknown): void {
     this.report(path, "CONFLICT", "this was also changed elsewhere, and the document keeps that change", value);
     this.lost(id);
+  }
+
+  /** An undo or restore writes content under new dots, so it looks like a replacement. */
+  reportSkippedDeletion(path: YjsPath): void {
+    this.report(path, "CONFLICT", "Yjs deleted content that was replaced or restored in Driftwood, and Driftwood's content stays; check whether to delete it");
   }
 
   lost(id: Id | undefined): void {
@@ -144,12 +150,12 @@ export class Run {
       declined: new IdSet(this.#declined).difference(ledger.declined),
       failed: new IdSet(this.#failed).difference(ledger.failed),
       mismatched: new IdSet(this.mismatched).difference(ledger.mismatched),
-      erased: new IdSet(rangesOf(this.erased)),
+      erased: new IdSet(rangesOf([...this.erased])),
       retired: new Map([...this.retired].map(([replica, ids]) => [replica, new IdSet(rangesOf(ids))])),
     };
     if (this.#links.length === 0 && Object.values(sets).every(({ size }) => size === 0)) return undefined;
     // A record that overrides nothing must not depend on which other imports this replica has seen.
-    const generation = this.#overrides ? ledger.records.size : 0;
+    const generation = ledger.records.size === 0 ? 0 : 1 + (this.#overrides ? ledger.records.size : 0);
     const weight = 2 * (source.known.size + source.deleted.size) + Number(this.hasAdapted);
     return { ...sets, generation, weight, links: this.#links, checksums: this.#checksums, aliases: this.#aliases, baselines: this.#baselines, copies: this.copies };
   }

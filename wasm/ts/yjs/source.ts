@@ -1,5 +1,5 @@
 /**
- * Copies a Yjs document into a plain tree that keeps each item's ID. This is the only module that reads the internals of Yjs 13.
+ * Copies a Yjs document into a plain tree that keeps each item's ID. No other module of the import reads the internals of Yjs 13.
  *
  * It leaves the document unchanged, and avoids `instanceof`, because a process often has two copies of Yjs.
  */

@@ -4,7 +4,7 @@ import { changedKeys, isSame } from "../prosemirror/values.js";
 import type { Attributes, DocText } from "../types.js";
 import { followCopies, locateOriginals, mayHaveCopies } from "./copies.js";
 import { type Id, type IdRange, IdSet } from "./ids.js";
-import { type Glyph, locateCopies, mergeUnits, unitsOf } from "./inline.js";
+import { type Glyph, locateCopies, mergeUnits, skipsDeletion, unitsOf } from "./inline.js";
 import { checkKey, type Run, storable, unsupported } from "./run.js";
 import { Chain, indexSlots, type Slot } from "./sequence.js";
 import { type Piece, rangeOf, type Shared } from "./source.js";
@@ -32,6 +32,7 @@ export function mergeText(run: Run, source: Shared, text: DocText, path: YjsPath
   const located = indexSlots(chain);
   locateOriginals(run, located);
   locateCopies(run, units, chain, located);
+  if (skipsDeletion(run, units, chain, located)) run.reportSkippedDeletion(path);
   mergeUnits(run, units, path, located, () => chain, (piece, index) => run.attempt([...path, index], piece.id, () => embedOf(run, piece)));
   if (seeksCopies) followCopies(run, [{ glyphs: chain, path }], (id) => located.has(id));
 

@@ -40,8 +40,13 @@ class BlockFollower {
 
   follow(): void {
     const { run, outline, path } = this;
+    const successors = new Map(this.#blocks.flatMap(({ value }) => {
+      const copies = value.successor ? descendants(value.successor) : [];
+      const originals = value.successor ? descendants(value).filter(({ id }) => id !== undefined) : [];
+      return originals.map((original, i) => [original.value, copies[i]?.value.glyphs] as const);
+    }));
     const lines = [...this.#blocks, { id: undefined, value: outline.root }].map(({ id, value }) => (
-      { glyphs: value.glyphs, path: value.path ?? path, isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
+      { glyphs: value.glyphs, path: value.path ?? path, successor: successors.get(value), isRewritten: run.removed.has(id) && value.glyphs.slots().every((glyph) => glyph.id === undefined) }));
     const origins = followCopies(run, lines, (id) => outline.glyphs.has(id) || outline.blocks.has(id));
     if (this.#new.length + origins.size === 0) return;
     for (const block of this.#new) this.#pairLine(block, origins);
@@ -99,7 +104,7 @@ class BlockFollower {
   #followsJoin(glyph: GlyphSlot): boolean {
     const [{ ledger, erased, matched }, { replica, seq }] = [this.run, glyph.value.stored!];
     const previous = ledger.idAt({ replica, seq: seq - 1 });
-    return glyph.chain.next !== glyph && previous !== undefined && !matched.has(previous) && erased.includes(previous);
+    return glyph.chain.next !== glyph && previous !== undefined && !matched.has(previous) && erased.has(previous);
   }
 
   #pair(block: BlockSlot | undefined, copy: BlockSlot | undefined): void {

@@ -4,7 +4,7 @@ import type { Node, Schema } from "prosemirror-model";
 import { decodeMarks, plainType } from "../../prosemirror/codec.js";
 import { roleOf } from "../../prosemirror/tables.js";
 import type { Id } from "../ids.js";
-import { locateCopies, mergeUnits, PLAIN, type Unit, unitsOf } from "../inline.js";
+import { locateCopies, mergeUnits, PLAIN, skipsDeletion, type Unit, unitsOf } from "../inline.js";
 import { checksum, type Run, storable } from "../run.js";
 import { type Anchor, insertAfter, skipConcurrent, type Slot } from "../sequence.js";
 import { partsOf, type Piece, rangeOf, type Shared } from "../source.js";
@@ -12,6 +12,7 @@ import { widthOf } from "../target.js";
 import type { YjsPath } from "../types.js";
 import { checked, isBaseline, markOf, markupOf, markupSums, mergeAttributes, notInSchema } from "./elements.js";
 import { type Branch, newBranch, type Outline, type PageGlyph, wasMoved } from "./outline.js";
+import { replacedCells } from "./tables.js";
 
 /** Where the next new child of a block goes. */
 interface Insertion {
@@ -43,11 +44,14 @@ export class PageMerger {
   /** `isOrphaned` says that the page has lost the block of `parent`, so that `insertion` is in one of its ancestors. */
   #mergeBlocks(parent: Shared, insertion: Insertion, parentPath: YjsPath, isOrphaned: boolean): void {
     const { run, outline } = this;
+    const type = this.#schema.nodes[parent.nodeName ?? ""];
+    const replaced = !isOrphaned && type && roleOf(type) === "row" ? replacedCells(run, parent) : new Map<Id, Id>();
+    const originals = new Set(replaced.values());
     for (const [index, piece] of partsOf(parent)) {
       if (typeof index === "string") break;
       const [path, slot] = [[...parentPath, index], outline.blocks.get(piece.id)];
       if (piece.type === "deleted") {
-        for (const id of run.removed.idsIn(rangeOf(piece))) this.#advance(insertion, outline.blocks.get(id));
+        for (const id of run.removed.idsIn(rangeOf(piece))) if (!originals.has(id)) this.#advance(insertion, outline.blocks.get(id));
       } else if (piece.type !== "shared") run.report(path, "UNSUPPORTED", "this is not an XML element");
       else if (slot) {
         const before = slot.value.markup;
@@ -55,7 +59,7 @@ export class PageMerger {
         if (slot.value.markup !== before && isBaseline(run, piece.id, before)) run.baseline(piece.id, 1, markupSums(slot.value.markup));
         this.#mergeContent(piece.shared, slot.value, path);
         this.#advance(insertion, slot);
-      } else if (run.added.has(piece.id)) this.#addBlock(piece.id, piece.shared, insertion, path, isOrphaned);
+      } else if (run.added.has(piece.id)) this.#addBlock(piece.id, piece.shared, insertion, path, isOrphaned, outline.blocks.get(replaced.get(piece.id) ?? -1));
       else this.#mergeLostBlock(piece.id, piece.shared, insertion, path);
     }
   }
@@ -73,7 +77,7 @@ export class PageMerger {
     return branch;
   }
 
-  #addBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath, isOrphaned: boolean): void {
+  #addBlock(id: Id, element: Shared, insertion: Insertion, path: YjsPath, isOrphaned: boolean, replaced: Slot<Branch> | undefined): void {
     const { run } = this;
     const markup = run.attempt(path, id, () => {
       if (this.#schema.nodes[element.nodeName ?? ""]?.isInline) notInSchema(`the schema's node "${element.nodeName}" is inline, but this one is a block`);
@@ -82,6 +86,11 @@ export class PageMerger {
     if (!markup) return;
     run.wrote(id);
     run.baseline(id, 1, markupSums(markup));
+    if (replaced?.chain === insertion.anchor.chain && roleOf(markup.type) === "cell") {
+      replaced.value.successor = newBranch(markup);
+      insertion.anchor = insertAfter(replaced, id, replaced.value.successor);
+      return this.#mergeContent(element, replaced.value.successor, path);
+    }
     // Only the content of a new cell outlives its deleted row or table.
     if (isOrphaned && ["row", "cell"].includes(roleOf(markup.type)!)) this.#mergeBlocks(element, insertion, path, true);
     else if (!isOrphaned || !markup.inlineContent || element.pieces.length > 0) this.#mergeContent(element, this.#insert(insertion, id, id, newBranch(markup)), path);
@@ -116,7 +125,7 @@ export class PageMerger {
     if (branch) locateCopies(run, units, branch.glyphs, glyphs);
     if (branch && wasMoved(branch) && units.some(({ id, content }) => content === undefined && !glyphs.has(id))) {
       run.report(path, "CONFLICT", "this block was moved in Driftwood, so text that was deleted from it in Yjs stays");
-    }
+    } else if (branch && skipsDeletion(run, units, branch.glyphs, glyphs)) run.reportSkippedDeletion(path);
     units.forEach(({ id, content }, index) => {
       const glyph = typeof content === "object" && content.type === "shared" ? glyphs.get(id)?.value : undefined;
       if (typeof glyph?.insert === "object") glyph.insert = this.#mergeInlineNode(content as Piece & { shared: Shared }, glyph.insert, [...path, index]);

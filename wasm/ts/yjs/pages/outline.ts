@@ -26,6 +26,8 @@ export interface Branch {
   readonly block?: Block;
   /** Where its element is in the Yjs document, if it has one there. */
   path?: YjsPath;
+  /** For a cell that Yjs has replaced, the new cell, which is its next sibling. */
+  successor?: Branch;
 }
 
 export interface Outline {

@@ -6,7 +6,7 @@ import type { Id } from "../ids.js";
 import type { Run } from "../run.js";
 import type { YjsPath } from "../types.js";
 import { type Branch, wasMoved } from "./outline.js";
-import { alignColumns } from "./tables.js";
+import { alignColumns, joinCells } from "./tables.js";
 import { filler, hasContent, type Shape } from "./tree.js";
 
 export function shapePage(run: Run, root: Branch, path: YjsPath): Shape {
@@ -31,20 +31,23 @@ function prune(run: Run, branch: Branch, id: Id | undefined, pagePath: YjsPath):
   const all = branch.glyphs.slots();
   const [glyphs, children] = [all.filter((slot) => !run.removed.has(slot.id) && !slot.value.isDropped), [] as Shape[]];
   let hasLost = glyphs.length < all.length;
+  let previous: Branch | undefined;
   for (const slot of branch.blocks.slots()) {
     const [child, hasChildLost] = prune(run, slot.value, slot.id, pagePath);
     hasLost ||= hasChildLost || child.isRemoved === true;
     const isEmpty = child.markup.isLeaf || !(hasContent(child) || holdsLiveElement(child));
     const isGone = (child.isRemoved && isEmpty) || (hasChildLost && isHollow(child));
-    if (!isGone || roleOf(child.markup.type) === "cell") children.push(child);
+    if (previous?.successor === slot.value) children.push(joinCells(run, children.pop()!, child));
+    else if (!isGone || roleOf(child.markup.type) === "cell") children.push(child);
+    previous = slot.value;
   }
   if (run.removed.has(id) && wasMoved(branch) && glyphs.length > 0) {
     run.report(pagePath, "CONFLICT", `the "${markup.type.name}" at position ${block!.pos} was deleted in Yjs, but stays because it was moved in Driftwood`);
-  }
+  } else if (run.removed.has(id) && glyphs.length > 0 && !hasLost && run.erased.size > 0) run.reportSkippedDeletion(pagePath);
   // A split or a wrap in Driftwood puts imported content into a block that Yjs does not know.
   const isRemoved = run.removed.has(id) || (hasLost && (id === undefined ? roleOf(markup.type) !== "cell" : run.source.deleted.has(id)));
   const shape: Shape = { markup, children, glyphs, id, block, path, isRemoved };
-  if (roleOf(markup.type) === "table") alignColumns(shape);
+  if (roleOf(markup.type) === "table") alignColumns(run, shape, path ?? pagePath);
   return [shape, hasLost];
 }
 
