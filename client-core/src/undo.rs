@@ -14,6 +14,8 @@ struct Recorder {
     transaction: u64,
     /// Whether the next edit joins the open step regardless of `group_ms`.
     extends: bool,
+    /// Whether all edits join the open step regardless of `group_ms`.
+    is_held: bool,
 }
 
 impl Recorder {
@@ -23,7 +25,7 @@ impl Recorder {
     fn begin_edit(&mut self, now_ms: u64, transaction: u64) -> &mut UndoManager {
         let is_joined =
             std::mem::take(&mut self.extends) || transaction > 0 && self.transaction == transaction;
-        if !is_joined && now_ms.saturating_sub(self.last_ms) >= self.group_ms {
+        if !is_joined && !self.is_held && now_ms.saturating_sub(self.last_ms) >= self.group_ms {
             self.manager.stop_grouping();
         }
         (self.last_ms, self.transaction) = (now_ms, transaction);
@@ -75,6 +77,7 @@ impl UndoManagers {
             last_ms: 0,
             transaction: 0,
             extends: false,
+            is_held: false,
         }));
         Some(self.recorders.len() - 1)
     }
@@ -106,6 +109,14 @@ impl UndoManagers {
     pub fn extend_step(&mut self, number: usize) {
         if let Some(Some(recorder)) = self.recorders.get_mut(number) {
             recorder.extends = true;
+        }
+    }
+
+    /// Ends a manager's open step. With `is_held`, all edits until the next call form one step, however long they take.
+    pub fn end_step(&mut self, number: usize, is_held: bool) {
+        if let Some(Some(recorder)) = self.recorders.get_mut(number) {
+            recorder.manager.stop_grouping();
+            recorder.is_held = is_held;
         }
     }
 
@@ -354,6 +365,17 @@ mod tests {
         editor.managers.extend_step(0);
         editor.type_at(&[5_000, 10_000]);
         assert_eq!(editor.undo_all(), [2, 0]);
+    }
+
+    #[test]
+    fn a_held_step_takes_all_edits_until_it_is_ended() {
+        let mut editor = Editor::new();
+        editor.type_at(&[0]);
+        editor.managers.end_step(0, true);
+        editor.type_at(&[1, 5_000, 10_000]);
+        editor.managers.end_step(0, false);
+        editor.type_at(&[10_001, 15_000]);
+        assert_eq!(editor.undo_all(), [5, 4, 1, 0]);
     }
 
     #[test]

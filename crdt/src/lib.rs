@@ -94,4 +94,6 @@ pub use model::{ValueMap, VersionVector};
 pub use replica::Delta;
 pub use sequence::{Blame, Extent, Unit};
 #[doc(hidden)]
+pub use state::check_key;
+#[doc(hidden)]
 pub use util::checksum;

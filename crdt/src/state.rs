@@ -310,7 +310,11 @@ impl DocState {
     }
 }
 
-pub(crate) fn check_key(key: &str) -> Result<(), EditError> {
+/// Checks that a map can have this key.
+///
+/// # Errors
+/// If the key exceeds [`limits::KEY_BYTES_MAX`].
+pub fn check_key(key: &str) -> Result<(), EditError> {
     if key.len() > limits::KEY_BYTES_MAX {
         return Err(Limit::KeyBytes.edit_error());
     }

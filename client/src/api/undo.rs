@@ -96,14 +96,14 @@ impl UndoManager {
         self.step(crdt::UndoManager::redo)
     }
 
-    /// Returns whether the undo stack has a step. Later changes may have left that step without an effect.
+    /// Returns whether [`Self::undo`] would change the document.
     pub fn can_undo(&self) -> bool {
-        self.with(|manager| manager.can_undo())
+        self.ask(crdt::UndoManager::can_undo_in)
     }
 
-    /// Returns whether the redo stack has a step.
+    /// Returns whether [`Self::redo`] would change the document.
     pub fn can_redo(&self) -> bool {
-        self.with(|manager| manager.can_redo())
+        self.ask(crdt::UndoManager::can_redo_in)
     }
 
     /// Makes the next edit start a new step, even within the grouping time.
@@ -124,6 +124,11 @@ impl UndoManager {
 
     fn with<T>(&self, act: impl FnOnce(&mut crdt::UndoManager) -> T) -> T {
         act(self.document.replica().undo.get(self.number).expect(OPEN))
+    }
+
+    fn ask(&self, question: fn(&mut crdt::UndoManager, &Doc) -> bool) -> bool {
+        let replica = &mut *self.document.replica();
+        question(replica.undo.get(self.number).expect(OPEN), &replica.doc)
     }
 
     fn step(

@@ -37,6 +37,8 @@ pub(crate) struct TreeBody {
     shape: OnceLock<Hierarchy>,
     /// A wrapping count of the changes that invalidated the cached hierarchy (`shape`) instead of updating it.
     pub(crate) rebuild_count: u32,
+    /// The nodes whose latest move may have been overridden in a hierarchy that was invalidated.
+    once_overridden: BTreeSet<Dot>,
 }
 
 impl TreeBody {

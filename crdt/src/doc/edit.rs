@@ -1,7 +1,9 @@
 //! Local edits. [`NodeEdit`] implements the general write path: it validates a write, emits events,
 //! records undo data, updates the dot index and links new containers to their parents.
 
+pub(super) mod effect;
 mod erase;
+mod fragments;
 mod inverse;
 pub(super) mod list;
 mod recovery;
@@ -190,11 +192,22 @@ impl<'a> Edit<'a> {
 
     /// Like [`Self::commit`], but also returns the events collected since [`Self::watch`].
     pub fn commit_with_changes(mut self) -> (Delta, Changes) {
+        let changes = self.report();
+        (self.inner.commit(), changes)
+    }
+
+    /// Ends the edit without committing it, and returns the events collected since [`Self::watch`]. The writes become part of
+    /// the next commit.
+    pub fn into_changes(mut self) -> Changes {
+        self.report()
+    }
+
+    fn report(&mut self) -> Changes {
         self.close();
         let events = std::mem::replace(&mut self.events, EventLog::silent());
         let changes = self.inner.store().containers.report(events);
         self.inner.store_mut().sweep();
-        (self.inner.commit(), changes)
+        changes
     }
 
     /// Ends the edit unless it has already ended.
@@ -289,6 +302,14 @@ impl NodeEdit<'_> {
             events: self.events,
             at,
         }
+    }
+
+    /// Creates the container, empty, unless it exists.
+    ///
+    /// # Errors
+    /// See [`MapEdit::set`].
+    pub fn create(&mut self) -> Result<(), EditError> {
+        self.write(|body, _| Ok(((), ChangeKind::none(body.kind()))))
     }
 
     /// Checks that the container is writable.

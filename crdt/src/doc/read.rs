@@ -739,6 +739,12 @@ impl<'a> TreeRef<'a> {
         self.tree().map_or(0, |tree| tree.rebuild_count)
     }
 
+    /// Returns the nodes that may have moved without a change event when [`Self::rebuild_count`] changed.
+    #[doc(hidden)]
+    pub fn displaceable(&self) -> Vec<Dot> {
+        self.tree().map_or_else(Vec::new, TreeBody::displaceable)
+    }
+
     /// Returns the data map of a node.
     pub fn data(&self, node: Dot) -> MapRef<'a> {
         MapRef(self.0.child(node.into(), Kind::Map))

@@ -2,7 +2,8 @@
 //!
 //! An undo is a new change that inverts one of this replica's changes, so peers need no special
 //! support. This follows Stewen and Kleppmann, "Undo and Redo Support for Replicated Registers",
-//! `PaPoC` 2024, except that undo never overwrites another replica's later write.
+//! `PaPoC` 2024, except that undo never overwrites another replica's later write. It removes such a
+//! write only together with a record whose creation it undoes.
 //!
 //! Restored content gets new dots, and [`Aliases`] maps old dots to new ones for older steps. Map
 //! values and marks keep their original timestamp, capped at the current time, so they rank as
@@ -10,6 +11,7 @@
 //! concurrent restores do not duplicate them.
 
 use super::cursor::Cursor;
+use super::edit::effect;
 use super::Doc;
 use crate::container::Changes;
 use crate::model::{Dot, DotRun, DotSet, Key, Path, PathSegment, VersionVector};
@@ -157,7 +159,8 @@ impl UndoManager {
     }
 
     /// Undoes the latest step that still has an effect, or returns `None`. Later writes by other
-    /// replicas are preserved.
+    /// replicas are preserved, except inside a *record* that the step created: a nested map to which
+    /// it gave several keys. Undo removes a record whole, and redo restores it whole.
     ///
     /// The cost is proportional to the step, plus the removals logged since the previous call.
     pub fn undo(&mut self, doc: &mut Doc, now_ms: u64) -> Option<Undone> {
@@ -169,7 +172,18 @@ impl UndoManager {
         self.reverse(doc, now_ms, |all| (&mut all.redo, &mut all.undo))
     }
 
-    /// Returns `true` if the undo stack has a step. Remote changes may have made it a no-op.
+    /// Returns `true` if [`Self::undo`] would change the document. The cost is proportional to the
+    /// steps that later changes have left without an effect.
+    pub fn can_undo_in(&mut self, doc: &Doc) -> bool {
+        self.has_effect(doc, |all| (&mut all.undo, &mut all.redo))
+    }
+
+    /// Returns `true` if [`Self::redo`] would change the document.
+    pub fn can_redo_in(&mut self, doc: &Doc) -> bool {
+        self.has_effect(doc, |all| (&mut all.redo, &mut all.undo))
+    }
+
+    /// Returns `true` if the undo stack has a step. Remote changes may have made it a no-op; see [`Self::can_undo_in`].
     pub fn can_undo(&self) -> bool {
         self.undo.last().is_some_and(|step| !step.writes.is_empty())
     }
@@ -301,34 +315,45 @@ impl UndoManager {
         }
     }
 
-    /// Inverts the top step of one stack and pushes the inverse onto the other. `steps` selects the two stacks.
-    fn reverse(
-        &mut self,
-        doc: &mut Doc,
-        now_ms: u64,
-        steps: fn(&mut Self) -> (&mut Vec<UndoStep>, &mut Vec<UndoStep>),
-    ) -> Option<Undone> {
-        self.open = None;
+    /// Whether inverting any step of a stack would change the document.
+    fn has_effect(&mut self, doc: &Doc, steps: Stacks) -> bool {
+        if steps(self).0.is_empty() {
+            return false;
+        }
         self.names.learn_from(doc);
         self.learn_erased(doc);
+        let mut stack = std::mem::take(steps(self).0);
+        let has_effect = stack.iter_mut().rev().any(|step| {
+            step.forget(&self.erased);
+            let mut writes = step.writes.iter().rev();
+            writes.any(|it| effect::has_effect(doc.inner.store(), doc.replica(), it, &self.names))
+        });
+        *steps(self).0 = stack;
+        has_effect
+    }
+
+    /// Inverts the steps of one stack, up to the first that has an effect, and pushes the inverses onto the other stack.
+    fn reverse(&mut self, doc: &mut Doc, now_ms: u64, steps: Stacks) -> Option<Undone> {
+        self.open = None;
+        if !self.has_effect(doc, steps) {
+            steps(self).0.clear();
+            self.tidy();
+            return None;
+        }
         let mut edit = doc.edit(now_ms).watch();
         let mut data = None;
         while let Some(mut step) = steps(self).0.pop() {
             step.forget(&self.erased);
-            // Track whether undoing the step has a visible effect. For example, undoing the creation of a container has none
-            // if another replica's writes keep the container visible.
-            let (mut writes, mut is_seen) = (Vec::new(), false);
+            let is_seen = (step.writes.iter().rev()).any(|it| edit.has_effect(it, &self.names));
+            let mut writes = Vec::new();
             for write in step.writes.iter().rev() {
-                let was_there = edit.has_marked(write, &self.names);
-                if let Some(back) = edit.reverse(write, &mut self.names) {
-                    is_seen |= !was_there && !edit.has_marked(&back, &self.names);
-                    writes.push(back);
-                }
+                writes.extend(edit.reverse(write, &mut self.names));
             }
             if writes.is_empty() {
                 continue;
             }
-            is_seen |= writes.len() == step.writes.len();
+            let fragments = edit.remove_fragments(&step.writes, &writes, &self.names);
+            writes.extend(fragments);
             let back = UndoStep {
                 writes,
                 data: std::mem::replace(&mut self.data, step.data.clone()),
@@ -363,6 +388,9 @@ impl UndoManager {
         }
     }
 }
+
+/// Selects the stack to take steps from, and the stack for their inverses.
+type Stacks = fn(&mut UndoManager) -> (&mut Vec<UndoStep>, &mut Vec<UndoStep>);
 
 /// Unused old-to-new dot mappings are pruned only if `Aliases` holds more than this many mappings.
 const ALIASES_PRUNE_MIN: usize = if cfg!(debug_assertions) { 4 } else { 256 };

@@ -44,6 +44,11 @@ impl Hierarchy {
         self.contested.is_empty() && self.waiting.is_empty()
     }
 
+    /// Iterates over the nodes that may not be where their latest move put them.
+    fn overridden(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.contested.iter().chain(self.waiting.keys()).copied()
+    }
+
     /// Returns a node's intended parent if that parent is deleted.
     pub(crate) fn awaited_by(&self, node: Dot) -> Option<Dot> {
         self.waiting.get(&node).copied()
@@ -220,8 +225,16 @@ impl TreeBody {
                 self.shape = shape.into();
                 return;
             }
+            self.once_overridden.extend(shape.overridden());
         }
         self.rebuild_count = self.rebuild_count.wrapping_add(1);
+    }
+
+    /// Returns the only nodes that can have moved without a change event, in any order and possibly twice.
+    pub(crate) fn displaceable(&self) -> Vec<Dot> {
+        let earlier = self.once_overridden.iter().copied();
+        let earlier = earlier.filter(|&node| self.shape().has(node));
+        earlier.chain(self.shape().overridden()).collect()
     }
 
     /// Updates `shape` incrementally. Returns `false` if it must be rebuilt instead.

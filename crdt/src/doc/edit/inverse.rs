@@ -14,7 +14,6 @@ use crate::doc::undo::Aliases;
 use crate::limits::COUNTER_MAX;
 use crate::model::{Anchor, Dot, DotRun, DotSet, MarkSpan, ReplicaId, Value};
 use crate::sequence::{Chars, Content, Extent, RestorePoint};
-use crate::state::Visible;
 use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent, RemovedEntry};
 use crate::types::{MapItem, OrSet, PnCounter, Tally};
 use crate::util::ordered::{BTreeMap, BTreeSet};
@@ -72,25 +71,9 @@ impl Edit<'_> {
         done.then_some(RecordedWrite { parts })
     }
 
-    /// Whether the write removed only map entries that link child containers, and those containers are currently visible.
-    pub(crate) fn has_marked(&self, write: &RecordedWrite, names: &Aliases) -> bool {
-        let [ContainerWrite { at, lost, .. }] = &write.parts[..] else {
-            return false;
-        };
-        let state = self.inner.store();
-        let (RemovedContent::Map(entries), Some(map)) =
-            (lost, state.containers.find(names.path(at).segments()))
-        else {
-            return false;
-        };
-        entries
-            .iter()
-            .all(|entry| match state.containers.visible_at(map, &entry.key) {
-                Some(Visible::Container(id)) => {
-                    matches!(entry.what, EntryContent::Child(kind) if kind == state.get(id).body.kind())
-                }
-                _ => false,
-            })
+    /// Whether [`Self::reverse`] would change what readers see.
+    pub(crate) fn has_effect(&self, write: &RecordedWrite, names: &Aliases) -> bool {
+        super::effect::has_effect(self.inner.store(), self.inner.replica(), write, names)
     }
 
     /// Logs each restored dot as replacing its original dot. Erasing the new dot then also erases the original, and
@@ -130,19 +113,7 @@ impl NodeEdit<'_> {
             let plan = CounterUndo::new(counter, part, replica, names)?;
             return Some(self.reinsert_in_counter(plan, names));
         }
-        let mut gone = body.alive_of(&names.dots(&part.made));
-        let overwritten = gone.is_empty() && !part.made.is_empty();
-        match (body, &part.lost) {
-            (Body::Map(_) | Body::Set(_), _) if overwritten => return None,
-            (Body::Text(_), RemovedContent::Text { pieces, marks, .. })
-                if overwritten && pieces.is_empty() && !marks.is_empty() =>
-            {
-                return None;
-            }
-            (Body::List(list), _) => gone = list.movable_back(&gone),
-            (Body::Tree(tree), _) => gone = tree.movable_back(&gone),
-            _ => {}
-        }
+        let gone = removable(body, part, names)?;
         let written = self.write_at(self.at, |body, change| {
             Ok(back(body, (part, with_contents), &gone, names, change))
         });
@@ -228,7 +199,7 @@ impl NodeEdit<'_> {
     }
 
     /// Removes the surviving dots of a write and returns their content.
-    fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
+    pub(super) fn remove_created(&mut self, made: &DotSet) -> RemovedContent {
         let body = &self.state.get(self.at).body;
         let mut dots = body.alive_of(made);
         match body {
@@ -254,6 +225,23 @@ impl NodeEdit<'_> {
     }
 }
 
+/// Returns the write's surviving dots that its inverse removes, or `None` if another replica has overwritten the write.
+pub(super) fn removable(body: &Body, part: &ContainerWrite, names: &Aliases) -> Option<DotSet> {
+    let alive = body.alive_of(&names.dots(&part.made));
+    let overwritten = alive.is_empty() && !part.made.is_empty();
+    match (body, &part.lost) {
+        (Body::Map(_) | Body::Set(_), _) if overwritten => None,
+        (Body::Text(_), RemovedContent::Text { pieces, marks, .. })
+            if overwritten && pieces.is_empty() && !marks.is_empty() =>
+        {
+            None
+        }
+        (Body::List(list), _) => Some(list.movable_back(&alive)),
+        (Body::Tree(tree), _) => Some(tree.movable_back(&alive)),
+        _ => Some(alive),
+    }
+}
+
 /// The maximum number of concurrent values restored at one key. Those with the highest precedence are chosen.
 const RESTORED_SIBLINGS_MAX: usize = 16;
 
@@ -266,19 +254,24 @@ pub(super) fn back(
     names: &mut Aliases,
     change: &mut Change,
 ) -> ChangeKind {
+    let restorable = match &part.lost {
+        RemovedContent::Cells { cells, beside } => {
+            let moves = Moves::new(made, beside, with_contents, names);
+            restorable_cells(body, cells, &moves, names)
+        }
+        _ => Vec::new(),
+    };
     match (body, &part.lost) {
         (Body::Map(map), RemovedContent::Map(entries)) => ChangeKind::Map(
             reinsert_entries(map, entries, made, names, change)
                 .into_iter()
                 .collect(),
         ),
-        (Body::List(list), RemovedContent::Cells { cells, beside }) => {
-            let moves = Moves::new(made, beside, with_contents, names);
-            ChangeKind::List(reinsert_elements(list, cells, &moves, names, change))
+        (Body::List(list), RemovedContent::Cells { .. }) => {
+            ChangeKind::List(reinsert_elements(list, restorable, names, change))
         }
-        (Body::Tree(tree), RemovedContent::Cells { cells, beside }) => {
-            let moves = Moves::new(made, beside, with_contents, names);
-            ChangeKind::Tree(reinsert_nodes(tree, cells, &moves, names, change))
+        (Body::Tree(tree), RemovedContent::Cells { .. }) => {
+            ChangeKind::Tree(reinsert_nodes(tree, restorable, names, change))
         }
         (
             Body::Text(text),
@@ -303,8 +296,28 @@ pub(super) fn back(
     }
 }
 
-/// Reinserts removed map entries. Skips an entry if it was already restored, or if its key was deleted and then written
-/// again.
+/// Selects the removed map entries to reinsert, by key. Skips an entry if it was already restored, or if its key was deleted and
+/// then written again.
+pub(super) fn restorable_entries<'a>(
+    map: &MapBody,
+    entries: &'a [RemovedEntry],
+    made: &DotSet,
+    names: &Aliases,
+) -> Vec<(&'a str, Vec<&'a RemovedEntry>)> {
+    let mut by_key: BTreeMap<&str, Vec<&RemovedEntry>> = BTreeMap::new();
+    for entry in entries.iter().filter(|entry| !names.has(entry.dot)) {
+        by_key.entry(&entry.key).or_default().push(entry);
+    }
+    let restorable = by_key.into_iter().filter(|(key, entries)| {
+        // Undoing an overwrite brings back the previous value and leaves concurrent values alone. Undoing a deletion brings
+        // back the value only if the key has not been written since.
+        let beside = entries.iter().flat_map(|entry| &entry.beside);
+        let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
+        !made.is_empty() || map.dots_at(key).all(|dot| beside.contains(&dot))
+    });
+    restorable.collect()
+}
+
 fn reinsert_entries(
     map: &mut MapBody,
     entries: &[RemovedEntry],
@@ -312,20 +325,8 @@ fn reinsert_entries(
     names: &mut Aliases,
     change: &mut Change,
 ) -> BTreeSet<String> {
-    let mut by_key: BTreeMap<&str, Vec<&RemovedEntry>> = BTreeMap::new();
-    for entry in entries.iter().filter(|entry| !names.has(entry.dot)) {
-        by_key.entry(&entry.key).or_default().push(entry);
-    }
     let mut keys = BTreeSet::new();
-    for (key, entries) in by_key {
-        // Undoing an overwrite brings back the previous value and leaves concurrent values alone. Undoing a deletion brings
-        // back the value only if the key has not been written since.
-        let beside = entries.iter().flat_map(|entry| &entry.beside);
-        let beside: BTreeSet<Dot> = beside.map(|&dot| names.now(dot)).collect();
-        let is_new = |dot: Dot| !beside.contains(&dot);
-        if made.is_empty() && map.dots_at(key).any(is_new) {
-            continue;
-        }
+    for (key, entries) in restorable_entries(map, entries, made, names) {
         let first = entries.len().saturating_sub(RESTORED_SIBLINGS_MAX);
         for RemovedEntry {
             dot, what, stamp, ..
@@ -462,7 +463,7 @@ fn reinsert_marks(
 }
 
 /// Decides whether undo may move a list element or tree node back to its previous position.
-struct Moves {
+pub(super) struct Moves {
     /// The moves that existed right after the write that is being undone. Any other move is newer, and undo must not override
     /// it.
     known: DotSet,
@@ -471,7 +472,7 @@ struct Moves {
 }
 
 impl Moves {
-    fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Aliases) -> Self {
+    pub(super) fn new(made: &DotSet, beside: &[Dot], of_gone: bool, names: &Aliases) -> Self {
         let mut known = made.clone();
         for &dot in beside {
             known.insert(names.now(dot));
@@ -484,21 +485,37 @@ impl Moves {
     }
 }
 
-/// Builds the operations that restore deleted list elements or tree nodes under their original IDs. Live elements
-/// are skipped. A list element whose tombstone is gone gets a new ID.
-fn restore_cells<'a>(
+/// A removed cell that undo reinserts: its list element or tree node, its former position, and the cell.
+type RestorableCell<'a> = (Dot, &'a RestorePoint, &'a Cell);
+
+/// Selects the removed cells of a list or tree to reinsert. Live elements are skipped.
+pub(super) fn restorable_cells<'a>(
+    body: &Body,
     cells: &'a [(RestorePoint, Cell)],
-    is_alive: &dyn Fn(Dot) -> bool,
-    is_known: &dyn Fn(Dot) -> bool,
-    may_move: &dyn Fn(Dot, &MoveOp) -> bool,
-    names: &mut Aliases,
-    change: &Change,
-) -> Vec<(&'a RestorePoint, Cell)> {
+    moves: &Moves,
+    names: &Aliases,
+) -> Vec<RestorableCell<'a>> {
+    let is_alive = |element| match body {
+        Body::List(list) => list.is_alive(element),
+        Body::Tree(tree) => tree.is_alive(element),
+        _ => false,
+    };
+    let may_move = |element, place: &MoveOp| match body {
+        Body::List(list) => {
+            let is_present = list.by_dot(element).is_some();
+            list.cells.knows(element) && moves.allow(is_present, &list.places_of(Some(element)))
+        }
+        Body::Tree(tree) => {
+            moves.allow(tree.shape().has(element), &tree.places_of(element))
+                && tree.may_put(element, place)
+        }
+        _ => false,
+    };
     let lost = cells.iter().filter(|(spot, _)| !names.has(spot.dot));
     let element =
         |spot: &RestorePoint, cell: &Cell| names.element(cell.about().unwrap_or(spot.dot));
     let lost = lost.map(|(spot, cell)| (element(spot, cell), spot, cell));
-    let lost: Vec<(Dot, &RestorePoint, &Cell)> = lost.collect();
+    let mut lost: Vec<RestorableCell<'_>> = lost.collect();
     // Concurrent undos may have restored the same element several times. Reinsert only the restoration that took precedence.
     let mut makers = BTreeMap::new();
     for &(element, spot, cell) in &lost {
@@ -507,16 +524,28 @@ fn restore_cells<'a>(
             *maker = spot.dot.max(*maker);
         }
     }
-    let comes =
-        |&(element, spot, cell): &(Dot, &RestorePoint, &Cell)| match (cell, makers.get(&element)) {
-            (Cell::Place(moved), None) => may_move(element, moved),
+    lost.retain(
+        |&(element, spot, cell)| match (cell, makers.get(&element)) {
+            (Cell::Place(place), None) => may_move(element, place),
             (Cell::Place(_), Some(_)) => true,
             (_, maker) => maker == Some(&spot.dot),
-        };
+        },
+    );
+    lost
+}
+
+/// Builds the operations that restore deleted list elements or tree nodes under their original IDs. A list element whose
+/// tombstone is gone gets a new ID.
+fn restore_cells<'a>(
+    cells: Vec<RestorableCell<'a>>,
+    is_known: &dyn Fn(Dot) -> bool,
+    names: &mut Aliases,
+    change: &Change,
+) -> Vec<(&'a RestorePoint, Cell)> {
     // Each reinserted element or move takes one dot, so the new dots can be computed in advance and used in references.
     let next = Dot::new(change.replica(), change.last() + 1);
     let dots = (0..).map(|i| next.plus(i));
-    let again: Vec<_> = lost.into_iter().filter(comes).zip(dots).collect();
+    let again: Vec<_> = cells.into_iter().zip(dots).collect();
     for &((element, spot, cell), new) in &again {
         names.add(spot.dot, new);
         if cell.made().is_some() && !is_known(element) {
@@ -545,18 +574,11 @@ fn restore_cells<'a>(
 
 fn reinsert_elements(
     list: &mut ListBody,
-    cells: &[(RestorePoint, Cell)],
-    moves: &Moves,
+    cells: Vec<RestorableCell<'_>>,
     names: &mut Aliases,
     change: &mut Change,
 ) -> Vec<ListPatch> {
-    let is_alive = |element| list.is_alive(element);
-    let is_known = |element| list.cells.knows(element);
-    let may_move = |element, _: &MoveOp| {
-        let is_present = list.by_dot(element).is_some();
-        is_known(element) && moves.allow(is_present, &list.places_of(Some(element)))
-    };
-    let again = restore_cells(cells, &is_alive, &is_known, &may_move, names, change);
+    let again = restore_cells(cells, &|element| list.cells.knows(element), names, change);
     let (mut patches, mut before) = (Vec::new(), None);
     for (spot, cell) in again {
         patches.extend(list.restore_element(named(spot, names), &cell, &mut before, change));
@@ -566,17 +588,11 @@ fn reinsert_elements(
 
 fn reinsert_nodes(
     tree: &mut TreeBody,
-    cells: &[(RestorePoint, Cell)],
-    moves: &Moves,
+    cells: Vec<RestorableCell<'_>>,
     names: &mut Aliases,
     change: &mut Change,
 ) -> Touched<Dot> {
-    let shape = tree.shape();
-    let may_move = |node, place: &MoveOp| {
-        moves.allow(shape.has(node), &tree.places_of(node)) && tree.may_put(node, place)
-    };
-    let is_alive = |node| tree.is_alive(node);
-    let again = restore_cells(cells, &is_alive, &|_| true, &may_move, names, change);
+    let again = restore_cells(cells, &|_| true, names, change);
     let (mut nodes, mut before) = (Touched::default(), None);
     for (spot, cell) in again {
         nodes.extend(tree.restore_element(named(spot, names), &cell, &mut before, change));

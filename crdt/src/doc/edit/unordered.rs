@@ -78,9 +78,7 @@ impl MapEdit<'_> {
     /// # Errors
     /// See [`Self::set`].
     pub fn create(&mut self, key: &str, kind: Kind) -> Result<(), EditError> {
-        self.0
-            .child(key.into(), kind)
-            .write(|_, _| Ok(((), ChangeKind::none(kind))))
+        self.0.child(key.into(), kind).create()
     }
 
     /// Returns the map at `key`.

@@ -2,11 +2,13 @@
 
 mod back;
 mod copies;
+mod effect;
 mod erased;
 mod laws;
 mod names;
 mod order;
 mod others;
+mod records;
 
 use std::collections::BTreeSet;
 

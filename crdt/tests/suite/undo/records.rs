@@ -1,0 +1,141 @@
+//! Undoing the creation of a record removes it whole. Undoing the first write to a collection does not.
+
+use crate::testing::test;
+use driftwood_crdt::{Doc, Edit, Kind, MapEdit, Value};
+
+use super::copies::{exchange, pair, seen, Copy};
+
+/// Opens the one map in the root container of this kind. With `is_new`, creates it.
+fn with_shape(copy: &mut Copy, kind: Kind, is_new: bool, write: fn(&mut MapEdit<'_>)) {
+    let node = copy.doc.tree("t").nodes().first().copied();
+    copy.edit(|e| match kind {
+        Kind::Map => write(&mut e.map("m").map("shape")),
+        Kind::List if is_new => write(&mut e.list("l").insert_map(0).unwrap()),
+        Kind::List => write(&mut e.list("l").map(0).unwrap()),
+        _ => {
+            let node = node.unwrap_or_else(|| e.tree("t").create(None, 0).unwrap());
+            write(&mut e.tree("t").data(node));
+        }
+    });
+}
+
+fn create(shape: &mut MapEdit<'_>) {
+    shape.set("type", "box").unwrap();
+    shape.set("x", 0).unwrap();
+    shape.text("label").insert(0, "mine").unwrap();
+}
+
+fn count(doc: &Doc) -> usize {
+    doc.map("m").len() + doc.list("l").len() + doc.tree("t").nodes().len()
+}
+
+#[test]
+fn undoing_a_creation_removes_a_record_that_another_replica_changed_and_redo_restores_it() {
+    let changes: [fn(&mut MapEdit<'_>); 4] = [
+        |shape| shape.set("x", 50).unwrap(),
+        |shape| shape.set("colour", "red").unwrap(),
+        |shape| shape.text("label").insert(4, " and theirs").unwrap(),
+        |shape| shape.map("style").set("width", 2).unwrap(),
+    ];
+    for kind in [Kind::Map, Kind::List, Kind::Tree] {
+        for change in changes {
+            let (mut a, mut b) = pair(|_| ());
+            with_shape(&mut a, kind, true, create);
+            exchange(&mut a, &mut b);
+            with_shape(&mut b, kind, false, change);
+            exchange(&mut a, &mut b);
+            let changed = seen(&a.doc);
+            for _ in 0..2 {
+                a.undo().unwrap();
+                exchange(&mut a, &mut b);
+                assert_eq!(count(&b.doc), 0, "{kind:?}");
+                assert!(!b.undo.can_undo_in(&b.doc));
+                a.redo().unwrap();
+                exchange(&mut a, &mut b);
+                assert_eq!(seen(&b.doc), changed, "{kind:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn redoing_a_deletion_removes_a_record_that_another_replica_changed() {
+    let (mut a, mut b) = pair(|e| create(&mut e.map("m").map("shape")));
+    a.edit(|e| assert!(e.map("m").delete("shape").unwrap()));
+    a.undo().unwrap();
+    exchange(&mut a, &mut b);
+    with_shape(&mut b, Kind::Map, false, |it| it.set("x", 50).unwrap());
+    exchange(&mut a, &mut b);
+    let moved = seen(&a.doc);
+    a.redo().unwrap();
+    assert_eq!(count(&a.doc), 0);
+    a.undo().unwrap();
+    assert_eq!(seen(&a.doc), moved);
+}
+
+#[test]
+fn undoing_a_creation_keeps_a_record_that_another_replica_created_too() {
+    let (mut a, mut b) = pair(|_| ());
+    with_shape(&mut a, Kind::Map, true, create);
+    with_shape(&mut b, Kind::Map, true, create);
+    let theirs = seen(&b.doc);
+    exchange(&mut a, &mut b);
+    a.undo().unwrap();
+    assert_eq!(seen(&a.doc), theirs);
+}
+
+/// Sets keys of the nested map `m.all`.
+fn fill(keys: &[&str], value: &Value) -> impl FnOnce(&mut Edit<'_>) {
+    let (keys, value) = (keys.join(" "), value.clone());
+    move |e| {
+        for key in keys.split(' ') {
+            e.map("m").map("all").set(key, value.clone()).unwrap();
+        }
+    }
+}
+
+#[test]
+fn undoing_the_first_write_to_a_collection_keeps_the_entries_of_others() {
+    let (scalar, object) = (Value::from(true), Value::List(vec![1.into()]));
+    let cases: [(&[&str], &[&str], &Value); 3] = [
+        (&["a"], &["x"], &scalar),
+        (&["a", "b"], &["x", "y", "z"], &scalar),
+        (&["a", "b"], &["x"], &object),
+    ];
+    for (mine, theirs, value) in cases {
+        let (mut a, mut b) = pair(|_| ());
+        a.edit(fill(mine, value));
+        exchange(&mut a, &mut b);
+        b.edit(fill(theirs, value));
+        exchange(&mut a, &mut b);
+        a.undo().unwrap();
+        assert_eq!(a.doc.map("m").map_at("all").keys(), theirs);
+    }
+}
+
+#[test]
+fn undoing_the_first_records_of_a_nested_collection_keeps_those_of_others() {
+    let (mut a, mut b) = pair(|_| ());
+    a.edit(|e| {
+        create(&mut e.map("m").map("all").map("a"));
+        create(&mut e.map("m").map("all").map("b"));
+    });
+    exchange(&mut a, &mut b);
+    b.edit(|e| create(&mut e.map("m").map("all").map("theirs")));
+    b.edit(|e| e.map("m").map("all").map("a").set("x", 50).unwrap());
+    exchange(&mut a, &mut b);
+    a.undo().unwrap();
+    assert_eq!(a.doc.map("m").map_at("all").keys(), ["theirs"]);
+}
+
+#[test]
+fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
+    let value = Value::from(1);
+    let (mut a, mut b) = pair(fill(&["old"], &value));
+    a.edit(|e| assert!(e.map("m").delete("all").unwrap()));
+    b.edit(fill(&["theirs"], &value));
+    exchange(&mut a, &mut b);
+    a.edit(fill(&["a", "b"], &value));
+    a.undo().unwrap();
+    assert_eq!(a.doc.map("m").map_at("all").keys(), ["theirs"]);
+}
