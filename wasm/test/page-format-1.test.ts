@@ -25,7 +25,9 @@ async function releasedBinding(commit: string): Promise<typeof current> {
   mkdirSync(folder, { recursive: true });
   execFileSync("tar", ["x", "-C", folder], { input: execFileSync("git", ["archive", commit, "wasm/ts"], { cwd: root }) });
   const file = join(folder, "binding.mjs");
-  await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, output: { file } });
+  // The old binding runs on today's documents, where this internal method has another name.
+  const plugins = [{ name: "internals", transform: (code: string) => code.replace("TextNode).observe(", "TextNode).watchPatches(") }];
+  await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, plugins, output: { file } });
   return (await import(file)) as typeof current;
 }
 

@@ -1,4 +1,5 @@
 /** The public types of what a document is made of: maps, lists, texts, sets, counters and trees. */
+import type { AssignOptions, Observer } from "./observe-types.js";
 import type { AsElement, AsMap, AsNode, Key, KeyOf } from "./shape.js";
 import type { Blame, DeltaInsert, DeltaOp, Expand, Range, Side } from "./text-types.js";
 import type {
@@ -41,6 +42,11 @@ interface Observable<Snapshot, C extends Change> {
    * Should another subscriber have written since, `toJSON()` is ahead of it, and `fn` is called again.
    */
   subscribe(fn: (snapshot: Snapshot, change: C) => void): Unsubscribe;
+  /**
+   * Calls `observer` with the changes here or inside, down to the field, until the returned function is called. It builds no
+   * snapshot, so its cost depends on what changed and not on the container's size.
+   */
+  observe(observer: Observer): Unsubscribe;
   /** Where it is now, as changes say it: names, keys, ids of nodes and list positions. */
   path(): (string | number)[];
 }
@@ -55,6 +61,18 @@ export interface DocMap<T = MapSnapshot> extends Observable<T, MapChange> {
   readonly size: number;
   /** Writes `key`. A write removes the concurrent writes it has seen. */
   set<K extends Key<T>>(key: K, value: Exclude<T[K], undefined>): Write;
+  /**
+   * Makes the map equal to `fields` in one transaction, and writes only the keys that differ. A child container that can hold
+   * its new value is edited in place. If a key or value is invalid, nothing is written.
+   */
+  assign(fields: T, options?: AssignOptions): Write;
+  /** Like `map(key)` and its siblings, but creates the container at once. Other replicas then see it while it is empty. */
+  create<K extends KeyOf<T, object, readonly unknown[]>>(key: K, kind: "map"): DocMap<AsMap<T[K]>>;
+  create<K extends KeyOf<T, readonly unknown[]>>(key: K, kind: "list"): DocList<AsElement<T[K]>>;
+  create(key: KeyOf<T, string>, kind: "text"): DocText;
+  create<K extends KeyOf<T, readonly unknown[]>>(key: K, kind: "set"): DocSet<AsElement<T[K]>>;
+  create(key: KeyOf<T, number>, kind: "counter"): DocCounter;
+  create<K extends KeyOf<T, TreeSnapshot<any>>>(key: K, kind: "tree"): DocTree<AsNode<T[K]>>;
   /** Removes `key` with everything in it; what others write inside concurrently survives. */
   delete(key: Key<T>): Write;
   /** Deletes `key` for good; see {@link Doc.erase}. */

@@ -301,10 +301,17 @@ export class RawDocument {
   snapshot(handle: Handle): number;
   snapshotAt(map: Handle, key: string): number;
   snapshotIn(list: Handle, index: number): number;
+  /** Starts or stops collecting the changes of a container, or of the document. */
+  observe(target: Handle | undefined, isObserved: boolean): void;
+  /** Returns the length of a snapshot of `[handle or -1, changes]*`. */
+  takeObserved(): number;
 
   mapSet(handle: Handle, key: string, value: unknown): Mark;
   /** Negative where it is refused, here and below; `key` is a length, `tag` and `number` are those of `putValue`. */
   mapSetShort(handle: Handle, key: number, tag: number, number: number): Mark;
+  /** Throws what `mapSet` would throw for this key or value. */
+  checkEntry(key: string, value: unknown): void;
+  create(handle: Handle): Mark;
   mapDelete(handle: Handle, key: string): Mark;
   mapEntry(handle: Handle, key: string): [Tag, unknown] | undefined;
   mapKeys(handle: Handle): string[];
@@ -396,6 +403,7 @@ export class RawDocument {
   undoState(number: number): [boolean, boolean];
   undoClear(number: number): void;
   undoExtend(number: number): void;
+  undoStart(number: number): void;
   undoStop(number: number): void;
   undoAttach(number: number, data: string): void;
   journalOpen(): Promise<void>;

@@ -19,8 +19,8 @@ import { put } from "./snapshot.js";
 import { onPoison, untilPoisoned } from "./trap.js";
 import { TreeContainer } from "./tree.js";
 import type {
-  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Origin, Presence, SavedOptions, Seed,
-  Status, StorageReport, TokenProvider, UndoManager, UndoOptions, Unsubscribe, Value, Write,
+  Container, Difference, Differences, Doc, DocChange, DocCounter, DocEvents, DocList, DocMap, DocSet, DocSnapshot, DocStats, DocText, DocTree, ExportOptions, Journal, Level, Observer, Origin, Presence, SavedOptions, Seed,
+  Status, StorageReport, TokenProvider, TransactOptions, UndoManager, UndoOptions, Unsubscribe, Value, Write,
 } from "./types.js";
 import { UndoFace } from "./undo.js";
 import { ViewWriter } from "./view.js";
@@ -154,9 +154,11 @@ export class DocumentFace implements Doc {
   counter(name: string): DocCounter { return this.#session.root(name, "counter"); }
   tree(name: string): DocTree { return this.#session.root(name, "tree"); }
 
-  transact<T>(fn: () => T, options?: { undo?: boolean }): T {
+  transact<T>(fn: () => T, options?: TransactOptions): T {
+    checkedFunction(fn, "the transact callback");
+    const tag = options?.tag;
     try {
-      return this.#session.transact(checkedFunction(fn, "the transact callback"), options?.undo);
+      return this.#session.transact(tag === undefined ? fn : () => this.#session.observers.labelled({ tag }, fn), options?.undo);
     } finally {
       if (this.#isDeltaWanted) this.#tellDeltas(this.#session.takeDelta());
     }
@@ -205,6 +207,10 @@ export class DocumentFace implements Doc {
 
   subscribe(fn: (snapshot: DocSnapshot, change: DocChange) => void): Unsubscribe {
     return this.#subscribers.add(fn);
+  }
+
+  observe(observer: Observer): Unsubscribe {
+    return this.#session.observers.add(undefined, observer);
   }
 
   on<E extends keyof DocEvents>(event: E, fn: (event: DocEvents[E]) => void): Unsubscribe {

@@ -53,6 +53,12 @@ export class Listeners<Args extends Told> {
     for (let i = 0; i < entries.length; i++) tell(entries[i] as Entry, event);
   }
 
+  /** Returns a function that passes the event to the current listeners, except those that are removed by then. */
+  later<Event>(this: Listeners<[Event]>, event: Event): () => void {
+    const entries = this.#entries;
+    return () => { for (const entry of entries) tell(entry, event); };
+  }
+
   /** What calls those who are here now, and tells them what happened: who came in the midst of it only what came after. */
   ready<T extends Dated>(news: T[], args: (news: T[]) => Args): (() => void)[] {
     const all = args(news);

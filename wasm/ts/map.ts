@@ -1,12 +1,15 @@
+import { Assignment, isFields, own } from "./assign.js";
 import type { Handle, Mark, RawDocument } from "./core.js";
+import { DriftwoodError } from "./error.js";
 import { numberOf, putString, putValue, takeString } from "./hatch.js";
-import { type AnyNode, ContainerNode, type Detail, kindNumber } from "./node.js";
+import { type AnyNode, ContainerNode, type Detail, kindNumber, KINDS } from "./node.js";
+import { isSameValue } from "./same-value.js";
 import { put } from "./snapshot.js";
 import type {
-  Conflict, Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, Item, Kind, MapChange, MapSnapshot,
+  AssignOptions, Conflict, Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree, Item, Kind, MapChange, MapSnapshot,
   Origin, Value, Write,
 } from "./types.js";
-import { checkedCharacters, checkedText } from "./check.js";
+import { checkedCharacters, checkedCount, checkedName, checkedText } from "./check.js";
 
 /** A map and its snapshot. */
 export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements DocMap {
@@ -23,6 +26,32 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   set(key: string, value: Value): Write {
     this.session.guard?.checkSet(this, key, value);
     return this.#write(key, (raw) => setIn(raw, this.handle, checkedText(key, "a key"), value), true);
+  }
+
+  assign(fields: MapSnapshot, options?: AssignOptions): Write {
+    if (!isFields(fields)) throw new DriftwoodError("INVALID_ARGUMENT", "assign() takes a plain object");
+    const before = this.toJSON();
+    const plan = new Assignment(this.session);
+    plan.map(this, before, fields, checkedCount(options?.depth ?? 0, "depth"));
+    const steps = plan.steps.length > 0 ? plan.steps : [() => this.#create(this)];
+    let last!: Write;
+    const write = (): void => { for (const step of steps) last = step() as Write; };
+    const isWritten = (path: readonly PropertyKey[]) => !isSameValue(valueAt(before, path), valueAt(fields, path));
+    if (this.session.guard === undefined) this.session.transact(write);
+    else this.session.guard.checkAndWrite(this, (asStored) => asStored(fields), isWritten, write);
+    return last;
+  }
+
+  create(key: string, kind: Kind): any {
+    checkedName(kind, KINDS, "the kind");
+    const child = this.#child(key, kind) as unknown as AnyNode;
+    this.session.guard?.checkSet(this, key, child.toJSON());
+    this.#create(child);
+    return child;
+  }
+
+  #create(node: AnyNode): Write {
+    return this.session.write(node, (raw) => raw.create(node.handle), {});
   }
 
   delete(key: string): Write {
@@ -158,6 +187,10 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   protected change(origin: Origin, detail: Detail): MapChange {
     return { origin, keys: new Set(detail.keys) };
   }
+}
+
+function valueAt(root: unknown, path: readonly PropertyKey[]): unknown {
+  return path.reduce((value, step) => (typeof value === "object" && value !== null ? own(value as MapSnapshot, step as string) : undefined), root);
 }
 
 function setIn(raw: RawDocument, handle: Handle, key: string, value: Value): Mark {

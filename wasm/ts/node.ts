@@ -3,7 +3,7 @@ import { type Dated, Listeners } from "./emitter.js";
 import { opaque } from "./opaque.js";
 import type { Session } from "./session.js";
 import { type Grow, takeSnapshot } from "./snapshot.js";
-import type { Change, Kind, ListPatch, Origin, TextPatch, Unsubscribe, Value } from "./types.js";
+import type { Change, Kind, ListPatch, Observer, Origin, TextPatch, Unsubscribe, Value } from "./types.js";
 
 /** The kinds in the order of their numbers in `core.js`. */
 export const KINDS = ["map", "list", "text", "set", "counter", "tree"] as const satisfies readonly Kind[];
@@ -149,6 +149,10 @@ export abstract class ContainerNode<Snapshot = unknown, C extends Change = Chang
 
   subscribe(fn: (snapshot: Snapshot, change: C) => void): Unsubscribe {
     return (this.#subscribers ??= new Listeners(this.session.audience)).add(fn);
+  }
+
+  observe(observer: Observer): Unsubscribe {
+    return this.session.observers.add(this.handle, observer);
   }
 
   get isWatched(): boolean {

@@ -2,6 +2,9 @@
 export function isSameValue(a: unknown, b: unknown): boolean {
   if (Object.is(a, b)) return true;
   if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return false;
+  if ((Array.isArray(a) && Array.isArray(b)) || (a instanceof Uint8Array && b instanceof Uint8Array)) {
+    return a.length === b.length && (a as unknown[]).every((item, index) => isSameValue(item, b[index]));
+  }
   const tag = (value: object): string => Object.prototype.toString.call(value);
   return tag(a) === tag(b) && Object.keys({ ...a, ...b }).every((key) => isSameValue(a[key as keyof object], b[key as keyof object]));
 }

@@ -9,6 +9,7 @@ import { ListNode } from "./list.js";
 import { guarded } from "./load.js";
 import { MapNode } from "./map.js";
 import { type AnyNode, type Detail, kindNumber, type Part } from "./node.js";
+import { Observers } from "./observers.js";
 import { Saving } from "./saving.js";
 import type { Guard } from "./schema/guard.js";
 import { SetNode } from "./set.js";
@@ -37,8 +38,9 @@ type Path = readonly (string | number)[];
 export class Session {
   readonly saving: Saving;
   readonly status: StatusTracker = new StatusTracker(this);
-  /** Called after local writes were told. */
-  readonly written: Listeners<[Origin]>;
+  readonly observers: Observers = new Observers(this);
+  /** Called once subscribers and observers know of a change. */
+  readonly settled = new Listeners<[undefined]>();
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;
@@ -53,6 +55,7 @@ export class Session {
   #delivering = false;
   #deliveryDue = false;
   #apart = false;
+  #isSettleDue = false;
 
   constructor(
     readonly raw: RawDocument,
@@ -63,7 +66,6 @@ export class Session {
     /** All who are told of changes: as long as there is none, nothing is remembered for them. */
     readonly audience: Audience,
   ) {
-    this.written = new Listeners(audience);
     this.saving = new Saving(this);
   }
 
@@ -85,6 +87,7 @@ export class Session {
     // This is told apart from what came before, for which things are as they are now.
     const last = this.#batches.at(-1);
     if (last !== undefined && last.origin !== origin) last.calls ??= this.#ready(last);
+    this.observers.prepare(origin);
   }
 
   #checkHere(): void {
@@ -271,7 +274,7 @@ export class Session {
   /** Records changes as the module has them. */
   take(origin: Origin, [known, inside, paths]: Changes): void {
     // There may be changes that nobody has to be told of.
-    this.touched(origin);
+    this.#touch(origin);
     for (let i = 0; i + 1 < known.length; i += 2) {
       const node = this.node(known[i] as Handle);
       this.record(origin, node, node.detail(known[i + 1]));
@@ -285,10 +288,16 @@ export class Session {
   /** Marks what changed, and remembers to tell it. */
   record(origin: Origin, node: AnyNode, detail: Detail): void {
     node.invalidate(detail);
-    this.touched(origin);
+    this.#touch(origin);
     if (this.audience.size === 0) return;
     this.#batch(origin).changed.set(node, this.audience.came);
     this.#note(origin, node, detail);
+  }
+
+  #touch(origin: Origin): void {
+    this.touched(origin);
+    this.observers.touch(origin);
+    this.#isSettleDue ||= this.settled.size > 0;
   }
 
   /** Remembers a change for those who subscribed to a container, or to one around it. */
@@ -320,16 +329,26 @@ export class Session {
   settle(): void {
     if (this.#depth === 0) this.guard?.recordVersion();
     // What subscribers change themselves is told by the loop that called them.
-    if (this.#depth > 0 || this.#delivering || this.#batches.length === 0) return;
+    if (this.#depth > 0 || this.#delivering || !this.#hasNews) return;
     this.#delivering = true;
     try {
-      for (let batch = this.#batches.shift(); batch !== undefined; batch = this.#batches.shift()) {
-        for (const call of batch.calls ?? this.#ready(batch)) call();
-        if (batch.origin === "local") this.written.call(batch.origin);
-      }
+      do {
+        const batch = this.#batches.shift();
+        const calls = batch && (batch.calls ?? this.#ready(batch));
+        for (const call of this.observers.take()) call();
+        if (calls) for (const call of calls) call();
+        if (this.#isSettleDue) {
+          this.#isSettleDue = false;
+          this.settled.call(undefined);
+        }
+      } while (this.#hasNews);
     } finally {
       this.#delivering = false;
     }
+  }
+
+  get #hasNews(): boolean {
+    return this.#batches.length > 0 || this.#isSettleDue || this.observers.isDue;
   }
 
   /** What tells a batch. Everything is read before anybody is called, who might write. */

@@ -3,7 +3,8 @@ import { checkedCharacters, checkedFunction, checkedName, checkOptions } from ".
 import { DriftwoodError } from "./error.js";
 import { MapNode } from "./map.js";
 import { type CollectionOptions, collectionOptions, type Row } from "./tanstack/collection.js";
-import { type FieldKinds, type Fields, own } from "./tanstack/fields.js";
+import { type Fields, own } from "./assign.js";
+import type { FieldKinds } from "./tanstack/fields.js";
 import { inRow, type Mutation, type RowOf, writeRecord, writeRecords } from "./tanstack/records.js";
 import type { AsMap, Doc, DocMap, DocSnapshot, KeyOf, Status } from "./types.js";
 import { forEachLimited } from "./workspace/scheduling.js";

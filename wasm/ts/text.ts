@@ -79,7 +79,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
    * @internal Calls `observer` at the moment of each change, even inside a transaction. It gets no patches if they are unknown.
    * It may run inside the module, so it must not use the document.
    */
-  observe(observer: Observer): Unsubscribe {
+  watchPatches(observer: Observer): Unsubscribe {
     (this.#observers ??= new Set()).add(observer);
     return () => void this.#observers?.delete(observer);
   }

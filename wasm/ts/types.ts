@@ -8,6 +8,7 @@
  */
 import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
+import type { Observer, TransactOptions } from "./observe-types.js";
 import type { AsElement, AsMap, AsNode, KeyOf, Shown } from "./shape.js";
 import type { StorageAdapter } from "./storage/types.js";
 import type { Range } from "./text-types.js";
@@ -15,6 +16,7 @@ import type { UndoManager, UndoOptions } from "./undo-types.js";
 
 export type * from "./attachment-types.js";
 export type * from "./container-types.js";
+export type * from "./observe-types.js";
 export type * from "./shape.js";
 export type * from "./text-types.js";
 export type * from "./undo-types.js";
@@ -281,10 +283,8 @@ export interface Doc<S = DocSnapshot, P = unknown> {
    * Runs `fn` and tells subscribers once at its end; its writes travel and are stored together. It is not rolled back:
    * when `fn` throws, the writes made so far stay and the error is passed on. It ends when `fn` returns: what an `async`
    * function writes after its first `await` is not part of it.
-   *
-   * With `{ undo: false }` no {@link UndoManager} takes it back: for what the app adds by itself.
    */
-  transact<T>(fn: () => T, options?: { undo?: boolean }): T;
+  transact<T>(fn: () => T, options?: TransactOptions): T;
   /**
    * Writes what every copy of the document begins with: defaults, a template. It takes effect once, however many
    * tabs and devices do it, at the same time or later, texts and counters included; what somebody has deleted of it
@@ -304,6 +304,8 @@ export interface Doc<S = DocSnapshot, P = unknown> {
   seed(name: string, fill: (seed: Seed<S>) => void): Write;
   toJSON(): Shown<S>;
   subscribe(fn: (snapshot: Shown<S>, change: DocChange) => void): Unsubscribe;
+  /** Like a container's `observe`. Each path starts with the name of a root container. */
+  observe(observer: Observer): Unsubscribe;
   on<E extends keyof DocEvents>(event: E, fn: (event: DocEvents<P>[E]) => void): Unsubscribe;
   readonly status: Status;
   readonly presence: Presence<P>;

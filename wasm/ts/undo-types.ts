@@ -2,6 +2,7 @@ import type { Container, Unsubscribe, Value } from "./types.js";
 
 /** What {@link UndoManager} has to offer. */
 export interface UndoState {
+  /** Whether `undo()` would change the document. A remote change can make it true or false. */
   readonly canUndo: boolean;
   readonly canRedo: boolean;
 }
@@ -20,7 +21,8 @@ export interface UndoOptions {
 
 /**
  * Undo and redo of what was written here, and by nobody else: what others wrote meanwhile stays, and a key that
- * somebody else has written to since is left alone.
+ * somebody else has written to since is left alone. The exception is a record: undoing the step that created a nested map with several
+ * fields removes that map whole.
  *
  * What was deleted comes back as what it was: nodes have their ids, and the handles of containers go on, with their subscriptions.
  *
@@ -38,6 +40,8 @@ export interface UndoManager extends UndoState {
   redo(): boolean;
   /** Forgets all steps. */
   clear(): void;
+  /** Begins a step that takes all writes until `stopGrouping()`, whatever `groupMs` is. Call it when a gesture starts. */
+  startGrouping(): void;
   /** The next write begins a new step, however soon it comes. */
   stopGrouping(): void;
   /** What `onPop` is to get when the next step is undone; it holds until it is said anew. Plain JSON. */

@@ -17,7 +17,7 @@ export class UndoFace implements UndoManager {
   readonly #listeners = new Listeners<[UndoState]>();
   readonly #onPop: UndoOptions["onPop"];
   readonly #forget: Unsubscribe;
-  #told: UndoState;
+  #told: UndoState | undefined;
   #open = true;
 
   constructor(
@@ -34,8 +34,7 @@ export class UndoFace implements UndoManager {
     this.#onPop = onPop;
     this.#number = session.demand((raw) => raw.undoOpen(Uint32Array.from(handles), groupMs, depth));
     session.recorders += 1;
-    this.#told = this.#state();
-    this.#forget = session.written.add(() => this.#look());
+    this.#forget = session.settled.add(() => this.#look());
   }
 
   get canUndo(): boolean {
@@ -54,8 +53,9 @@ export class UndoFace implements UndoManager {
 
   /** Tells whether there is something to undo and redo, where that changed. */
   #look(): void {
+    if (this.#listeners.size === 0) return;
     const state = this.#state();
-    if (state.canUndo === this.#told.canUndo && state.canRedo === this.#told.canRedo) return;
+    if (state.canUndo === this.#told?.canUndo && state.canRedo === this.#told.canRedo) return;
     this.#told = state;
     this.#listeners.call(state);
   }
@@ -70,20 +70,26 @@ export class UndoFace implements UndoManager {
 
   #step(type: "undo" | "redo", call: (raw: RawDocument) => [string, Changes] | undefined): boolean {
     this.session.guard?.checkWritable();
-    const done = this.session.demand(call);
-    if (done !== undefined) {
-      const [data, changes] = done;
-      this.session.take("local", changes);
+    const data = this.session.observers.labelled({ undo: type }, () => {
+      const done = this.session.demand(call);
+      if (done !== undefined) this.session.take("local", done[1]);
+      return done?.[0];
+    });
+    if (data !== undefined) {
       this.session.settle();
       this.#onPop?.(data === "" ? undefined : (JSON.parse(data) as Value), type);
     }
     this.#look();
-    return done !== undefined;
+    return data !== undefined;
   }
 
   attach(data: Value): void {
     const json = checkedJson(data);
     this.session.demand((raw) => raw.undoAttach(this.#number, json));
+  }
+
+  startGrouping(): void {
+    if (!this.session.closed) this.session.demand((raw) => raw.undoStart(this.#number));
   }
 
   stopGrouping(): void {
@@ -103,6 +109,7 @@ export class UndoFace implements UndoManager {
 
   on(event: "change", fn: (state: UndoState) => void): Unsubscribe {
     checkedName(event, ["change"], "an event");
+    if (this.#listeners.size === 0) this.#told = this.#state();
     return this.#listeners.add(fn);
   }
 

@@ -43,6 +43,27 @@ impl RawDocument {
         put.and_then(Result::ok).unwrap_or(-1.0)
     }
 
+    /// Checks that a map could store this key and value.
+    ///
+    /// # Errors
+    /// `INVALID_VALUE`, `SPLIT_SURROGATE`, `LIMIT_*`.
+    #[wasm_bindgen(js_name = checkEntry)]
+    #[allow(clippy::unused_self, reason = "the wrapper calls it like a write")]
+    pub fn check_entry(&self, key: &JsString, value: &JsValue) -> Result<(), Failure> {
+        driftwood_crdt::check_key(&convert::string(key)?)?;
+        Ok(convert::value(value)?.check()?)
+    }
+
+    /// Creates the container at `handle`, empty, unless it exists.
+    ///
+    /// # Errors
+    /// `WRONG_KIND`, `LIMIT_*`, `DELETED`.
+    pub fn create(&self, handle: Handle) -> Result<f64, Failure> {
+        let created =
+            (self.document()).edit_at(handle, None, |edits, path| edits.at(path).create());
+        Ok(created?.1)
+    }
+
     /// Removes a key.
     ///
     /// # Errors

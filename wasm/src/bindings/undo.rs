@@ -81,8 +81,10 @@ impl RawDocument {
     /// `CLOSED`.
     #[wasm_bindgen(js_name = undoState)]
     pub fn undo_state(&self, number: usize) -> Result<Array, Failure> {
+        let doc = self.document().doc.borrow();
         self.document().with_undo(number, |manager| {
-            Array::of2(&manager.can_undo().into(), &manager.can_redo().into())
+            let can_undo = manager.can_undo_in(&doc);
+            Array::of2(&can_undo.into(), &manager.can_redo_in(&doc).into())
         })
     }
 
@@ -101,8 +103,18 @@ impl RawDocument {
     /// `CLOSED`.
     #[wasm_bindgen(js_name = undoStop)]
     pub fn undo_stop(&self, number: usize) -> Result<(), Failure> {
-        self.document()
-            .with_undo(number, UndoManager::stop_grouping)
+        self.document().undo.borrow_mut().end_step(number, false);
+        self.document().with_undo(number, |_| ())
+    }
+
+    /// Starts a step that takes all changes until [`Self::undo_stop`].
+    ///
+    /// # Errors
+    /// `CLOSED`.
+    #[wasm_bindgen(js_name = undoStart)]
+    pub fn undo_start(&self, number: usize) -> Result<(), Failure> {
+        self.document().undo.borrow_mut().end_step(number, true);
+        self.document().with_undo(number, |_| ())
     }
 
     /// Makes the next change part of the current undo step, even if the grouping time has passed.

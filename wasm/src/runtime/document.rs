@@ -8,6 +8,7 @@ pub(crate) mod gc;
 pub(crate) mod handles;
 pub(crate) mod journal;
 pub(crate) mod merging;
+pub(crate) mod observation;
 mod restore;
 pub(crate) mod sink;
 pub(crate) mod snapshot;
@@ -36,6 +37,7 @@ use crate::platform::memory;
 use crate::runtime::client::{early_changes, Client};
 use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
+use crate::runtime::document::observation::Observation;
 use crate::runtime::document::sink::{Event, Sink};
 use crate::storage::loading::{self, Loaded};
 use crate::storage::store::Store;
@@ -108,6 +110,7 @@ pub(crate) struct Document {
     state: driver::Document<Client>,
     pub(crate) doc: RefCell<Doc>,
     pub(crate) handles: RefCell<Handles>,
+    pub(crate) observation: RefCell<Observation>,
     pub(crate) stored: RefCell<Stored>,
     /// The status that was last reported to JavaScript.
     pub(crate) reported: RefCell<Option<driver::DocumentStatus<Failure>>>,
@@ -179,6 +182,7 @@ impl Document {
             state,
             doc: RefCell::new(doc),
             handles: RefCell::default(),
+            observation: RefCell::default(),
             stored: RefCell::new(Stored {
                 records,
                 damaged,
@@ -306,7 +310,18 @@ impl Document {
                 None => doc.edit(now_ms),
             };
             edits.keep_values();
-            edit(&mut edits, path)
+            let is_observed = !seeding && self.is_observed();
+            if is_observed {
+                edits = edits.watch();
+            }
+            let result = edit(&mut edits, path);
+            if is_observed {
+                let changes = edits.into_changes();
+                if doc.version().get(doc.replica()) > before {
+                    self.observation.borrow_mut().note(&handles, &changes);
+                }
+            }
+            result
         };
         if !seeding {
             self.commit_soon();

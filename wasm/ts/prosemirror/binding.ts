@@ -128,7 +128,7 @@ class Binding implements PluginView {
     bindings.set(view, this);
     this.page = Page.forEditor(view.state.doc, text);
     this.stops = [
-      (text as TextNode).observe((patches) => this.page.invalidate(patches)),
+      (text as TextNode).watchPatches((patches) => this.page.invalidate(patches)),
       text.subscribe((_, { origin }) => {
         this.hasRemote ||= origin === "remote";
         if (!this.isWriting) this.show(origin === "remote");

@@ -23,7 +23,7 @@ function pageOf(schema: Schema, text: DocText): Page {
   }
   known?.stop();
   const page = new Page(schema, text);
-  pages.set(text, { page, stop: (text as TextNode).observe((patches) => page.invalidate(patches)) });
+  pages.set(text, { page, stop: (text as TextNode).watchPatches((patches) => page.invalidate(patches)) });
   return page;
 }
 

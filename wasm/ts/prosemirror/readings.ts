@@ -52,7 +52,7 @@ function historyOf(text: DocText): History {
   if (known) return known;
   const history: History = { readings: new WeakMap(), changes: [], forgotten: 0 };
   const { changes } = history;
-  (text as TextNode).observe((patches) => {
+  (text as TextNode).watchPatches((patches) => {
     if (!patches) history.forgotten += changes.splice(0).length + 1;
     else for (const { at, deleted, inserted } of patches) if (deleted > 0 || inserted.length > 0) changes.push([at, deleted, inserted.length]);
     if (changes.length > CHANGES_MAX) history.forgotten += changes.splice(0, changes.length - CHANGES_MAX / 2).length;

@@ -18,7 +18,7 @@ export interface FormerLines {
 export function traceLines({ blocks: { lines }, text }: Page, revert: () => boolean): FormerLines & { isDone: boolean } {
   const ranges = lines.flatMap((line) => line.extent?.segments.map((segment) => ({ line, at: startOf(segment), length: segment.length })) ?? []);
   let patches: TextPatch[] | undefined = [];
-  const stop = (text as TextNode).observe((more) => void (patches = more && patches?.concat(more)));
+  const stop = (text as TextNode).watchPatches((more) => void (patches = more && patches?.concat(more)));
   const lineAt = (offset: number): Block | undefined => {
     const old = patches?.reduceRight((index, { at, deleted, inserted }) => (index < at ? index : index < at + inserted.length ? -1 : index - inserted.length + deleted), offset) ?? -1;
     return ranges.find(({ at, length }) => at <= old && old < at + length)?.line;

@@ -1,7 +1,7 @@
 /** Keeps a TanStack DB collection equal to a source of records. */
+import { isFields } from "../assign.js";
 import { DriftwoodError, reportUncaught } from "../error.js";
 import type { Unsubscribe } from "../types.js";
-import { isFields } from "./fields.js";
 import { Ledger, type Transaction } from "./ledger.js";
 import type { Mutation } from "./records.js";
 

@@ -1,27 +1,13 @@
 /** Turns a change of a row into the smallest writes to a map, so that concurrent changes to other fields, elements and characters merge. */
+import { type Fields, isFields, own, planCounter, planSet, type Step } from "../assign.js";
 import { DriftwoodError } from "../error.js";
 import { ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
 import { diffText } from "../text-diff.js";
-import type { DocCounter, DocMap, DocSet, DocText, Kind, Value } from "../types.js";
+import type { DocMap, DocText, Kind, Value } from "../types.js";
 
-export type Fields = Readonly<Record<string, unknown>>;
 export type FieldKind = "text" | "set" | "counter" | "map";
 export type FieldKinds = Readonly<Record<string, FieldKind | undefined>>;
-
-/** A write that is planned but not made yet. Planning comes first, so that a refused field leaves the whole row unchanged. */
-export type Step = () => unknown;
-
-export function isFields(value: unknown): value is Fields {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === null || Object.getPrototypeOf(prototype) === null;
-}
-
-/** An own property. A field may be named like a member of `Object.prototype`. */
-export function own<T>(object: Readonly<Record<string, T>>, key: string): T | undefined {
-  return Object.hasOwn(object, key) ? object[key] : undefined;
-}
 
 export function checkStorable(value: unknown, field: string): void {
   if (Array.isArray(value) || isFields(value)) for (const part of Object.values(value)) checkStorable(part, field);
@@ -67,7 +53,7 @@ function planField(map: DocMap, key: string, before: unknown, after: unknown, de
   const steps = kind && planContainer(map, key, kind, isNew ? undefined : before, after);
   if (steps === undefined) return [() => map.set(key, after as Value)];
   if (!isNew) return steps;
-  return [() => map.delete(key), ...(steps.length > 0 ? steps : [() => createEmpty(map, key, kind as FieldKind)])];
+  return [() => map.delete(key), ...(steps.length > 0 ? steps : [() => map.create(key, kind as "map")])];
 }
 
 /** Returns `undefined` if the container cannot hold the new value, such as `null`. */
@@ -79,30 +65,6 @@ function planContainer(map: DocMap, key: string, kind: FieldKind, before: unknow
   if (kind === "set" && Array.isArray(after)) return planSet(map.setOf(key), Array.isArray(before) ? before : [], after);
   if (kind === "map" && isFields(after)) return planFields(map.map(key), isFields(before) ? before : {}, after);
   return undefined;
-}
-
-function planCounter(counter: DocCounter, key: string, amount: number): Step[] {
-  if (!Number.isSafeInteger(amount)) throw new DriftwoodError("INVALID_VALUE", `the field "${key}" is a counter, so it must be an integer`);
-  return [() => counter.add(amount)];
-}
-
-function planSet(set: DocSet, before: Value[], after: Value[]): Step[] {
-  const without = (values: Value[], others: Value[]): Value[] => values.filter((value) => !others.some((other) => isSameValue(value, other)));
-  return [...without(before, after).map((value) => () => set.delete(value)), ...without(after, before).map((value) => () => set.add(value))];
-}
-
-/** A container exists from its first write, so an empty one needs a write and its reversal. */
-function createEmpty(map: DocMap, key: string, kind: FieldKind): void {
-  if (kind === "text") {
-    map.text(key).insert(0, " ");
-    map.text(key).delete(0, 1);
-  } else if (kind === "set") {
-    map.setOf(key).add(null);
-    map.setOf(key).delete(null);
-  } else {
-    map.map(key).set("", null);
-    map.map(key).delete("");
-  }
 }
 
 /** Applies the changes from `before` to `after`. The text may have other changes that the row did not show yet, and those stay. */

@@ -5,7 +5,7 @@
  * the row from before that time, with any optimistic changes on top. It can include a refused change, or lack a stored one.
  */
 import { DriftwoodError } from "../error.js";
-import { type Fields, own } from "./fields.js";
+import { type Fields, own } from "../assign.js";
 import type { Mutation } from "./records.js";
 
 /** The parts of TanStack DB's `Transaction` that are needed here. */

@@ -4,7 +4,8 @@ import { type AnyNode, ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
 import type { Path } from "../schema/validator.js";
 import type { DocMap, Value } from "../types.js";
-import { checkLossless, checkStorable, type FieldKinds, type Fields, isFields, isJson, own, planFields, type Step } from "./fields.js";
+import { type Fields, isFields, own, type Step } from "../assign.js";
+import { checkLossless, checkStorable, type FieldKinds, isJson, planFields } from "./fields.js";
 
 /** The parts of TanStack DB's `PendingMutation` that are needed here. */
 export interface Mutation {

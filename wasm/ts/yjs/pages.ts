@@ -20,7 +20,7 @@ export { exportPage } from "./pages/export.js";
 /** Merges an XML fragment of y-prosemirror into a page. `text` belongs to a draft. */
 export function mergePage(run: Run, fragment: Shared, text: DocText, schema: PageSchema, path: YjsPath): void {
   const page = new Page(schema as Schema, text);
-  (text as TextNode).observe((patches) => page.invalidate(patches));
+  (text as TextNode).watchPatches((patches) => page.invalidate(patches));
   const outline = readOutline(run, page);
   locateOriginals(run, outline.glyphs);
   new PageMerger(run, outline).mergeFragment(fragment, path);

@@ -29,6 +29,12 @@ impl Document {
         self.sink.as_ref().map_or(0, Sink::listens)
     }
 
+    /// Whether the app observes any container. Every edit and merge must then produce change events.
+    #[inline(always)]
+    pub(crate) fn is_observed(&self) -> bool {
+        self.observation.borrow().is_active()
+    }
+
     fn changed(&self, handle: Handle) {
         if let Some(sink) = &self.sink {
             sink.changed(handle);
@@ -37,7 +43,7 @@ impl Document {
 
     /// Emits remote changes, even if the list is empty: a new empty root container changes the snapshot too.
     pub(crate) fn emit_changes(&self, changes: &Changes) {
-        if self.emit_single(changes).is_some() {
+        if !self.is_observed() && self.emit_single(changes).is_some() {
             return;
         }
         let changes = self.changes_to_js(changes);
@@ -52,8 +58,11 @@ impl Document {
     }
 
     /// Writes a keystroke's patch to the shared buffer and returns the text's handle. `None` if it has no handle or
-    /// does not fit.
+    /// does not fit, or if observers need a change event.
     pub(crate) fn write_patch(&self, stroke: &TextDelta<'_>, patch: &mut Patch) -> Option<Handle> {
+        if self.is_observed() {
+            return None;
+        }
         let handle = self.handles.borrow_mut().keystroke_target(stroke)?;
         let fits = patch.put_str(stroke.at.utf16, stroke.deleted.utf16, stroke.inserted);
         fits.then_some(handle)
@@ -82,13 +91,14 @@ impl Document {
         fits.then(|| self.changed(handle))
     }
 
-    /// Converts change events to the JavaScript type `Changes` in `ts/core.d.ts`.
+    /// Converts change events to the JavaScript type `Changes` in `ts/core.d.ts`, and notes them for the observers.
     pub(crate) fn changes_to_js(&self, changes: &Changes) -> Array {
         let (known, inside) = (Array::new(), Array::new());
         let listens = self.listens();
         let doc = self.doc.borrow();
         let mut paths = Paths::new(&doc);
         let mut handles = self.handles.borrow_mut();
+        self.observation.borrow_mut().note(&handles, changes);
         let mut last = None;
         for (path, kind) in changes.iter() {
             let Some((around, step)) = handles.known_ancestor(&path) else {

@@ -120,13 +120,17 @@ impl Handles {
         self.seen
     }
 
-    /// The containers along a path, as far as they have handles.
-    fn ancestors<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Known> {
+    /// The handles of the containers along a path, as far as they have any.
+    pub(crate) fn along<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = Handle> + 'a {
         let mut at = None;
         path.segments().iter().map_while(move |step| {
             at = self.children(at).get(step).copied();
-            at.map(|handle| &self.known[handle as usize])
+            at
         })
+    }
+
+    fn ancestors<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = &'a Known> {
+        self.along(path).map(|handle| &self.known[handle as usize])
     }
 
     /// Whether the TypeScript wrapper may have a snapshot that includes the container at `path`.

@@ -63,7 +63,8 @@ impl Document {
     fn merge_initial(&self, bytes: &[u8]) -> Option<Result<(), ImportError>> {
         let is_new = self.doc.borrow().version().is_empty() && self.journal.borrow().is_none();
         is_new.then(|| {
-            let is_seen = self.handles.borrow().are_seen() || self.listens() > 0;
+            let is_seen =
+                self.handles.borrow().are_seen() || self.listens() > 0 || self.is_observed();
             let mut doc = self.doc.borrow_mut();
             if !is_seen {
                 return doc.merge_without_events(bytes);

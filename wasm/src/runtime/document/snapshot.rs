@@ -73,7 +73,7 @@ impl Snapshot<'_> {
         self.words.extend_from_slice(&bits);
     }
 
-    fn int(&mut self, int: i64) {
+    pub(crate) fn int(&mut self, int: i64) {
         let small = int as i32;
         if i64::from(small) == int && small << SHIFT >> SHIFT == small {
             self.raw((small << SHIFT).cast_unsigned() | Tag::Int as u32);
@@ -84,7 +84,21 @@ impl Snapshot<'_> {
         }
     }
 
-    fn string(&mut self, text: &str) {
+    pub(crate) fn count(&mut self, count: usize) {
+        self.int(i64::try_from(count).unwrap_or(i64::MAX));
+    }
+
+    /// Begins a list whose length is not known yet. Pass the result to [`Self::end_list`].
+    pub(crate) fn begin_list(&mut self) -> usize {
+        self.word(Tag::List, MANY);
+        self.words.len()
+    }
+
+    pub(crate) fn end_list(&mut self, start: usize, len: usize) {
+        self.words[start - 4..start].copy_from_slice(&(len as u32).to_le_bytes());
+    }
+
+    pub(crate) fn string(&mut self, text: &str) {
         self.word(Tag::String, text.chars().map(char::len_utf16).sum());
         if self.text.len() + text.len() > self.cut + PIECE {
             self.end_piece();

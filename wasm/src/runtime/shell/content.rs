@@ -96,7 +96,9 @@ impl Content<Client> for Document {
 
     fn replace(&self, state: Option<&[u8]>) -> bool {
         self.undo.borrow_mut().clear();
-        self.doc.replace(Doc::new(self.replica()));
+        let old = self.doc.replace(Doc::new(self.replica()));
+        (self.observation.borrow_mut()).note_replacement(&self.handles.borrow(), &old);
+        drop(old);
         self.stored.take();
         self.reported.take();
         let had_journal = self.journal.take().is_some();

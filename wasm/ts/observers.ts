@@ -1,0 +1,95 @@
+/**
+ * The observers of one document. The module collects the changes, and reads their values when they are taken. They are therefore
+ * taken before any edit with another origin or label, and queued until the outermost transaction ends.
+ */
+import { checkedFunction } from "./check.js";
+import type { Handle } from "./core.js";
+import { Listeners } from "./emitter.js";
+import { IMPORTS } from "./hidden-roots.js";
+import type { Session } from "./session.js";
+import { takeDocument } from "./snapshot.js";
+import type { ObservedChange, Observer, ObserverEvent, Origin, Unsubscribe } from "./types.js";
+
+/** Stands for the document where a container has its handle. */
+const DOCUMENT = -1;
+
+type Label = Pick<ObserverEvent, "tag" | "undo">;
+
+const UNLABELLED: Label = { tag: undefined, undo: undefined };
+
+export class Observers {
+  readonly #listeners = new Map<Handle, Listeners<[ObserverEvent]>>();
+  #calls: (() => void)[] = [];
+  #label = UNLABELLED;
+  /** The origin of the changes that the module holds, if it holds any. */
+  #origin: Origin | undefined;
+
+  constructor(private readonly session: Session) {}
+
+  get isDue(): boolean {
+    return this.#origin !== undefined || this.#calls.length > 0;
+  }
+
+  add(target: Handle | undefined, observer: Observer): Unsubscribe {
+    checkedFunction(observer);
+    // A new observer must not get the changes that came before it.
+    this.#collect();
+    const key = target ?? DOCUMENT;
+    const listeners = this.#listeners.get(key) ?? new Listeners();
+    if (listeners.size === 0) this.session.ask((raw) => raw.observe(target, true));
+    this.#listeners.set(key, listeners);
+    const remove = listeners.add(observer);
+    return () => {
+      remove();
+      if (listeners.size > 0 || this.#listeners.get(key) !== listeners) return;
+      this.#listeners.delete(key);
+      this.session.ask((raw) => raw.observe(target, false));
+    };
+  }
+
+  /** Call this before a change is made. */
+  prepare(origin: Origin): void {
+    if (this.#origin !== origin) this.#collect();
+  }
+
+  /** Call this after a change was made. It may run inside the module. */
+  touch(origin: Origin): void {
+    // The module can apply this tab's restore right after remote changes. A binding that skips local changes must see those.
+    if (this.#listeners.size > 0 && this.#origin !== "remote") this.#origin = origin;
+  }
+
+  /** Runs `edit`, and reports its changes apart from all others, with this label. */
+  labelled<T>(label: Partial<Label>, edit: () => T): T {
+    const outer = this.#label;
+    this.#collect();
+    this.#label = { ...outer, ...label };
+    try {
+      return edit();
+    } finally {
+      try {
+        this.#collect();
+      } finally {
+        this.#label = outer;
+      }
+    }
+  }
+
+  /** Returns the calls that report all changes so far. */
+  take(): (() => void)[] {
+    this.#collect();
+    return this.#calls.splice(0);
+  }
+
+  #collect(): void {
+    const origin = this.#origin;
+    if (origin === undefined) return;
+    const flat = takeDocument(this.session.ask((raw) => raw.takeObserved())) as unknown as (Handle | ObservedChange[])[];
+    this.#origin = undefined;
+    for (let i = 0; i < flat.length; i += 2) {
+      const all = flat[i + 1] as ObservedChange[];
+      const changes = flat[i] === DOCUMENT ? Object.freeze(all.filter(({ path }) => path[0] !== IMPORTS)) : all;
+      const listeners = this.#listeners.get(flat[i] as Handle);
+      if (listeners && changes.length > 0) this.#calls.push(listeners.later(Object.freeze({ origin, ...this.#label, changes })));
+    }
+  }
+}
