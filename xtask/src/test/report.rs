@@ -145,13 +145,7 @@ impl Report {
     ///
     /// Steps overlap, so the total time is less than the sum of the steps.
     pub(super) fn summary(&self, tier: Option<Tier>) -> String {
-        let mut lines = Vec::new();
-        // Repeat each failed step's output in the summary, because a CI service may keep only the end of the log.
-        for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
-            lines.push(format!("\n== From the output of {} ==", verdict.name));
-            lines.extend_from_slice(&verdict.excerpt);
-        }
-        lines.push("\n== Summary ==".to_owned());
+        let mut lines = vec!["\n== Summary ==".to_owned()];
         let mut total = Tally::default();
         for verdict in &self.verdicts {
             let (name, seconds, word) = (verdict.name, verdict.seconds(), verdict.word());
@@ -165,6 +159,11 @@ impl Report {
         let (label, minutes) = ("total", seconds / 60.0);
         lines.push(format!("{label:<14} {seconds:>7.1} s  ({minutes:.1} min)"));
         lines.extend(tier.into_iter().flat_map(left_out));
+        // Repeat each failed step's output after the table, because a CI service may keep only the end of the log.
+        for verdict in self.verdicts.iter().filter(|verdict| verdict.has_failed()) {
+            lines.push(format!("\n== From the output of {} ==", verdict.name));
+            lines.extend_from_slice(&verdict.excerpt);
+        }
         if total != Tally::default() {
             lines.push(format!("\n{total}"));
         }
@@ -235,9 +234,8 @@ mod tests {
         }
         assert_eq!(report.failures(), ["first"]);
         let summary = report.summary(Some(Tier::Gate));
-        for part in ["Error: lost", "90.0 s  FAILED"] {
-            assert!(summary.contains(part), "{summary}");
-        }
+        let places = ["90.0 s  FAILED", "Error: lost"].map(|part| summary.find(part));
+        assert!(places[0].is_some() && places.is_sorted(), "{summary}");
         assert!(summary.ends_with("\n6 passed, 1 failed"), "{summary}");
     }
 
