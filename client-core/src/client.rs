@@ -89,9 +89,15 @@ impl Core {
                     }
                     self.comparison.on_epoch(link, epoch);
                 }
-                Command::Notify(Notice::Event(Event::RelayVersion { document, version })) => {
+                Command::Notify(Notice::Event(Event::RelayVersion {
+                    ref document,
+                    ref version,
+                })) => {
                     self.comparison
-                        .on_relay_version(&mut self.session, &document, &version);
+                        .on_relay_version(&mut self.session, document, version);
+                    if self.session.must_repeat_report(document, version) {
+                        return Some(command);
+                    }
                 }
                 Command::Notify(
                     Notice::Saved { ref document, .. } | Notice::UploadAbandoned(ref document),
@@ -276,6 +282,16 @@ impl Core {
         deltas: Vec<Arc<[u8]>>,
     ) {
         self.session.exported(name, link, version, deltas);
+    }
+
+    /// Answers [`Event::RelayVersion`], which the core passes on only if it needs a document's changes since the returned version.
+    pub(crate) fn take_unreported(&mut self, name: &DocumentName) -> Option<VersionVector> {
+        self.session.take_unreported(name)
+    }
+
+    /// Reports the attachment references in the changes since [`Self::take_unreported`].
+    pub(crate) fn report_references(&mut self, name: &DocumentName, deltas: &[Arc<[u8]>]) {
+        self.session.report_references(name, deltas);
     }
 
     /// Passes on a change that a sibling tab has not stored yet; see [`Node::receive_early`].

@@ -54,6 +54,8 @@ struct Document {
     expected: VersionVector,
     /// The acknowledgements that were withdrawn since the document was opened.
     withdrawn: VersionVector,
+    /// The acknowledgements of a stored copy that had further changes, until a relay has stated its version.
+    unreported_since: Option<VersionVector>,
 }
 
 #[derive(Debug)]
@@ -258,6 +260,9 @@ impl Session {
         let document = self.documents.entry(name.clone()).or_default();
         document.progress.include(copy, self.settings.has_relay);
         document.expected.merge(&copy.acks.relay);
+        if !copy.is_volatile && !copy.acks.relay.includes(&copy.version) {
+            (document.unreported_since).get_or_insert_with(|| copy.acks.relay.clone());
+        }
         self.announce(name, own);
     }
 

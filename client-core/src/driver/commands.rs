@@ -137,6 +137,7 @@ impl<S: Shell> Driver<S> {
             Notice::DownloadFailed(name, error) => self.download_failed(name, (*error).into()),
             Notice::Workspace => self.wake_workspaces(),
             Notice::Event(NodeEvent::Lent { document, last }) => self.on_lent(document, *last),
+            Notice::Event(NodeEvent::RelayVersion { document, .. }) => self.repeat_report(document),
             Notice::Event(NodeEvent::Liveness) => self.emit_all(&Event::Status),
             Notice::Event(NodeEvent::LoginAccepted { link }) if self.options.confirms_refusals => {
                 self.on_login_accepted(*link);
@@ -154,6 +155,16 @@ impl<S: Shell> Driver<S> {
             | Notice::Presence { .. }
             | Notice::RelayLostData
             | Notice::Event(_) => {}
+        }
+    }
+
+    /// Gives the core the changes whose attachment references an earlier session may have failed to record as late.
+    fn repeat_report(&self, name: &DocumentName) {
+        let since = self.core_mut().take_unreported(name);
+        if let Some((document, since)) = self.document(name).zip(since) {
+            document.commit();
+            let (_, deltas) = document.export(&since, &[]);
+            self.core_mut().report_references(name, &deltas);
         }
     }
 

@@ -7,7 +7,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_crdt::VersionVector;
-use driftwood_sync::{DocumentName, Input, LinkId, Time};
+use driftwood_sync::{DocumentName, Input, LinkId, LinkKind, Time};
 
 use super::{deferral, Session};
 
@@ -76,7 +76,9 @@ impl Session {
         deltas: Vec<Arc<[u8]>>,
     ) {
         self.on_exported(name, link, &deltas);
-        self.report_references(name, link, &deltas);
+        if self.link_kind(link) == Some(LinkKind::Up) {
+            self.report_references(name, &deltas);
+        }
         if let Some(document) = self.documents.get_mut(name) {
             document.exports.push(Export {
                 link,

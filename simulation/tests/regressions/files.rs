@@ -84,3 +84,20 @@ fn journal_omits_an_edit_to_a_destroyed_copy() {
         34. device 1 writes in note 1; wait 600 ms",
     );
 }
+
+/// The relay has the late reference, but a full disk has kept the client from recording that its file is unsent.
+#[test]
+fn freed_file_is_uploaded_again_after_a_full_disk_and_a_power_cut() {
+    check(
+        "seed 79059: a workspace for each user, tokens for 40 s, expiry
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Native, ann, relay 0, workspace
+        0. the relays restart with quota Some(Bytes(6000)); wait 2000 ms
+        1. device 0 writes 9000 bytes in note 3; wait 0 ms
+        2. device 0 attaches a file to note 3; wait 5000 ms
+        3. device 0 loses power for 90000 ms; wait 85000 ms
+        4. the relays restart with quota None; wait 0 ms
+        5. device 0 has a full disk for 60000 ms; wait 10000 ms
+        6. device 0 loses power for 5 ms; wait 20000 ms",
+    );
+}
