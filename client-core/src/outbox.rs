@@ -30,6 +30,8 @@ pub(crate) struct Refusal {
     /// The number of attempts that have failed before the last one.
     repeats: u8,
     pub(crate) rounds_left: u8,
+    /// Whether other grants explained the refusal, so that the app was not told.
+    pub(crate) was_expected: bool,
 }
 
 impl Refusal {
@@ -39,6 +41,7 @@ impl Refusal {
             error,
             repeats,
             rounds_left: RETRY_ROUNDS_MAX.min(1 + repeats / 2),
+            was_expected: false,
         }
     }
 }

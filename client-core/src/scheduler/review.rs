@@ -183,6 +183,7 @@ impl Scheduler {
             let has_failed = status.is_refused || self.is_reachable && status.error().is_some();
             let refusal = (has_failed && job.handles == 0).then(|| {
                 let mut refusal = Refusal::new(status.error(), previous);
+                refusal.was_expected = job.has_other_grants;
                 if is_outdated {
                     refusal.rounds_left = 0;
                 }
@@ -196,7 +197,8 @@ impl Scheduler {
                     has_other_grants,
                 },
             );
-            let known = previous.and_then(|it| it.error).map(|it| it.code);
+            let reported = previous.filter(|it| !it.was_expected);
+            let known = reported.and_then(|it| it.error).map(|it| it.code);
             let error = refusal.and_then(|it| it.error);
             if let Some(error) = error.filter(|it| !has_other_grants && Some(it.code) != known) {
                 session

@@ -105,3 +105,19 @@ fn former_leader_lists_the_version_that_its_sibling_has_stored() {
         15. device 1 discards note 1; wait 2980 ms",
     );
 }
+
+/// Changes that are kept during a change of user carry the other user's grants, so their first refusal is not reported.
+#[test]
+fn refusal_is_reported_once_other_grants_no_longer_explain_it() {
+    check(
+        "seed 49315: a workspace for each user, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace
+        0. device 0 opens note 0; wait 1000 ms
+        1. device 0 has a failing disk for 60000 ms; wait 36 ms
+        2. device 1 has its relay purge note 0; wait 500 ms
+        3. device 0 writes in note 0; wait 500 ms
+        4. device 0 switches to the other user; wait 20 ms
+        5. device 0 switches to the other user; wait 2000 ms",
+    );
+}
