@@ -378,6 +378,12 @@ impl Scheduler {
                 .any(|job| job.handles == 0 && !job.is_followed)
     }
 
+    /// Returns whether a workspace waits for the exchange of a document under a prefix.
+    pub(crate) fn is_refreshing(&self, prefix: &str) -> bool {
+        let mut jobs = self.jobs.iter();
+        jobs.any(|(name, job)| job.is_refresh && name.as_str().starts_with(prefix))
+    }
+
     pub(crate) fn is_held(&self, name: &DocumentName) -> bool {
         self.jobs.get(name).is_some_and(|job| job.handles > 0)
     }

@@ -33,6 +33,8 @@ pub struct Workspace<S: Shell> {
     persistent: Cell<bool>,
     has_ended: Cell<bool>,
     has_read_listing: Cell<bool>,
+    /// Whether the workspace started before it could read the storage, so that it learns of the local copies late.
+    has_late_copies: Cell<bool>,
     /// The listing while it is being read from storage. [`Self::start`] passes it to the protocol.
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
     /// Which documents this client downloads, if it leads.
@@ -51,6 +53,7 @@ impl<S: Shell> Workspace<S> {
             persistent: Cell::new(false),
             has_ended: Cell::new(false),
             has_read_listing: Cell::new(false),
+            has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
             leads: Cell::new(None),
         });
@@ -106,6 +109,7 @@ impl<S: Shell> Workspace<S> {
         if !self.has_read_listing.replace(true) && self.staged.borrow().is_none() {
             // The workspace has started while the storage was failing. A relay does not list what it has purged.
             self.configure(stored.unwrap_or_default());
+            self.has_late_copies.set(true);
             return Ok(false);
         }
         let (Some(entries), Some(staged)) = (stored, &mut *self.staged.borrow_mut()) else {
@@ -127,14 +131,25 @@ impl<S: Shell> Workspace<S> {
             return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
                 .set_stored(version);
         }
+        let is_late = self.has_late_copies.get() && !version.is_empty() && self.is_unknown(name);
         let was_unread = self.client.storage.unread.borrow_mut().remove(name);
         self.client.update(|core| {
             core.set_stored(name, version);
             // The relay's answer concerned an empty document, so the listing has not recorded a refusal.
-            if was_unread {
+            // The protocol would open a late copy only after a delay, during which the workspace would count as synced.
+            if was_unread || is_late {
                 core.refresh(name.clone());
             }
         });
+    }
+
+    /// Returns whether the relay's listing is complete, and the document is neither listed nor known to be stored.
+    fn is_unknown(&self, name: &DocumentName) -> bool {
+        let node = self.client.node();
+        let status = node.workspace_status(&self.prefix);
+        let entry = node.workspace_entry(&self.prefix, name);
+        status.is_some_and(|it| it.listed)
+            && entry.is_none_or(|it| !it.is_listed() && !it.is_stored())
     }
 
     /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.

@@ -210,3 +210,18 @@ fn resumed_page_announces_the_writes_that_it_has_repeated() {
         34. device 0 has its page cached for 193 ms; wait 7 ms",
     );
 }
+
+/// A workspace that starts on a failing disk opens the unlisted copies as soon as it finds them.
+#[test]
+fn workspace_is_not_synced_before_a_late_copy_is_uploaded() {
+    check(
+        "seed 34485: a workspace for each user, tokens for 3600 s, 2 linked relays
+        device 0: Browser, ann, relay 1, workspace, narrow window
+        device 1: Native, ann, relay 1, workspace
+        device 2: Browser, ann, relay 1
+        3. device 0 writes offline with the first release in note 0; wait 0 ms
+        4. device 0 has a failing disk for 60000 ms; wait 9274 ms
+        8. device 0 loses power for 688 ms; wait 69 ms
+        9. device 0 closes note 0; wait 14394 ms",
+    );
+}
