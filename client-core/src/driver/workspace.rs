@@ -131,6 +131,10 @@ impl<S: Shell> Workspace<S> {
             return (entry.or_insert_with(|| WorkspaceEntry::new(name.clone())))
                 .set_stored(version);
         }
+        if version.is_empty() && self.has_unstored_purged_copy(name) {
+            // Without a copy the listing would forget the purge, and show the document again once its write succeeds.
+            return;
+        }
         let is_late = self.has_late_copies.get() && !version.is_empty() && self.is_unknown(name);
         let was_unread = self.client.storage.unread.borrow_mut().remove(name);
         self.client.update(|core| {
@@ -150,6 +154,15 @@ impl<S: Shell> Workspace<S> {
         let entry = node.workspace_entry(&self.prefix, name);
         status.is_some_and(|it| it.listed)
             && entry.is_none_or(|it| !it.is_listed() && !it.is_stored())
+    }
+
+    /// Returns whether a document is listed as purged, and the client keeps changes of it that it could not store.
+    fn has_unstored_purged_copy(&self, name: &DocumentName) -> bool {
+        let client = &self.client;
+        client.core().is_listed_as_purged(name) && {
+            let kept = client.process.unsent_for(&client.setup.borrow());
+            kept.iter().any(|(other, _)| other == name)
+        }
     }
 
     /// Subscribes to the relay's listing. Call it once, after [`Self::set_stored`] for each local copy.

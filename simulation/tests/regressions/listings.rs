@@ -121,3 +121,23 @@ fn refusal_is_reported_once_other_grants_no_longer_explain_it() {
         5. device 0 switches to the other user; wait 2000 ms",
     );
 }
+
+/// The listing keeps the purge of a closed document whose only changes wait for a full disk.
+#[test]
+fn purged_document_stays_unlisted_when_its_failed_write_succeeds() {
+    check(
+        "seed 77992: a workspace for each user, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace, narrow window
+        device 1: Native, ann, relay 0, narrow window
+        device 2: Browser, ann, relay 0, workspace, journal
+        device 3: Browser, ann, relay 0, workspace, narrow window, tab of device 0
+        0. device 3 writes in note 0; wait 0 ms
+        6. device 0 erases a letter in note 2; wait 11137 ms
+        8. device 3 writes in note 2; wait 6 ms
+        9. device 3 has a full disk for 60000 ms; wait 0 ms
+        35. device 2 has its relay purge note 1; wait 296 ms
+        17. device 0 writes in note 1; wait 873 ms
+        18. device 1 erases a letter in note 3; wait 19405 ms
+        23. device 3 opens note 1; wait 0 ms",
+    );
+}
