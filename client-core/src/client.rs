@@ -341,6 +341,11 @@ impl Core {
         }
     }
 
+    /// See [`Session::adopt_acks_if_purged`].
+    pub(crate) fn adopt_acks_if_purged(&mut self, name: &DocumentName, stored: &Acks) {
+        self.session.adopt_acks_if_purged(name, &stored.relay);
+    }
+
     /// Reports that the shell cannot read or write its copy of a document, which may be open or closed.
     pub fn fail(&mut self, name: &DocumentName) {
         match self.session.update(name) {

@@ -194,6 +194,12 @@ impl<S: Shell> Driver<S> {
                 // No relay holds the copy any more, and only its acknowledgements can show that.
                 self.core_mut().forget_acks(&document.name);
                 document.on_acks_withdrawn();
+            } else if error.code == ErrorCode::Purged
+                && !document.is_background
+                && document.has_unsent()
+            {
+                // A sibling tab may have stored an acknowledgement that this tab has missed.
+                document.merge_stored_soon();
             }
             document.emit(Event::Error(error.into()));
             document.emit(Event::Status);

@@ -213,6 +213,9 @@ impl<S: Shell> Document<S> {
             if !decoded.version.is_empty() {
                 self.has_metadata.set(true);
             }
+            if let Some((acks, _)) = &copy.metadata {
+                client.core_mut().adopt_acks_if_purged(&self.name, acks);
+            }
             self.inherit_outbox(copy.outbox, &decoded.version);
             self.store_acks();
             client.flushed(&self.name, &decoded.version);

@@ -57,6 +57,17 @@ impl Session {
         }
     }
 
+    /// Adds the stored acknowledgements to a purged document. A sibling tab may have uploaded the changes, and the relay can no
+    /// longer confirm that.
+    pub(crate) fn adopt_acks_if_purged(&mut self, name: &DocumentName, stored: &VersionVector) {
+        let progress = self.documents.get_mut(name).map(|it| &mut it.progress);
+        let progress = progress.filter(|it| it.is_purged() && !it.acks.relay.includes(stored));
+        if let Some(progress) = progress {
+            progress.acks.relay.merge(stored);
+            self.report_withdrawal(name);
+        }
+    }
+
     pub(super) fn report_withdrawal(&mut self, name: &DocumentName) {
         self.changed.insert(name.clone());
         let notice = Notice::AcksWithdrawn(name.clone());

@@ -106,22 +106,6 @@ fn former_leader_lists_the_version_that_its_sibling_has_stored() {
     );
 }
 
-/// Changes that are kept during a change of user carry the other user's grants, so their first refusal is not reported.
-#[test]
-fn refusal_is_reported_once_other_grants_no_longer_explain_it() {
-    check(
-        "seed 49315: a workspace for each user, tokens for 3600 s
-        device 0: Browser, bob, relay 0, workspace
-        device 1: Browser, bob, relay 0, workspace
-        0. device 0 opens note 0; wait 1000 ms
-        1. device 0 has a failing disk for 60000 ms; wait 36 ms
-        2. device 1 has its relay purge note 0; wait 500 ms
-        3. device 0 writes in note 0; wait 500 ms
-        4. device 0 switches to the other user; wait 20 ms
-        5. device 0 switches to the other user; wait 2000 ms",
-    );
-}
-
 /// The listing keeps the purge of a closed document whose only changes wait for a full disk.
 #[test]
 fn purged_document_stays_unlisted_when_its_failed_write_succeeds() {
@@ -139,5 +123,37 @@ fn purged_document_stays_unlisted_when_its_failed_write_succeeds() {
         17. device 0 writes in note 1; wait 873 ms
         18. device 1 erases a letter in note 3; wait 19405 ms
         23. device 3 opens note 1; wait 0 ms",
+    );
+}
+
+/// Changes that are kept during a change of user carry the other user's grants, so their first refusal is not reported.
+#[test]
+fn refusal_is_reported_once_other_grants_no_longer_explain_it() {
+    check(
+        "seed 49315: a workspace for each user, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, bob, relay 0, workspace
+        0. device 0 opens note 0; wait 1000 ms
+        1. device 0 has a failing disk for 60000 ms; wait 36 ms
+        2. device 1 has its relay purge note 0; wait 500 ms
+        3. device 0 writes in note 0; wait 500 ms
+        4. device 0 switches to the other user; wait 20 ms
+        5. device 0 switches to the other user; wait 2000 ms",
+    );
+}
+
+/// A tab in the back/forward cache misses the acknowledgement that its sibling stores.
+#[test]
+fn purged_document_is_not_unsent_if_a_sibling_tab_has_uploaded_it() {
+    check(
+        "seed 54950: a shared workspace, tokens for 3600 s
+        device 0: Browser, bob, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        device 2: Browser, ann, relay 0
+        device 3: Browser, ann, relay 0, tab of device 1
+        16. device 3 opens note 0; wait 0 ms
+        17. device 3 writes in note 0; wait 20 ms
+        18. device 3 has its page cached for 2965 ms; wait 770 ms
+        12. device 0 has its relay purge note 0; wait 95 ms",
     );
 }
