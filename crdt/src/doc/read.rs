@@ -268,6 +268,18 @@ impl<'a> MapRef<'a> {
     /// # Ok::<(), driftwood_crdt::EditError>(())
     /// ```
     pub fn items(&self) -> Vec<(&'a str, ItemRef<'a>)> {
+        let plain = (self.0.at).and_then(|at| self.0.state.containers.plain_values(at));
+        if let Some(values) = plain {
+            let mut items = Vec::with_capacity(values.len());
+            for (key, register) in values.iter() {
+                items.extend(
+                    register
+                        .winner()
+                        .map(|it| (key.as_str(), ItemRef::Value(&it.value))),
+                );
+            }
+            return items;
+        }
         let seen = self.visible_entries().into_iter();
         seen.map(|(key, seen)| (key, self.item_of(seen))).collect()
     }

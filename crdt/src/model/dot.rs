@@ -328,10 +328,13 @@ pub fn sort_dots<T: Copy>(items: &mut Vec<T>, dot: impl Fn(&T) -> Dot) {
     if items.is_sorted_by_key(&dot) {
         return;
     }
-    if cfg!(target_arch = "wasm32") || items.len() < RADIX_MIN {
+    if items.len() < RADIX_MIN {
         return sort_by_key(items, dot);
     }
     sort_bits(items, |item| dot(item).seq);
+    if cfg!(target_arch = "wasm32") {
+        return sort_bits(items, |item| dot(item).replica.get());
+    }
     // Replica IDs use all 64 bits, but there are few of them. Sorting by each ID's index in sorted order needs
     // fewer radix passes.
     let mut all = std::collections::BTreeSet::new();

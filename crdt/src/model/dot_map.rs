@@ -286,7 +286,7 @@ impl DotMap {
     /// Sorts entries and merges adjacent ones. Returns a dot that is in two entries, if any.
     fn sort(entries: &mut Vec<PackedRun>) -> Option<PackedDot> {
         let parts = entries.chunk_by(|a, b| a.start() <= b.start());
-        if !cfg!(target_arch = "wasm32") && parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
+        if parts.take(PARTS_MAX + 1).count() > PARTS_MAX {
             ordered::sort_bits(entries, |entry| seq(entry.start()));
             ordered::sort_bits(entries, |entry| (entry.start() >> SEQ_BITS) as u64);
         } else {

@@ -1,11 +1,11 @@
 //! Integer handles, which JavaScript uses in place of container paths.
 
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::{Key, Kind, Path, PathSegment, TextDelta};
 use js_sys::Array;
 use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
-use crate::util::sorted_map::SortedMap;
 
 /// Identifies a container of an open document. Handles are allocated on first access and never reused.
 pub(crate) type Handle = u32;
@@ -14,7 +14,7 @@ pub(crate) type Handle = u32;
 #[derive(Default)]
 pub(crate) struct Handles {
     known: Vec<Known>,
-    roots: SortedMap<PathSegment, Handle>,
+    roots: BTreeMap<PathSegment, Handle>,
     /// The text that received the last remote keystroke.
     keystroke_target: Option<Handle>,
     /// Whether the TypeScript wrapper has read any of the document, and may therefore have cached content.
@@ -25,7 +25,7 @@ pub(crate) struct Handles {
 struct Known {
     path: Path,
     parent: Option<Handle>,
-    children: SortedMap<PathSegment, Handle>,
+    children: BTreeMap<PathSegment, Handle>,
     /// Whether the TypeScript wrapper has been given this container's handle and description.
     described: bool,
     /// Whether the TypeScript wrapper has taken a snapshot of this container, including its descendants.
@@ -67,7 +67,7 @@ impl Handles {
         Ok(handle)
     }
 
-    fn children(&self, parent: Option<Handle>) -> &SortedMap<PathSegment, Handle> {
+    fn children(&self, parent: Option<Handle>) -> &BTreeMap<PathSegment, Handle> {
         parent.map_or(&self.roots, |parent| &self.known[parent as usize].children)
     }
 
@@ -79,7 +79,7 @@ impl Handles {
         self.known.push(Known {
             path,
             parent,
-            children: SortedMap::new(),
+            children: BTreeMap::new(),
             described: false,
             taken: false,
         });
