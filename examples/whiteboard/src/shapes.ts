@@ -1,0 +1,88 @@
+/** Keeps Excalidraw's scene and the document's shapes equal. Only the shapes that changed are converted, read or written. */
+import { bumpVersion, isInvisiblySmallElement } from "@excalidraw/excalidraw";
+import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/excalidraw/element/types";
+import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
+import type { Unsubscribe } from "driftwood-sync";
+import { type BoardDoc, type Shape, toElements, toShape } from "./model.ts";
+
+/** Marks this binding's transactions, which the scene already shows. */
+const TAG = Symbol("scene");
+
+export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscribe {
+  const shapes = doc.map("shapes");
+  /** Each element as it was last saved or shown. Excalidraw gives an element a new `versionNonce` with every edit. */
+  const synced = new Map<string, { nonce: number; shape: Shape }>();
+
+  /** Others see a new shape once it is finished. Otherwise each frame of a pen stroke would send all of its points again. */
+  function isDraft(element: ExcalidrawElement): boolean {
+    if (synced.has(element.id)) return false;
+    if (element.type === "text") return element.text === "";
+    return element.id === api.getAppState().newElement?.id || isInvisiblySmallElement(element);
+  }
+
+  function saveElement(element: ExcalidrawElement): void {
+    const before = synced.get(element.id)?.shape;
+    const shape = toShape(element);
+    const record = shapes.map(element.id);
+    synced.set(element.id, { nonce: element.versionNonce, shape });
+    if (!before) return void record.assign(shape);
+    // The document may have a remote edit that the scene does not show yet, and `assign` would revert it.
+    for (const key of Object.keys({ ...before, ...shape })) {
+      const value = shape[key];
+      if (value === undefined) record.delete(key);
+      else if (JSON.stringify(value) !== JSON.stringify(before[key])) record.set(key, value);
+    }
+  }
+
+  /** Writes the scene's edits to the document. Excalidraw does not say what changed, so this compares one number for each element. */
+  function save({ undo }: { undo: boolean }): void {
+    const elements = api.getSceneElementsIncludingDeleted().filter((element) => !element.isDeleted && !isDraft(element));
+    const changed = elements.filter(({ id, versionNonce }) => synced.get(id)?.nonce !== versionNonce);
+    if (changed.length === 0 && elements.length === synced.size) return;
+    doc.transact(() => {
+      changed.forEach(saveElement);
+      if (elements.length === synced.size) return;
+      const present = new Set(elements.map(({ id }) => id));
+      for (const id of synced.keys()) {
+        if (present.has(id)) continue;
+        shapes.delete(id);
+        synced.delete(id);
+      }
+    }, { tag: TAG, undo });
+  }
+
+  /** Reads these shapes into the scene. The other elements keep their identity, and so their cached drawings. */
+  function show(ids: Iterable<string>): void {
+    // Excalidraw reports an edit only after it has rendered, so the last frame of a drag may be unsaved.
+    save({ undo: true });
+    const scene = new Map(api.getSceneElementsIncludingDeleted().filter(({ isDeleted }) => !isDeleted).map((element) => [element.id, element]));
+    for (const id of ids) {
+      const [element] = toElements(id, shapes.map(id).toJSON());
+      if (element) {
+        scene.set(id, bumpVersion(element, scene.get(id)?.version));
+        synced.set(id, { nonce: element.versionNonce, shape: toShape(element) });
+      } else {
+        scene.delete(id);
+        synced.delete(id);
+      }
+    }
+    api.updateScene({ elements: [...scene.values()].sort(byStackingOrder) });
+    // Shapes that were created concurrently can have the same index. Excalidraw has now renumbered them, which is not the user's edit.
+    save({ undo: false });
+  }
+
+  show(shapes.keys());
+  const stopSaving = api.onChange(() => save({ undo: true }));
+  const stopShowing = shapes.observe(({ tag, changes }) => {
+    if (tag !== TAG) show(new Set(changes.map(({ path }) => String(path[0]))));
+  });
+  return () => {
+    stopSaving();
+    stopShowing();
+  };
+}
+
+/** Fractional indexes compare by code unit, not by locale. The ID breaks ties in the same way on every device. */
+function byStackingOrder(a: OrderedExcalidrawElement, b: OrderedExcalidrawElement): number {
+  return (a.index === b.index ? a.id < b.id : a.index < b.index) ? -1 : 1;
+}

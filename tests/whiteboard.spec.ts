@@ -1,0 +1,149 @@
+/** The whiteboard example, installed and started as the manual says. */
+import { expect } from "@playwright/test";
+import { expectShapes, test } from "./support/whiteboard";
+
+// The tests share one installation, so they run in order in one worker. Each has its own board.
+test.describe.configure({ mode: "default" });
+test.skip(process.platform === "win32", "needs a POSIX shell");
+
+const RED = [255, 0, 0];
+
+test("the example type-checks against the packed packages", async ({ whiteboard }) => {
+  await expect(whiteboard.project.run("npm run check")).resolves.not.toContain("error");
+});
+
+test("two users drag at once, and see each other's cursors and selections", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await ada.draw([300, 150]);
+  await expectShapes([ben], [{ x: 300, y: 150 }]);
+  await ben.draw([600, 150]);
+  await expectShapes([ada], [{ x: 300 }, { x: 600 }]);
+
+  await Promise.all([ada.press([350, 200]), ben.press([650, 200])]);
+  for (const y of [220, 260, 300]) await Promise.all([ada.move([360, y]), ben.move([640, y + 10])]);
+  await expectShapes([ada, ben], [{ x: 310, y: 250 }, { x: 590, y: 260 }]);
+  const { id } = (await ada.shapes())[0]!;
+  await expect.poll(() => ben.others()).toMatchObject([{ username: "Ada", pointer: { x: 360, y: 300 }, selectedElementIds: { [id]: true } }]);
+  await ben.page.mouse.up();
+
+  // Ben fills the shape that Ada is still dragging.
+  await ben.page.mouse.click(335, 250);
+  await ben.page.getByTitle("#ffc9c9").click();
+  await expectShapes([ada], [{ backgroundColor: "#ffc9c9" }, {}]);
+  await ada.move([400, 350]);
+  await ada.page.mouse.up();
+  await expectShapes([ada, ben], [{ x: 350, y: 300, backgroundColor: "#ffc9c9" }, { x: 590, y: 260 }]);
+
+  // Both drag one shape, Ada along x and Ben along y. One of the two positions wins whole.
+  await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
+  await Promise.all([ada.drag([400, 350], [450, 350]), ben.drag([400, 350], [400, 400])]);
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+  await expect(async () => expect(await ada.shapes()).toEqual(await ben.shapes())).toPass();
+  const { x, y } = (await ada.shapes())[0]!;
+  expect([[400, 300], [350, 350]]).toContainEqual([x, y]);
+});
+
+test("undo reverts one gesture of this user, and removes a created shape that the other user has moved", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await ada.draw([300, 150]);
+  await expectShapes([ben], [{ x: 300, y: 150 }]);
+  await expect(ben.undo).toBeDisabled();
+
+  // Ben draws and Ada presses a key in the middle of her drag.
+  await ada.press([350, 200]);
+  await ada.move([350, 250]);
+  await ben.draw([600, 150]);
+  await expectShapes([ada], [{ y: 200 }, { x: 600 }]);
+  await ada.page.keyboard.press("Shift");
+  await ada.move([350, 350]);
+  await ada.page.mouse.up();
+  await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
+
+  await ada.page.keyboard.press("ControlOrMeta+z");
+  await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
+  await ada.page.keyboard.press("ControlOrMeta+Shift+z");
+  await expectShapes([ada, ben], [{ y: 300 }, { x: 600 }]);
+  await ada.undo.click();
+  await expectShapes([ada, ben], [{ y: 150 }, { x: 600 }]);
+
+  await ben.drag([325, 150], [375, 250]);
+  await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
+  await ada.undo.click();
+  await expectShapes([ada, ben], [{ x: 600 }]);
+  for (const device of [ada, ben]) expect(await device.records("shapes")).toHaveLength(1);
+  await expect(ada.undo).toBeDisabled();
+  await ada.redo.click();
+  await expectShapes([ada, ben], [{ x: 350, y: 250 }, { x: 600 }]);
+});
+
+test("a deletion hides a shape that was moved concurrently, and concurrent shapes stack in one order", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await ada.draw([300, 150]);
+  await expectShapes([ben], [{ x: 300 }]);
+  await Promise.all([ada.setOffline(true), ben.setOffline(true)]);
+  await ben.drag([325, 150], [325, 350]);
+  await ben.draw([650, 200]);
+  await ada.draw([600, 150]);
+  await ada.page.mouse.click(325, 150);
+  await ada.page.keyboard.press("Delete");
+  await Promise.all([ada.setOffline(false), ben.setOffline(false)]);
+
+  await expectShapes([ada, ben], [{}, {}]);
+  await expect(async () => expect(await ada.shapes()).toEqual(await ben.shapes())).toPass();
+  expect(await ada.records("shapes")).toContainEqual({ position: [300, 350] });
+  // Both new shapes had the same index. Renumbering one of them is not an undo step.
+  await ada.undo.click();
+  await expectShapes([ada, ben], [{ x: 300, y: 350, width: 100 }, {}, {}]);
+});
+
+test("a picture reaches the other user, and is one undo step", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await ada.dropPicture([500, 300]);
+  await expectShapes([ada, ben], [{ type: "image", width: 80, height: 60 }]);
+  await expect.poll(() => ben.pixel([500, 300])).toEqual(RED);
+
+  await ada.undo.click();
+  await expectShapes([ada, ben], []);
+  await ada.redo.click();
+  await expect.poll(() => ada.pixel([500, 300])).toEqual(RED);
+});
+
+test("edits survive a reload while the server and the relay are down", async ({ join, whiteboard }) => {
+  const [ada, ben] = await Promise.all([join("Ada", { serviceWorkers: "allow" }), join("Ben")]);
+  await ada.page.waitForFunction(() => navigator.serviceWorker.controller !== null);
+  await whiteboard.stop();
+  for (const { status } of [ada, ben]) await expect(status).toHaveText("Offline");
+
+  await ada.dropPicture([500, 400]);
+  await expect.poll(() => ada.records("pictures")).toHaveLength(1);
+  await ada.page.mouse.dblclick(300, 150);
+  await ada.page.locator("textarea").fill("Ferry");
+  await ada.page.keyboard.press("Escape");
+  await ben.draw([600, 150]);
+
+  await ada.reload();
+  await expectShapes([ada], [{ type: "image" }, { text: "Ferry" }]);
+  await expect.poll(() => ada.pixel([500, 400])).toEqual(RED);
+  await ada.page.waitForFunction(() => [...document.fonts].some(({ family, status }) => family === "Excalifont" && status === "loaded"));
+
+  await whiteboard.start("npm run serve");
+  for (const device of [ada, ben]) {
+    await expect.poll(async () => (await device.shapes()).map(({ type }) => type).sort()).toEqual(["image", "rectangle", "text"]);
+  }
+  await expect.poll(() => ben.pixel([500, 400])).toEqual(RED);
+});
+
+test("a selection of 1,000 shapes is shared in part, and moves as one step", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  const grid = Array.from({ length: 1000 }, (_, i) => ({ x: 300 + (i % 40) * 12, y: 150 + Math.floor(i / 40) * 12 }));
+  const elements = grid.map((position) => ({ type: "rectangle", width: 8, height: 8, angle: 0, ...position }));
+  await ada.drop([500, 300], "grid.excalidraw", `data:application/json,${JSON.stringify({ type: "excalidraw", elements })}`);
+  await expectShapes([ada, ben], grid);
+
+  await ada.page.keyboard.press("ControlOrMeta+a");
+  await expect.poll(async () => Object.keys((await ben.others())[0]?.selectedElementIds ?? {}).length).toBeGreaterThan(100);
+  await ada.drag([500, 300], [510, 320], [520, 340]);
+  await expectShapes([ben], grid.map(({ x, y }) => ({ x: x + 20, y: y + 40 })));
+  await ada.undo.click();
+  await expectShapes([ada, ben], grid);
+});
