@@ -247,3 +247,15 @@ test("the undo and redo commands treat a slow composition as one step", async ()
   view.dispatch({ changes: { from: 0, to: 2, insert: "你" }, userEvent: "input.type.compose" });
   expect([undo(view), text.toString(), undo(view), redo(view), text.toString()]).toEqual([true, "", false, true, "你"]);
 });
+
+test("a step that the app holds open outlasts a click in the editor", async () => {
+  const doc = await open(`text-${count++}`);
+  const [text, steps] = [doc.text("body"), doc.undoManager()];
+  const one = closeAfter({ doc, text, view: show(doc, text, { undo: steps }) });
+  steps.startGrouping();
+  type(one, 0, "ab");
+  one.view.dispatch({ selection: { anchor: 0 } });
+  type(one, 0, "c");
+  steps.stopGrouping();
+  expect([steps.undo(), text.toString()]).toEqual([true, ""]);
+});

@@ -13,9 +13,6 @@ const KEYS = ["a", "b", "c"];
 type Random = (n: number) => number;
 type Node = { id: string; data: object; children: Node[] };
 
-/** `structuredClone` would keep the empty array that all leaves of a tree share. */
-const copyOf = <T>(value: T): T => JSON.parse(JSON.stringify(value)) as T;
-
 /** The siblings among which a node is, and its index. */
 function locate(nodes: Node[], id: unknown): [Node[], number] | undefined {
   const index = nodes.findIndex((node) => node.id === id);
@@ -36,9 +33,9 @@ function detach(tree: Node[], id: unknown): Node | undefined {
 function applied(value: any, change: ObservedChange, [step, ...rest]: readonly (string | number)[] = change.path): any {
   const isTree = Array.isArray(value) && typeof step === "string";
   if (step === undefined) {
-    if (change.type === "set") return copyOf(change.value);
+    if (change.type === "set") return structuredClone(change.value);
     if (change.type === "text") return value.slice(0, change.at) + change.inserted + value.slice(change.at + change.deleted);
-    if (change.type === "splice") value.splice(change.at, change.deleted, ...copyOf(change.inserted));
+    if (change.type === "splice") value.splice(change.at, change.deleted, ...structuredClone(change.inserted));
     else expect([change.type, typeof value]).toEqual(["marks", "string"]);
   } else if (rest.length === 0 && change.type === "move") {
     const node = detach(value, step) ?? { id: step as string, data: {}, children: [] };
@@ -128,7 +125,7 @@ test("a copy that follows observe equals the document, for every kind of contain
     const copies: { source: Doc | Container; value: unknown }[] = [];
     const failures: unknown[] = [];
     const follow = (source: Doc | Container): void => {
-      const copy = { source, value: copyOf(source.toJSON()) };
+      const copy = { source, value: structuredClone(source.toJSON()) };
       copies.push(copy);
       source.observe(({ origin, undo, changes }) => {
         try {

@@ -2,6 +2,7 @@ import { open, type Container, type Doc, type ObserverEvent } from "driftwood-sy
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 
+import { dice } from "./dice.js";
 import { historyRelay } from "./history-relay.js";
 
 const relay = await historyRelay();
@@ -110,7 +111,7 @@ describe("observe", () => {
     expect(subscriber).toHaveBeenCalledOnce();
     undo.undo();
     doc.transact(() => undo.redo(), { tag: 0 });
-    sync();
+    doc.transact(sync, { tag });
     expect(events.map(({ origin, tag, undo, changes }) => [origin, tag, undo, changes])).toEqual([
       ["local", undefined, undefined, [{ type: "set", path: ["a"], value: 1 }]],
       ["local", tag, undefined, [{ type: "set", path: ["a"], value: 2 }]],
@@ -175,7 +176,7 @@ describe("assign", () => {
     sync();
     expect(shape.toJSON()).toEqual({ position: { x: 1, y: 0 }, colour: "blue" });
     const version = doc.version();
-    shape.assign(structuredClone(shape.toJSON()));
+    shape.assign({ position: { x: 1n, y: 0 }, colour: "blue" });
     expect(doc.version()).toEqual(version);
   });
 
@@ -198,6 +199,29 @@ describe("assign", () => {
     map.assign({ text: "one three", list: [1, { a: 2, b: 1 }, 4, 5, 3], set: ["y"], count: 3, map: { a: 2 }, gone: null });
     sync();
     expect(map.toJSON()).toEqual({ text: ">one three", list: [1, { a: 2, b: 2 }, 4, 5, 3], set: ["y", "z"], count: 13, map: { a: 2, b: 2 }, gone: null });
+  });
+
+  test("keeps concurrent edits on their rows when it drops, edits and adds rows of a list", () => {
+    const map = doc.map("m");
+    const row = (name: string, size = 0) => ({ name, size });
+    for (const name of ["d", "c", "b", "a"]) map.list("rows").insertMap(0).assign(row(name, name.charCodeAt(0)));
+    sync();
+    for (const at of [1, 2, 3]) other.map("m").list("rows").map(at).set("note", at);
+    map.assign({ rows: [row("b", 1), row("c", 99), row("new"), row("d", 2)] });
+    sync();
+    expect(map.list("rows").toJSON()).toEqual([{ ...row("b", 1), note: 1 }, { ...row("c", 99), note: 2 }, row("new"), { ...row("d", 2), note: 3 }]);
+  });
+
+  test("gives a list the assigned elements, whatever it held", () => {
+    const [map, random] = [doc.map("m"), dice(1)];
+    const list = map.create("list", "list");
+    for (let round = 0; round < 300; round++) {
+      list.insertMap(random(list.length + 1)).assign({ a: random(2), b: random(2) });
+      const length = round % 100 === 99 ? 700 : random(8);
+      const content = { list: Array.from({ length }, () => [null, random(3), { a: random(2), b: random(2) }, { id: random(3) }][random(4)]!) };
+      map.assign(content);
+      expect(map.toJSON()).toEqual(content);
+    }
   });
 
   test("turns objects into child maps down to the given depth", () => {
@@ -265,6 +289,15 @@ describe("undo of gestures", () => {
     shape.set("x", 4);
     shape.set("x", 5);
     expect([0, 1, 2].map(() => undo.undo() && shape.get("x"))).toEqual([4, 3, 0]);
+  });
+
+  test("gives all listeners the states in order if one of them undoes", () => {
+    const [undo, states] = [doc.undoManager(), [] as boolean[]];
+    undo.on("change", ({ canUndo }) => canUndo && undo.undo());
+    undo.on("change", ({ canUndo }) => states.push(canUndo));
+    doc.map("m").set("x", 1);
+    undo.redo();
+    expect(states).toEqual([true, false, true, false]);
   });
 
   test("removes a created shape that another user has moved, and redo brings it back as it was", () => {

@@ -2,6 +2,7 @@
  * Makes a map equal to an object. All writes are planned and checked first, because the engine cannot roll back. A container that
  * can hold its new value is edited in place, so that concurrent edits inside it merge.
  */
+import { diffArrays } from "diff";
 import { DriftwoodError } from "./error.js";
 import { ContainerNode } from "./node.js";
 import { isSameValue } from "./same-value.js";
@@ -17,6 +18,12 @@ export type Step = () => unknown;
 const DEPTH_MAX = 64;
 /** The number of elements that one call inserts, because each is an argument. */
 const INSERT_MAX = 10_000;
+/** Beyond this many differences between two lists, their elements are paired by position. */
+const EDITS_MAX = 500;
+
+/** The index of an element in the old list and in the new one. */
+type Pair = readonly [before: number, after: number];
+type Comparator = (a: unknown, b: unknown) => boolean;
 
 export function isFields(value: unknown): value is Fields {
   if (typeof value !== "object" || value === null) return false;
@@ -97,25 +104,27 @@ export class Assignment {
     return true;
   }
 
-  /** Keeps the equal elements at both ends, and pairs the others in order. */
+  /** Updates the elements that correspond, and inserts or deletes the others. */
   #list(list: DocList, key: string, before: readonly Value[], after: readonly Value[]): void {
-    let [start, oldEnd, newEnd] = [0, before.length, after.length];
-    while (start < oldEnd && start < newEnd && isSameValue(before[start], after[start])) start += 1;
-    while (start < oldEnd && start < newEnd && isSameValue(before[oldEnd - 1], after[newEnd - 1])) [oldEnd, newEnd] = [oldEnd - 1, newEnd - 1];
-    const paired = Math.min(oldEnd, newEnd);
-    for (let at = start; at < paired; at++) {
-      if (isSameValue(before[at], after[at])) continue;
-      const current = asContainer(list.get(at));
-      if (current && this.#container(current, key, before[at], after[at], 0)) continue;
-      this.#write("", after[at], () => list.insert(at, after[at] as Value));
-      this.steps.push(() => list.delete(at + 1));
+    const pairs: Pair[] = [];
+    pairElements(before, after, [0, 0], [isSameValue, isSimilar], pairs);
+    let [old, now] = [0, 0];
+    // The list holds the start of `after` followed by the rest of `before`, so each write uses an index of `after`.
+    for (const [nextOld, next] of [...pairs, [before.length, after.length] as const]) {
+      const current = nextOld < before.length && !isSameValue(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
+      this.#splice(list, now, nextOld - old, after.slice(now, next));
+      const container = asContainer(current);
+      if (current !== undefined && !(container && this.#container(container, key, before[nextOld], after[next], 0))) {
+        this.#splice(list, next, 1, after.slice(next, next + 1));
+      }
+      [old, now] = [nextOld + 1, next + 1];
     }
-    if (oldEnd > paired) this.steps.push(() => list.delete(paired, oldEnd - paired));
-    for (let at = paired; at < newEnd; at += INSERT_MAX) {
-      const values = after.slice(at, Math.min(at + INSERT_MAX, newEnd));
-      for (const value of values) this.#check("", value);
-      this.steps.push(() => list.insert(at, ...values));
-    }
+  }
+
+  #splice(list: DocList, at: number, deleted: number, values: readonly Value[]): void {
+    for (const value of values) this.#check("", value);
+    for (let done = 0; done < values.length; done += INSERT_MAX) this.steps.push(() => list.insert(at + done, ...values.slice(done, done + INSERT_MAX)));
+    if (deleted > 0) this.steps.push(() => list.delete(at + values.length, deleted));
   }
 
   #write(key: string, value: unknown, step: Step): void {
@@ -135,4 +144,33 @@ const asContainer = (item: Item | undefined): Container | undefined => (item ins
 /** `shown` is the key's content. No container shows `null` or a boolean. */
 function containerAt(map: DocMap, key: string, shown: unknown): Container | undefined {
   return shown === null || typeof shown === "boolean" ? undefined : asContainer(map.get(key));
+}
+
+/** Whether two objects look like versions of one record: they have the same `id`, or else share half of their fields. */
+function isSimilar(a: unknown, b: unknown): boolean {
+  if (!isFields(a) || !isFields(b)) return false;
+  if (own(a, "id") !== undefined) return isSameValue(a["id"], own(b, "id"));
+  const keys = Object.keys(a);
+  return 2 * keys.filter((key) => isSameValue(a[key], own(b, key))).length >= keys.length;
+}
+
+/** Adds the pairs that the first comparator finds. The elements between them go to the next comparator, and are finally paired in order. */
+function pairElements(before: readonly Value[], after: readonly Value[], [old, now]: Pair, [comparator, ...others]: Comparator[], pairs: Pair[]): void {
+  if (before.length === 0 || after.length === 0) return;
+  if (comparator === undefined) {
+    for (let i = 0; i < Math.min(before.length, after.length); i++) pairs.push([old + i, now + i]);
+    return;
+  }
+  let [i, j, fromI, fromJ] = [0, 0, 0, 0];
+  const pairRest = (toI: number, toJ: number): void => pairElements(before.slice(fromI, toI), after.slice(fromJ, toJ), [old + fromI, now + fromJ], others, pairs);
+  for (const { added, removed, count } of diffArrays([...before], [...after], { comparator, maxEditLength: EDITS_MAX }) ?? []) {
+    if (added) j += count;
+    else if (removed) i += count;
+    else {
+      pairRest(i, j);
+      for (let n = 0; n < count; n++) pairs.push([old + i++, now + j++]);
+      [fromI, fromJ] = [i, j];
+    }
+  }
+  pairRest(before.length, after.length);
 }

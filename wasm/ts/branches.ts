@@ -1,4 +1,4 @@
-import { DEPTH_MAX, type Grow, NONE } from "./snapshot.js";
+import { DEPTH_MAX, type Grow } from "./snapshot.js";
 import type { MapSnapshot, TreeNode, TreeSnapshot } from "./types.js";
 
 /** Where a node is in a tree: under which one (`null`: at the top), and which of its siblings it is. */
@@ -96,7 +96,7 @@ export class Branches {
       if (place === undefined) {
         this.#all.delete(id);
       } else {
-        this.#all.set(id, { node: this.get(id) ?? { id, data: {}, children: NONE }, under: place.under });
+        this.#all.set(id, { node: this.get(id) ?? { id, data: {}, children: Object.freeze([]) }, under: place.under });
         places.push(place);
       }
     }

@@ -19,10 +19,10 @@ export type ObservedChange = { readonly path: ChangePath } & (
   | { readonly type: "move"; readonly parent: string | null; readonly after: string | null }
 );
 
-/** What an observer gets for one transaction, or for the remote changes of one task. */
+/** What an observer gets for one transaction or import, or for what relays and tabs send in one task. */
 export interface ObserverEvent {
   readonly origin: Origin;
-  /** The `tag` of the enclosing `transact` call, if any. */
+  /** The `tag` of the `transact` call that wrote the changes. Imported changes have none. */
   readonly tag: unknown;
   /** Set if an undo manager made the changes. */
   readonly undo: "undo" | "redo" | undefined;

@@ -141,7 +141,8 @@ class Reader {
     const waiting: TreeNode[][] = [];
     for (const [id, depth, data] of nodes.reverse()) {
       const level = Math.min(depth, DEPTH_MAX);
-      let children: readonly TreeNode[] = NONE;
+      // Leaves share no array, because `structuredClone` would share it in the copy too.
+      let children: readonly TreeNode[] = Object.freeze([]);
       if (level < DEPTH_MAX) {
         const below = waiting[level + 1];
         if (below !== undefined && below.length > 0) children = Object.freeze(below.reverse());

@@ -2,7 +2,7 @@ import type { Container, Unsubscribe, Value } from "./types.js";
 
 /** What {@link UndoManager} has to offer. */
 export interface UndoState {
-  /** Whether `undo()` would change the document. A remote change can make it true or false. */
+  /** Whether `undo()` has a step to revert. A step that later changes have wholly overwritten does not count. */
   readonly canUndo: boolean;
   readonly canRedo: boolean;
 }

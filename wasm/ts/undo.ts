@@ -4,6 +4,7 @@ import { Listeners } from "./emitter.js";
 import { DriftwoodError } from "./error.js";
 import { ContainerNode } from "./node.js";
 import { opaque } from "./opaque.js";
+import { isSameValue } from "./same-value.js";
 import type { Session } from "./session.js";
 import type { UndoManager, UndoOptions, UndoState, Unsubscribe, Value } from "./types.js";
 
@@ -19,6 +20,9 @@ export class UndoFace implements UndoManager {
   readonly #forget: Unsubscribe;
   #told: UndoState | undefined;
   #open = true;
+  #isTelling = false;
+  /** @internal Whether `startGrouping` holds a step open. */
+  isGrouping = false;
 
   constructor(
     private readonly session: Session,
@@ -53,11 +57,14 @@ export class UndoFace implements UndoManager {
 
   /** Tells whether there is something to undo and redo, where that changed. */
   #look(): void {
-    if (this.#listeners.size === 0) return;
-    const state = this.#state();
-    if (state.canUndo === this.#told?.canUndo && state.canRedo === this.#told.canRedo) return;
-    this.#told = state;
-    this.#listeners.call(state);
+    // A listener may undo. The loop then reports the new state, after all listeners have had the one before.
+    if (this.#listeners.size === 0 || this.#isTelling) return;
+    this.#isTelling = true;
+    try {
+      for (let state = this.#state(); !isSameValue(state, this.#told); state = this.#state()) this.#listeners.call((this.#told = state));
+    } finally {
+      this.#isTelling = false;
+    }
   }
 
   undo(): boolean {
@@ -90,11 +97,13 @@ export class UndoFace implements UndoManager {
 
   startGrouping(): void {
     if (!this.session.closed) this.session.demand((raw) => raw.undoStart(this.#number));
+    this.isGrouping = true;
   }
 
   stopGrouping(): void {
     // An editor says so with every click, and may be there still when the document was closed.
     if (!this.session.closed) this.session.demand((raw) => raw.undoStop(this.#number));
+    this.isGrouping = false;
   }
 
   /** @internal Makes the next write join the open step, however late it comes. */

@@ -427,6 +427,11 @@ impl NodeEdit<'_> {
         write: &mut dyn FnMut(&mut Body, &mut Change) -> Result<ChangeKind, EditError>,
     ) -> Result<(), EditError> {
         let chain = self.checked_ancestors();
+        let containers = &self.state.containers;
+        let visible_depth = match self.state.record {
+            Some(_) => containers.depth_with_content(self.at),
+            None => 0,
+        };
         let written = chain.and_then(|chain| Ok((chain, self.write_at(self.at, write)?)));
         let (chain, (change, made)) = match written {
             Ok(written) => written,
@@ -447,7 +452,10 @@ impl NodeEdit<'_> {
                     .unmarked(self.state.containers.all_ancestors(self.at))
             );
             for (parent, segment) in unmarked {
-                marks.extend(self.mark(parent, segment).map(RecordedWrite::from));
+                marks.extend(self.mark(parent, segment).map(|mark| {
+                    let relinks = mark.at.segments().len() < visible_depth;
+                    RecordedWrite::from(ContainerWrite { relinks, ..mark })
+                }));
             }
             // Cache the container as writable only if it has content. A deleted ancestor stays visible only while it has live
             // content, so emptying this container may have hidden that ancestor.

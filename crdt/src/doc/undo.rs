@@ -58,12 +58,37 @@ pub struct Undone {
 struct UndoStep {
     writes: Vec<RecordedWrite>,
     data: Vec<u8>,
+    /// For a step that had no effect: the [`Aliases::revision`] at that time, and the indexes of the writes that may get one.
+    candidates: Option<(u64, Vec<usize>)>,
 }
 
 impl UndoStep {
+    /// Whether inverting the step would change the document. An app may ask after every change, so overwritten writes are
+    /// examined only once.
+    fn has_effect(&mut self, doc: &Doc, names: &Aliases, erased: &DotSet) -> bool {
+        let (state, writes) = (doc.inner.store(), &mut self.writes);
+        let all = 0..writes.len();
+        let mut check = |index: usize| {
+            if !erased.is_empty() {
+                writes[index].forget(erased);
+            }
+            effect::has_effect(state, doc.replica(), &writes[index], names)
+        };
+        if let Some((_, some)) = (self.candidates.as_ref()).filter(|it| it.0 == names.revision) {
+            return some.iter().rev().any(|&index| check(index));
+        }
+        if all.clone().rev().any(check) {
+            return true;
+        }
+        let some = all.filter(|&index| !effect::is_overwritten(state, &writes[index], names));
+        self.candidates = Some((names.revision, some.collect()));
+        false
+    }
+
     /// Adds a write to the step. Repeated writes to one map key are coalesced, so that dragging an object does not
     /// store and undo one write per frame.
     fn add(&mut self, write: RecordedWrite, setters: &mut BTreeMap<Dot, usize>) {
+        self.candidates = None;
         let Some(dot) = write.set() else {
             return self.writes.push(write);
         };
@@ -292,6 +317,7 @@ impl UndoManager {
             self.undo.push(UndoStep {
                 writes: Vec::with_capacity(writes.len()),
                 data: self.data.clone(),
+                candidates: None,
             });
         }
         if let Some(step) = self.undo.last_mut() {
@@ -323,11 +349,8 @@ impl UndoManager {
         self.names.learn_from(doc);
         self.learn_erased(doc);
         let mut stack = std::mem::take(steps(self).0);
-        let has_effect = stack.iter_mut().rev().any(|step| {
-            step.forget(&self.erased);
-            let mut writes = step.writes.iter().rev();
-            writes.any(|it| effect::has_effect(doc.inner.store(), doc.replica(), it, &self.names))
-        });
+        let mut newest_first = stack.iter_mut().rev();
+        let has_effect = newest_first.any(|step| step.has_effect(doc, &self.names, &self.erased));
         *steps(self).0 = stack;
         has_effect
     }
@@ -357,6 +380,7 @@ impl UndoManager {
             let back = UndoStep {
                 writes,
                 data: std::mem::replace(&mut self.data, step.data.clone()),
+                candidates: None,
             };
             steps(self).1.push(back);
             data = Some(step.data);
@@ -408,6 +432,8 @@ pub(crate) struct Aliases {
     /// The number of mappings after the last pruning or full read of the removal log. The next pruning is due when that
     /// number has more than doubled.
     then: usize,
+    /// Changes whenever a mapping is added.
+    revision: u64,
 }
 
 /// A mapping from a range of consecutive deleted dots to the consecutive dots that restored them.
@@ -467,6 +493,7 @@ impl Aliases {
     }
 
     fn link(&mut self, old: Dot, now: Dot) {
+        self.revision += 1;
         let before = self.runs.range(..=old).next_back();
         if let Some((&start, &run)) = before {
             if [start, run.now].map(|dot| dot.plus(run.len)) == [old, now] {
@@ -539,7 +566,7 @@ impl Aliases {
             }
         }
         kept.elements = std::mem::take(&mut self.elements);
-        kept.then = kept.len();
+        (kept.then, kept.revision) = (kept.len(), self.revision);
         *self = kept;
     }
 
@@ -632,6 +659,22 @@ mod tests {
             assert!(undo.undo(&mut doc, 1_000 * at).is_some());
         }
         assert_eq!(came, 0, "no restoration is read twice");
+    }
+
+    #[test]
+    fn overwritten_writes_are_examined_only_once() {
+        let mut doc = Doc::new(ReplicaId::new(1));
+        let mut undo = UndoManager::default();
+        let fill = |mut edit: crate::Edit<'_>| {
+            for key in ["a", "b", "c"] {
+                edit.map("m").set(key, 1).expect("the key is short");
+            }
+        };
+        fill(doc.edit(0));
+        fill(doc.edit_recorded(1, &mut undo));
+        fill(doc.edit(2));
+        assert!(!undo.can_undo_in(&doc));
+        assert_eq!(undo.undo[0].candidates, Some((0, Vec::new())));
     }
 
     #[test]

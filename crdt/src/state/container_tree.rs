@@ -48,6 +48,12 @@ impl ContainerTree {
         self.ancestors(id).count() - 1
     }
 
+    /// Returns the depth of the innermost container, from `id` upwards, that has live content.
+    pub(crate) fn depth_with_content(&self, id: ContainerId) -> usize {
+        let from_content = self.ancestors(id).skip_while(|it| it.live == 0);
+        from_content.count().saturating_sub(1)
+    }
+
     pub(crate) fn find(&self, steps: &[PathSegment]) -> Option<ContainerId> {
         steps
             .iter()

@@ -27,6 +27,8 @@ pub(crate) struct ContainerWrite {
     /// been deleted and visible only because they had content. This is their number. Undo may refill this container
     /// once the next ancestor above them is visible again.
     pub(crate) kept: u8,
+    /// Whether the write added the map entry of a deleted container that its content had kept visible. That is no creation.
+    pub(crate) relinks: bool,
 }
 
 impl RecordedWrite {
@@ -88,6 +90,7 @@ impl ContainerWrite {
             lost,
             vanished: false,
             kept: 0,
+            relinks: false,
         }
     }
 

@@ -4,7 +4,7 @@ import type { Extension } from "@codemirror/state";
 import { EditorView, ViewPlugin, keymap } from "@codemirror/view";
 import type { Command, ViewUpdate } from "@codemirror/view";
 
-import { extendStep, managerOf, step } from "../editors/undo.js";
+import { endStep, extendStep, managerOf, step } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
 import { isUndone } from "./binding.js";
 
@@ -61,5 +61,5 @@ function divide({ transactions, selectionSet, docChanged, view }: ViewUpdate, st
   const isTyping = own.every((transaction) => transaction.isUserEvent("input.type") || transaction.isUserEvent("delete"));
   const continuesComposition = own.some((one) => one.isUserEvent("input.type.compose") && !one.isUserEvent("input.type.compose.start"));
   if (continuesComposition) extendStep(steps);
-  else if (docChanged ? own.length > 0 && !isTyping : selectionSet && !view.composing) steps.stopGrouping();
+  else if (docChanged ? own.length > 0 && !isTyping : selectionSet && !view.composing) endStep(steps);
 }

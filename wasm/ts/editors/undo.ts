@@ -17,6 +17,11 @@ export function extendStep(manager: UndoManager): void {
   (manager as Partial<UndoFace>).extendGroup?.();
 }
 
+/** Makes the next write begin a new undo step, unless the app holds one open. */
+export function endStep(manager: UndoManager): void {
+  if (!(manager as Partial<UndoFace>).isGrouping) manager.stopGrouping();
+}
+
 /** Takes one step; gives the offset where it last changed something, if it did. */
 export function step(text: DocText, take: () => boolean): number | undefined {
   let caret: number | undefined;

@@ -5,7 +5,7 @@ import { Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { Command, EditorState } from "prosemirror-state";
 import type { EditorView } from "prosemirror-view";
 
-import { extendStep, managerOf, step } from "../editors/undo.js";
+import { endStep, extendStep, managerOf, step } from "../editors/undo.js";
 import type { Doc, DocText, UndoManager } from "../types.js";
 import { positionIn, revertIn, unwritten } from "./binding.js";
 
@@ -49,7 +49,7 @@ export function sharedUndo(doc: Doc<any, any>, text: DocText, manager: UndoManag
           if (current !== undefined && current === composition) extendStep(manager);
           composition = current ?? composition;
           // Moving the caret ends the undo step.
-          if (state.doc === before.doc && !state.selection.eq(before.selection) && !view.composing) manager.stopGrouping();
+          if (state.doc === before.doc && !state.selection.eq(before.selection) && !view.composing) endStep(manager);
         },
       };
     },

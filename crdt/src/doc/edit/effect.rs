@@ -26,6 +26,19 @@ pub(crate) fn has_effect(
     (effects.next().flatten()).is_some_and(|first| first || effects.flatten().any(|it| it))
 }
 
+/// Whether all that `write` created is gone and it has nothing to restore without that. No remote change gives such a write
+/// an effect again, unless it adds to `names`.
+pub(crate) fn is_overwritten(state: &DocState, write: &RecordedWrite, names: &Aliases) -> bool {
+    let [part] = &write.parts[..] else {
+        return false;
+    };
+    let is_register = matches!(part.at.kind(), Kind::Map | Kind::Set);
+    let may_restore = part.made.is_empty() || !(is_register || part.lost.is_empty());
+    let id = state.containers.find(names.path(&part.at).segments());
+    let is_alive = |id| !(state.get(id).body.alive_of(&names.dots(&part.made))).is_empty();
+    !may_restore && !id.is_some_and(is_alive)
+}
+
 /// The container of one part of a write.
 struct Target<'a> {
     state: &'a DocState,

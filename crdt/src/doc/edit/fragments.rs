@@ -7,26 +7,39 @@
 //! must stay. A map therefore counts as a record only if all of this holds:
 //!
 //! - It is not a root, and no other replica has created it too.
-//! - The step gave it several keys, and it has no more entries left than that.
-//! - One of its values is a scalar, such as a string or a number.
-//! - None of the remaining entries is older than the map.
+//! - The step gave it several keys, and one of its values is a scalar, such as a string or a number.
+//! - No more entries are left in it, at any depth, than the step wrote there.
 
 use super::Edit;
-use crate::container::Cell;
+use crate::container::{Body, Cell};
 use crate::doc::undo::Aliases;
-use crate::model::{DotSet, Kind, Path, Timestamp, Value};
+use crate::model::{DotSet, Kind, Path, Value};
 use crate::state::{ContainerWrite, EntryContent, RecordedWrite, RemovedContent, RemovedEntry};
 use crate::util::ordered;
 
 /// A nested map whose creation was undone, and which still has content.
 struct Remnant {
     path: Path,
-    created: Timestamp,
-    /// The number of entries that the step wrote.
-    written: u64,
+    /// The number of entries that the step wrote to the map itself.
+    fields: u64,
+    /// The same, including the containers inside it.
+    entries: u64,
     /// Whether the inverse removed any entry of the map. Otherwise the map is still whole.
     is_partial: bool,
     has_scalar: bool,
+}
+
+impl Remnant {
+    /// Counts a part of the step or of its inverse, which wrote to the map itself or to a container inside it.
+    fn count(&mut self, part: &ContainerWrite, is_own: bool, is_inverse: bool) {
+        if !is_inverse {
+            self.fields += if is_own { part.made.len() } else { 0 };
+            self.entries += entry_count(part.at.kind(), part.made.len());
+        } else if let (true, RemovedContent::Map(entries)) = (is_own, &part.lost) {
+            self.is_partial = true;
+            self.has_scalar |= entries.iter().any(is_scalar);
+        }
+    }
 }
 
 impl Edit<'_> {
@@ -45,15 +58,12 @@ impl Edit<'_> {
         for (writes, is_inverse) in [(step, false), (inverse, true)] {
             for part in writes.iter().flat_map(|write| &write.parts) {
                 let path = names.path(&part.at);
-                let Ok(index) = remnants.binary_search_by(|it| it.path.cmp(&path)) else {
-                    continue;
-                };
-                let remnant = &mut remnants[index];
-                if !is_inverse {
-                    remnant.written += part.made.len();
-                } else if let RemovedContent::Map(entries) = &part.lost {
-                    remnant.is_partial = true;
-                    remnant.has_scalar |= entries.iter().any(is_scalar);
+                let segments = path.segments();
+                for depth in 2..=segments.len() {
+                    let outer = &segments[..depth];
+                    if let Ok(at) = remnants.binary_search_by(|it| it.path.segments().cmp(outer)) {
+                        remnants[at].count(part, depth == segments.len(), is_inverse);
+                    }
                 }
             }
         }
@@ -64,7 +74,7 @@ impl Edit<'_> {
     fn remnants(&self, inverse: &[RecordedWrite]) -> Vec<Remnant> {
         let containers = &self.inner.store().containers;
         let mut remnants = Vec::new();
-        let mut add = |path: Path, created| {
+        let mut add = |path: Path| {
             let [_, .., segment] = path.segments() else {
                 return;
             };
@@ -75,8 +85,8 @@ impl Edit<'_> {
             if is_left {
                 remnants.push(Remnant {
                     path,
-                    created,
-                    written: 0,
+                    fields: 0,
+                    entries: 0,
                     is_partial: false,
                     has_scalar: false,
                 });
@@ -84,10 +94,10 @@ impl Edit<'_> {
         };
         for part in inverse.iter().flat_map(|write| &write.parts) {
             match &part.lost {
-                RemovedContent::Map(entries) => {
+                RemovedContent::Map(entries) if !part.relinks => {
                     for entry in entries {
                         if let EntryContent::Child(Kind::Map) = entry.what {
-                            add(part.at.key(&entry.key, Kind::Map), entry.stamp);
+                            add(part.at.key(&entry.key, Kind::Map));
                         }
                     }
                 }
@@ -95,7 +105,7 @@ impl Edit<'_> {
                     for (spot, cell) in cells {
                         if let Some(Cell::Child(Kind::Map) | Cell::Node { .. }) = cell.made() {
                             let element = cell.about().unwrap_or(spot.dot);
-                            add(part.at.element(element, Kind::Map), Timestamp::default());
+                            add(part.at.element(element, Kind::Map));
                         }
                     }
                 }
@@ -108,22 +118,20 @@ impl Edit<'_> {
     fn remove_if_record(&mut self, remnant: &Remnant) -> Option<RecordedWrite> {
         let containers = &self.inner.store().containers;
         let id = containers.find(remnant.path.segments())?;
-        let body = &containers.get(id).body;
-        let may_be_record = remnant.written >= (body.live_len() as u64).max(2);
         // An enclosing record may have been removed with this one.
-        if !(may_be_record && remnant.is_partial && containers.has_live_dots(id)) {
+        if remnant.fields < 2 || !remnant.is_partial || !containers.has_live_dots(id) {
             return None;
         }
-        let entries = match RemovedContent::capture(body, &body.live()) {
-            RemovedContent::Map(entries) => entries,
-            _ => Vec::new(),
-        };
-        let has_scalar = remnant.has_scalar || entries.iter().any(is_scalar);
-        if !has_scalar || entries.iter().any(|entry| entry.stamp < remnant.created) {
+        let mut inside = containers.subtree(id);
+        inside.retain(|&id| containers.has_live_dots(id));
+        let bodies = inside.iter().map(|&id| &containers.get(id).body);
+        let left = bodies.map(|body| entry_count(body.kind(), body.live_len() as u64));
+        if left.sum::<u64>() > remnant.entries
+            || !(remnant.has_scalar || has_scalar(&containers.get(id).body))
+        {
             return None;
         }
-        let inside = containers.subtree(id).into_iter();
-        let inside = inside.filter(|&id| containers.has_live_dots(id));
+        let inside = inside.into_iter();
         let inside = inside.map(|id| (containers.path(id), containers.get(id).body.live()));
         let inside: Vec<(Path, DotSet)> = inside.collect();
         // Children go first, because their content keeps a deleted parent visible.
@@ -138,6 +146,19 @@ impl Edit<'_> {
         parts.reverse();
         Some(RecordedWrite { parts })
     }
+}
+
+/// The number of entries that some dots of a container count as. A text or a counter is the value of one field.
+fn entry_count(kind: Kind, dots: u64) -> u64 {
+    match kind {
+        Kind::Text | Kind::Counter => 0,
+        _ => dots,
+    }
+}
+
+fn has_scalar(map: &Body) -> bool {
+    let entries = RemovedContent::capture(map, &map.live());
+    matches!(entries, RemovedContent::Map(entries) if entries.iter().any(is_scalar))
 }
 
 fn is_scalar(entry: &RemovedEntry) -> bool {

@@ -59,8 +59,10 @@ impl Edit<'_> {
             };
             let taken = self.at(&at).remove_created(&gone);
             let lost = if replaced.is_empty() { taken } else { replaced };
-            let made = new;
-            parts.push(ContainerWrite::new(at, made, lost));
+            parts.push(ContainerWrite {
+                relinks: part.relinks,
+                ..ContainerWrite::new(at, new, lost)
+            });
         }
         parts.reverse();
         for part in &mut parts {

@@ -129,6 +129,33 @@ fn undoing_the_first_records_of_a_nested_collection_keeps_those_of_others() {
 }
 
 #[test]
+fn undoing_a_creation_removes_a_change_from_a_replica_whose_clock_is_behind() {
+    let (mut a, mut b) = pair(|_| ());
+    a.now += 60_000;
+    a.edit(|e| create(&mut e.map("m").map("shape")));
+    exchange(&mut a, &mut b);
+    b.edit(|e| e.map("m").map("shape").set("x", 50).unwrap());
+    exchange(&mut a, &mut b);
+    a.undo().unwrap();
+    assert_eq!(count(&a.doc), 0);
+}
+
+#[test]
+fn undoing_a_creation_keeps_a_collection_inside_it_that_others_have_filled() {
+    let (mut a, mut b) = pair(|_| ());
+    a.edit(|e| {
+        e.map("m").map("page").set("name", "First").unwrap();
+        e.map("m").map("page").create("shapes", Kind::Map).unwrap();
+    });
+    exchange(&mut a, &mut b);
+    b.edit(|e| create(&mut e.map("m").map("page").map("shapes").map("theirs")));
+    exchange(&mut a, &mut b);
+    a.undo().unwrap();
+    let page = a.doc.map("m").map_at("page");
+    assert_eq!(page.map_at("shapes").keys(), ["theirs"]);
+}
+
+#[test]
 fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
     let value = Value::from(1);
     let (mut a, mut b) = pair(fill(&["old"], &value));
@@ -136,6 +163,8 @@ fn undoing_writes_to_a_map_that_survived_a_deletion_keeps_its_older_entries() {
     b.edit(fill(&["theirs"], &value));
     exchange(&mut a, &mut b);
     a.edit(fill(&["a", "b"], &value));
+    a.undo().unwrap();
+    a.redo().unwrap();
     a.undo().unwrap();
     assert_eq!(a.doc.map("m").map_at("all").keys(), ["theirs"]);
 }
