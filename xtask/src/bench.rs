@@ -33,6 +33,8 @@ enum What {
     Relay(relay::Args),
     /// Compare the first sync of a workspace and a board of records with Yjs, Hocuspocus and y-indexeddb, in headless Chromium
     Workspace,
+    /// Compare boards of 500 to 50,000 shapes with Yjs and Loro, in Node
+    Canvas,
     /// Mirror a folder of 10,000 notes and 500 pictures between two command-line clients; needs Linux
     Mirror,
     /// Compare version history with Loro and Automerge, and measure its cost to the relay; needs Linux
@@ -46,6 +48,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Js(args) => js::run(workspace, args),
         What::Relay(args) => relay::run(workspace, args),
         What::Workspace => js::first_sync(workspace),
+        What::Canvas => js::canvas(workspace),
         What::Mirror => js::mirror(workspace),
         What::History => js::history(workspace),
     }

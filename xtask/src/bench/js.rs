@@ -1,4 +1,4 @@
-//! `cargo xtask bench js`, `workspace`, `mirror` and `history`: build what they need and run `bench/js` in Node and in Chromium.
+//! `cargo xtask bench js`, `workspace`, `canvas`, `mirror` and `history`: build what they need and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -50,6 +50,11 @@ pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
+/// Measures boards of many shapes.
+pub(super) fn canvas(workspace: &Workspace) -> Result<()> {
+    measure(workspace, prepare(workspace, "bench/js/canvas.mjs")?)
+}
+
 /// Measures the folder mirror with release builds of the CLI and the relay.
 pub(super) fn mirror(workspace: &Workspace) -> Result<()> {
     let mut node = script_with_results(workspace, "bench/js/mirror.mjs")?;
@@ -90,6 +95,7 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
         ],
         &["bench/js/history.mjs", "--versions=10", "--keystrokes=20"],
         &["bench/js/from-yjs.mjs", "20"],
+        &["bench/js/canvas.mjs", "--shapes=200", "--frames=20"],
     ] {
         let reads_proc = ["mirror.mjs", "history.mjs"].map(|name| args[0].ends_with(name));
         if reads_proc.contains(&true) && !cfg!(target_os = "linux") {
