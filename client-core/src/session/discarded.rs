@@ -53,6 +53,16 @@ impl Session {
         }
     }
 
+    /// Resumes an abandoned upload, because another device has given the relay changes that the deletion must cover.
+    pub(super) fn resume_abandoned(&mut self, name: &DocumentName) {
+        if let Some(progress) = self.update(name).filter(|it| it.abandoned.is_some()) {
+            progress.reconsider_upload();
+            self.node.retry_upload_at(name, self.now);
+            // This has the shell store the outbox entry again.
+            self.report_withdrawal(name);
+        }
+    }
+
     /// Returns whether a refusal is no fault of the document, and abandons the upload if it is pointless.
     pub(crate) fn excuses_refusal(&mut self, name: &DocumentName, error: ProtocolError) -> bool {
         let is_full = is_over_capacity(error.code);

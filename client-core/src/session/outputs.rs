@@ -86,6 +86,9 @@ impl Session {
                         self.has_made_room |= is_deleted;
                     }
                 }
+                if level == Level::Relay && !version.is_empty() {
+                    self.resume_abandoned(&document);
+                }
                 self.clear_fault_if_recovered(&document);
                 Notice::Saved {
                     document,

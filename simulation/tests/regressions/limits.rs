@@ -74,3 +74,20 @@ fn refusal_is_not_stale_if_expiry_makes_room_during_the_reconnection() {
         12. device 0 deletes note 0; wait 202 ms",
     );
 }
+
+/// The relay only acknowledges what another device uploads, so no delta tells the client that its deletion is needed again.
+#[test]
+fn abandoned_upload_resumes_when_another_device_refills_the_relay() {
+    check(
+        "seed 11146: a shared workspace, tokens for 3600 s, quota Bytes(2950)
+        device 0: Native, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace
+        0. device 1 writes in note 1; wait 1000 ms
+        1. device 0 opens note 1; wait 1000 ms
+        2. device 0 is offline for 5000 ms; wait 0 ms
+        3. device 1 is offline for 30000 ms; wait 0 ms
+        4. relay 0 is wiped; wait 0 ms
+        5. the relays restart with quota Some(Bytes(40)); wait 0 ms
+        6. device 0 discards note 1; wait 60000 ms",
+    );
+}
