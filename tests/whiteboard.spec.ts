@@ -96,6 +96,52 @@ test("a deletion hides a shape that was moved concurrently, and concurrent shape
   await expectShapes([ada, ben], [{ x: 300, y: 350, width: 100 }, {}, {}]);
 });
 
+test("a label follows its shape and outlives it, and an open text editor follows remote edits", async ({ join }) => {
+  const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
+  await ada.draw([300, 150]);
+  await expectShapes([ben], [{ x: 300 }]);
+  // Ben cannot load the font offline, and Ada's editor would resize a text that was measured in another font.
+  await Promise.all([ada.loadFont(), ben.loadFont()]);
+  await ben.setOffline(true);
+  await ada.drag([325, 150], [325, 350]);
+  await ben.page.mouse.click(325, 150);
+  await ben.write("Ferry");
+  await ben.setOffline(false);
+  await expectShapes([ada, ben], [{ y: 350 }, { text: "Ferry", y: 387.5 }]);
+
+  await ada.openEditor();
+  await ben.write("Pier");
+  await expect(ada.editor).toHaveValue("Pier");
+  await ada.editor.press("Escape");
+  await ada.undo.click();
+  await expectShapes([ada, ben], [{ y: 150 }, { text: "Pier", y: 187.5 }]);
+  await ada.undo.click();
+  await expectShapes([ada, ben], [{ text: "Pier" }]);
+
+  // Both select the former label. Ben deletes it while Ada is editing it.
+  for (const { page } of [ada, ben]) await page.keyboard.press("ControlOrMeta+a");
+  await ada.openEditor();
+  await ben.page.keyboard.press("Delete");
+  await expect(ada.editor).toHaveCount(0);
+  await ada.draw([600, 150]);
+  await expectShapes([ada, ben], [{ type: "rectangle", x: 600 }]);
+});
+
+test("a key that is pressed while an arrow's end is dragged does not split the undo step", async ({ join }) => {
+  const ada = await join("Ada");
+  await ada.page.keyboard.press("a");
+  await ada.drag([400, 200], [500, 200], [600, 200]);
+  await ada.press([600, 200]);
+  await ada.move([650, 250]);
+  await expectShapes([ada], [{ width: 250, height: 50 }]);
+  await ada.page.keyboard.press("Shift");
+  await ada.move([700, 300]);
+  await ada.page.mouse.up();
+  await expectShapes([ada], [{ width: 300, height: 100 }]);
+  await ada.undo.click();
+  await expectShapes([ada], [{ width: 200, height: 0 }]);
+});
+
 test("a picture reaches the other user, and is one undo step", async ({ join }) => {
   const [ada, ben] = await Promise.all([join("Ada"), join("Ben")]);
   await ada.dropPicture([500, 300]);
@@ -117,7 +163,7 @@ test("edits survive a reload while the server and the relay are down", async ({ 
   await ada.dropPicture([500, 400]);
   await expect.poll(() => ada.records("pictures")).toHaveLength(1);
   await ada.page.mouse.dblclick(300, 150);
-  await ada.page.locator("textarea").fill("Ferry");
+  await ada.editor.fill("Ferry");
   await ada.page.keyboard.press("Escape");
   await ben.draw([600, 150]);
 

@@ -60,11 +60,13 @@ export class Device {
   readonly status: Locator;
   readonly undo: Locator;
   readonly redo: Locator;
+  readonly editor: Locator;
 
   constructor(readonly page: Page) {
     this.status = page.getByLabel("Sync status");
     this.undo = page.getByRole("button", { name: "Undo" });
     this.redo = page.getByRole("button", { name: "Redo" });
+    this.editor = page.locator("textarea");
   }
 
   async waitUntilBound(): Promise<void> {
@@ -116,6 +118,24 @@ export class Device {
   async draw([x, y]: Point): Promise<void> {
     await this.page.keyboard.press("r");
     await this.drag([x, y], [x + 100, y + 100]);
+  }
+
+  /** Loads the default font's Latin letters. Excalidraw otherwise loads them on first use. */
+  async loadFont(): Promise<void> {
+    await expect.poll(() => this.page.evaluate(async () => (await document.fonts.load("20px Excalifont", "a")).length)).toBeGreaterThan(0);
+  }
+
+  /** Opens the text editor on the selected text, or on the selected shape's label. */
+  async openEditor(): Promise<void> {
+    await this.page.keyboard.press("Enter");
+    await expect(this.editor).toBeFocused();
+  }
+
+  /** Replaces the selected text, or the selected shape's label. */
+  async write(text: string): Promise<void> {
+    await this.openEditor();
+    await this.editor.fill(text);
+    await this.editor.press("Escape");
   }
 
   async drop([clientX, clientY]: Point, name: string, dataUrl: string): Promise<void> {

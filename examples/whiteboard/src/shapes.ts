@@ -4,6 +4,7 @@ import type { ExcalidrawElement, OrderedExcalidrawElement } from "@excalidraw/ex
 import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
 import type { Unsubscribe } from "driftwood-sync";
 import { type BoardDoc, type Shape, toElements, toShape } from "./model.ts";
+import { labelId, placeLabel, refreshEditor } from "./text.ts";
 
 /** Marks this binding's transactions, which the scene already shows. */
 const TAG = Symbol("scene");
@@ -51,14 +52,23 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
     }, { tag: TAG, undo });
   }
 
-  /** Reads these shapes into the scene. The other elements keep their identity, and so their cached drawings. */
-  function show(ids: Iterable<string>): void {
+  const read = (id: string) => toElements(id, shapes.map(id).toJSON()).at(0);
+
+  /** Reads these shapes and their labels into the scene. The other elements keep their identity, and so their cached drawings. */
+  function show(ids: Set<string>): void {
     // Excalidraw reports an edit only after it has rendered, so the last frame of a drag may be unsaved.
     save({ undo: true });
     const scene = new Map(api.getSceneElementsIncludingDeleted().filter(({ isDeleted }) => !isDeleted).map((element) => [element.id, element]));
     for (const id of ids) {
-      const [element] = toElements(id, shapes.map(id).toJSON());
-      if (element) {
+      // An empty text is not shown, but its editor must stay open.
+      if (id === api.getAppState().editingTextElement?.id && shapes.map(id).get("text") === "") continue;
+      const stored = read(id);
+      // The loop also visits the added IDs. A label that is still a draft stays in the scene, unless its shape is gone.
+      for (const label of [labelId(scene.get(id)), labelId(stored)]) {
+        if (label && (!stored || shapes.has(label))) ids.add(label);
+      }
+      if (stored) {
+        const element = stored.type === "text" && stored.containerId ? placeLabel(stored, read(stored.containerId)) : stored;
         scene.set(id, bumpVersion(element, scene.get(id)?.version));
         synced.set(id, { nonce: element.versionNonce, shape: toShape(element) });
       } else {
@@ -67,11 +77,12 @@ export function bindShapes(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubsc
       }
     }
     api.updateScene({ elements: [...scene.values()].sort(byStackingOrder) });
+    refreshEditor(api);
     // Shapes that were created concurrently can have the same index. Excalidraw has now renumbered them, which is not the user's edit.
     save({ undo: false });
   }
 
-  show(shapes.keys());
+  show(new Set(shapes.keys()));
   const stopSaving = api.onChange(() => save({ undo: true }));
   const stopShowing = shapes.observe(({ tag, changes }) => {
     if (tag !== TAG) show(new Set(changes.map(({ path }) => String(path[0]))));

@@ -1,13 +1,19 @@
 /** Replaces Excalidraw's history with an undo manager, which reverts only this user's edits. */
-import type { AppState, ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
+import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
 import type { UndoManager, Unsubscribe } from "driftwood-sync";
 import { type ReactNode, useSyncExternalStore } from "react";
 import type { BoardDoc } from "./model.ts";
 
 export function bindUndo(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscribe {
   const manager = doc.undoManager({ scope: doc.map("shapes") });
-  replaceAction(api, manager, "undo");
-  replaceAction(api, manager, "redo");
+  let isPointerDown = false;
+  /** Typing a text and drawing a line click by click are gestures too, although the pointer is up. */
+  function isInGesture(): boolean {
+    const { newElement, editingTextElement } = api.getAppState();
+    return Boolean(isPointerDown || newElement || editingTextElement);
+  }
+  replaceAction(api, manager, "undo", isInGesture);
+  replaceAction(api, manager, "redo", isInGesture);
 
   // A step lasts until the next gesture begins, because Excalidraw finishes shapes and sizes pictures after the pointer is up.
   function startStep(): void {
@@ -18,9 +24,13 @@ export function bindUndo(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscri
   }
   const listening = new AbortController();
   const options = { capture: true, signal: listening.signal };
+  // A native menu can swallow `pointerup`. The next move then corrects the flag.
+  for (const type of ["pointerdown", "pointermove", "pointerup", "pointercancel"] as const) {
+    addEventListener(type, ({ buttons }) => (isPointerDown = buttons !== 0), options);
+  }
   addEventListener("pointerdown", startStep, options);
   addEventListener("drop", startStep, options);
-  addEventListener("keydown", (event) => event.repeat || isInGesture(api.getAppState()) || startStep(), options);
+  addEventListener("keydown", (event) => event.repeat || isInGesture() || startStep(), options);
 
   return () => {
     listening.abort();
@@ -28,12 +38,8 @@ export function bindUndo(doc: BoardDoc, api: ExcalidrawImperativeAPI): Unsubscri
   };
 }
 
-function isInGesture(state: AppState): boolean {
-  return Boolean(state.selectedElementsAreBeingDragged || state.isResizing || state.isRotating || state.newElement || state.editingTextElement);
-}
-
 /** An action with the name of a built-in one takes over its keys and the place of its button. */
-function replaceAction(api: ExcalidrawImperativeAPI, manager: UndoManager, name: "undo" | "redo"): void {
+function replaceAction(api: ExcalidrawImperativeAPI, manager: UndoManager, name: "undo" | "redo", isInGesture: () => boolean): void {
   const isUndo = name === "undo";
   const subscribe = (listener: () => void): Unsubscribe => manager.on("change", listener);
 
@@ -61,8 +67,8 @@ function replaceAction(api: ExcalidrawImperativeAPI, manager: UndoManager, name:
       if (!(event.ctrlKey || event.metaKey) || event.altKey) return false;
       return key === "KeyZ" ? event.shiftKey !== isUndo : key === "KeyY" && !isUndo;
     },
-    perform: (_elements, state) => {
-      if (!isInGesture(state)) manager[name]();
+    perform: () => {
+      if (!isInGesture()) manager[name]();
       // The observer in shapes.ts updates the scene.
       return false;
     },

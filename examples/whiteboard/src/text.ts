@@ -1,0 +1,47 @@
+/** Derives each label's place from its shape, and keeps Excalidraw's text editor equal to the scene. */
+import type { ExcalidrawElement, ExcalidrawTextElement, Ordered } from "@excalidraw/excalidraw/element/types";
+import type { ExcalidrawImperativeAPI } from "@excalidraw/excalidraw/types";
+
+const PADDING = 5;
+/** The share of the free space that lies before a label. */
+const ALIGNMENT: Record<string, number> = { left: 0, top: 0, center: 0.5, middle: 0.5, right: 1, bottom: 1 };
+
+export function labelId(element?: ExcalidrawElement): string | undefined {
+  return element?.boundElements?.find(({ type }) => type === "text")?.id;
+}
+
+/** A label and its shape are separate records, so a merge can move or delete one without the other. */
+export function placeLabel(label: Ordered<ExcalidrawTextElement>, shape?: ExcalidrawElement): Ordered<ExcalidrawTextElement> {
+  // Excalidraw selects a label only through its shape. A label without a shape is therefore shown as ordinary text.
+  if (!shape || labelId(shape) !== label.id) return { ...label, containerId: null };
+  // Excalidraw places an arrow's label when it draws the arrow.
+  if (shape.type === "arrow") return label;
+  const x = place(shape.type, shape.x, shape.width, label.width, label.textAlign);
+  const y = place(shape.type, shape.y, shape.height, label.height, label.verticalAlign);
+  return { ...label, x, y, angle: shape.angle };
+}
+
+/** One axis of Excalidraw's `computeBoundTextPosition`, which is not exported. An open text editor would save any difference as an edit. */
+function place(type: string, start: number, shapeSize: number, labelSize: number, alignment: string): number {
+  let [inset, room] = [0, shapeSize];
+  if (type === "ellipse") [inset, room] = [(shapeSize / 2) * (1 - Math.SQRT2 / 2), Math.round((shapeSize / 2) * Math.SQRT2)];
+  if (type === "diamond") [inset, room] = [shapeSize / 4, Math.round(shapeSize / 2)];
+  return start + (PADDING + inset) + (room - 2 * PADDING - labelSize) * (ALIGNMENT[alignment] ?? 0.5);
+}
+
+/** The text editor reads its text once, and writes it back when it closes. Excalidraw has no API for the editor, so this uses its `textarea`. */
+export function refreshEditor(api: ExcalidrawImperativeAPI): void {
+  const id = api.getAppState().editingTextElement?.id;
+  const editor = document.querySelector<HTMLTextAreaElement>("textarea.excalidraw-wysiwyg");
+  if (!id || !editor) return;
+  const element = api.getSceneElements().find((element) => element.id === id);
+  if (element?.type !== "text") {
+    // Escape removes the editor. Excalidraw does not reset its own state if the text is gone.
+    editor.dispatchEvent(new KeyboardEvent("keydown", { key: "Escape" }));
+    api.updateScene({ appState: { editingTextElement: null, newElement: null } });
+  } else if (editor.value !== element.originalText) {
+    const { selectionStart, selectionEnd } = editor;
+    editor.value = element.originalText;
+    editor.setSelectionRange(selectionStart, selectionEnd);
+  }
+}
