@@ -137,6 +137,25 @@ await describe("expiry on doubtful evidence", { concurrency: 3 }, () => {
   }
 });
 
+await it("undo does not take apart a record that was recovered after an expiry", async (t) => {
+  const relay = await startRelay(t, ["--expire", "notes/:deleted=1s"]);
+  const [name, ada, ben] = ["notes/board", await device(t, relay), await device(t, relay)];
+  const board = await ada.notes.open(name);
+  t.after(() => board.close());
+  const [shape, undo] = [board.map("shapes").map("a"), board.undoManager({ groupMs: 0 })];
+  await shape.assign({ type: "box", x: 1 }).saved("relay");
+  await ben.lists(name);
+  ada.notes.offline(true);
+  shape.set("x", 2);
+  await ben.notes.delete(name);
+  await expired(relay, name);
+  ada.notes.offline(false);
+  await until("the offer", async () => (await ada.notes.expiredNames()).length === 1);
+  await ada.notes.recover(name);
+  while (undo.undo());
+  assert.deepEqual(shape.toJSON(), { type: "box", x: 2 });
+});
+
 await it("a late offline recovery brings back nothing that users have erased, in the document or in a version", async (t) => {
   const relay = await startRelay(t, ["--expire", "notes/:deleted=1s", "--history", "notes/"]);
   const [name, ada, first, late] = ["notes/keys", ...(await Promise.all([relay, relay, relay].map((it) => device(t, it))))];

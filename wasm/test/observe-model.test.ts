@@ -30,7 +30,7 @@ function detach(tree: Node[], id: unknown): Node | undefined {
 }
 
 /** Returns `value` with a change applied at `path`. An array with a string step is a tree. */
-function applied(value: any, change: ObservedChange, [step, ...rest]: readonly (string | number)[] = change.path): any {
+function applied(value, change: ObservedChange, [step, ...rest]: readonly (string | number)[] = change.path) {
   const isTree = Array.isArray(value) && typeof step === "string";
   if (step === undefined) {
     if (change.type === "set") return structuredClone(change.value);
@@ -54,7 +54,7 @@ function applied(value: any, change: ObservedChange, [step, ...rest]: readonly (
   return value;
 }
 
-const childOf = (parent: any, key: string | number, kind: Kind): Container => parent[kind === "set" && "kind" in parent ? "setOf" : kind](key);
+const childOf = (parent, key: string | number, kind: Kind): Container => parent[kind === "set" && "kind" in parent ? "setOf" : kind](key);
 const nodesOf = (tree: Container & { kind: "tree" }, parent: string | null = null): string[] => tree.children(parent).flatMap((id) => [id, ...nodesOf(tree, id)]);
 
 /** Walks down from a root, into containers that may or may not exist. */
@@ -65,14 +65,14 @@ function pick(doc: Doc, random: Random): Container {
     let child: unknown;
     if (container.kind === "map") child = random(3) > 0 ? container.get(KEYS[random(3)]!) : childOf(container, KEYS[random(3)]!, KINDS[random(6)]!);
     else if (container.kind === "list") child = container.get(random(container.length + 1));
-    else if (container.kind === "tree") child = nodesOf(container).map((id) => (container as any).data(id))[random(4)];
+    else if (container.kind === "tree") child = nodesOf(container).map(container.data.bind(container))[random(4)];
     if (typeof (child as Container | undefined)?.observe !== "function") break;
     container = child as Container;
   }
   return container;
 }
 
-function edit(container: any, random: Random): void {
+function edit(container, random: Random): void {
   const [key, kind, value] = [KEYS[random(3)], KINDS[random(6)]!, [random(9), "v", { n: [random(3)] }, null][random(4)]];
   const remove = random(8) === 0 ? "erase" : "delete";
   const length: number = container.length ?? 0;
@@ -152,7 +152,10 @@ test("a copy that follows observe equals the document, for every kind of contain
       else if (depth < 2) {
         const container = pick(doc, random);
         doc.transact(() => {
-          for (let left = random(9); left > 0; left--) random(2) > 0 ? edit(container, random) : act(depth + 1);
+          for (let left = random(9); left > 0; left--) {
+            if (random(2) > 0) edit(container, random);
+            else act(depth + 1);
+          }
         }, { tag: [undefined, depth][random(2)] });
       }
     };

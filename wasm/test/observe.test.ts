@@ -300,6 +300,14 @@ describe("undo of gestures", () => {
     expect(states).toEqual([true, false, true, false]);
   });
 
+  test("has nothing to undo in a closed document", async () => {
+    const [undo, states] = [doc.undoManager(), [] as boolean[]];
+    undo.on("change", ({ canUndo }) => states.push(canUndo));
+    doc.map("m").set("x", 1);
+    await doc.close();
+    expect([undo.canUndo, states]).toEqual([false, [true, false]]);
+  });
+
   test("removes a created shape that another user has moved, and redo brings it back as it was", () => {
     const undo = doc.undoManager();
     doc.map("shapes").map("a").assign({ type: "box", x: 0 });

@@ -121,6 +121,7 @@ export class DocumentFace implements Doc {
     this.#session.isDestroyed ||= reason.code === "DESTROYED";
     if (reason.code === "DESTROYED") void this.#session.attachments?.removed();
     this.report(reason);
+    this.#statusMoved();
   }
 
   /** The module is about to replace the content with the relay's. */
@@ -249,6 +250,7 @@ export class DocumentFace implements Doc {
       this.#session.saving.look();
       this.#session.status.update();
       this.#session.attachments?.update();
+      if (this.#session.closed) this.#session.settled.call(undefined);
       if (this.#events.status.size === 0) return void (this.#told = undefined);
       const status = this.status;
       if (status === this.#told) return;

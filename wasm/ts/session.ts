@@ -39,7 +39,7 @@ export class Session {
   readonly saving: Saving;
   readonly status: StatusTracker = new StatusTracker(this);
   readonly observers: Observers = new Observers(this);
-  /** Called once subscribers and observers know of a change. */
+  /** Called once subscribers and observers know of a change, and when the document has closed. */
   readonly settled = new Listeners<[undefined]>();
   /** How many undo managers there are. */
   recorders = 0;

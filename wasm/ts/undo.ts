@@ -51,7 +51,7 @@ export class UndoFace implements UndoManager {
 
   /** Buttons may be painted once more after it was closed. */
   #state(): UndoState {
-    const [canUndo, canRedo] = this.#open ? this.session.ask((raw) => raw.undoState(this.#number)) : [false, false];
+    const [canUndo, canRedo] = this.#open && !this.session.closed ? this.session.ask((raw) => raw.undoState(this.#number)) : [false, false];
     return Object.freeze({ canUndo, canRedo });
   }
 

@@ -415,7 +415,11 @@ impl Cache {
         let transaction = deletion::may_change_state(delta.to()).then(|| self.disk.open());
         let mut replica = replica.lock();
         match transaction.map(|it| it?.prepare_for_expiry(name, &replica.doc, delta.to())) {
-            Some(Ok(true)) => self.reports.push(Report::Expired(name.clone())),
+            Some(Ok(true)) => {
+                // A recovery writes the content anew, so the earlier steps would undo only parts of it.
+                replica.undo.clear();
+                self.reports.push(Report::Expired(name.clone()));
+            }
             Some(Err(error)) => {
                 let code = storage_code(&error);
                 self.reports.push(Report::Failed(name.clone(), error));

@@ -22,6 +22,8 @@ impl Document {
             return self.drop_expired();
         }
         let (client, name, store) = (&self.client, &self.name, self.own_store());
+        // A recovery writes the content anew, so the earlier steps would undo only parts of it.
+        self.undo.borrow_mut().clear();
         client.expired.borrow_mut().remove(name);
         self.commit();
         let snapshot = self.doc.borrow().save();
