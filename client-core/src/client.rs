@@ -553,6 +553,11 @@ impl Core {
         self.comparison = Comparison::default();
     }
 
+    /// Withdraws the acknowledgements of an open document, except those from the current links.
+    pub(crate) fn withdraw_acks(&mut self, name: &DocumentName) {
+        self.comparison.withdraw(&mut self.session, name);
+    }
+
     /// Returns the documents that a relay may have lost, and has not acknowledged again. They count as unsent.
     pub fn doubted(&self) -> impl Iterator<Item = &DocumentName> {
         self.comparison.doubted()

@@ -118,6 +118,7 @@ impl<S: Shell> Driver<S> {
                     return;
                 };
                 if self.relay_of(*link).is_some() {
+                    document.has_synced.set(true);
                     document.on_synced();
                     document.verify_leased_id();
                     document.store_origin();
@@ -199,6 +200,9 @@ impl<S: Shell> Driver<S> {
                 && document.has_unsent()
             {
                 // A sibling tab may have stored an acknowledgement that this tab has missed.
+                document.merge_stored_soon();
+            } else if error.code == ErrorCode::Forbidden && document.has_unverifiable_acks() {
+                // A sibling tab may have withdrawn them, and finished its comparison before this tab first connected.
                 document.merge_stored_soon();
             }
             document.emit(Event::Error(error.into()));

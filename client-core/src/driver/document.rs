@@ -36,6 +36,8 @@ pub struct Document<S: Shell> {
     pub(super) remembers_ids: Cell<bool>,
     /// Whether the app waited for a sync before its first edit. If not, a borrowed ID would come too late, so the process keeps its own.
     pub(super) can_borrow_id: Cell<bool>,
+    /// Whether the document has synced with a relay since it was opened.
+    pub(super) has_synced: Cell<bool>,
     /// Whether the copy's metadata is stored or queued.
     pub(super) has_metadata: Cell<bool>,
     /// Whether the acknowledgements have changed since they were queued.
@@ -98,6 +100,7 @@ impl<S: Shell> Document<S> {
             last_progress: RefCell::default(),
             remembers_ids: Cell::new(true),
             can_borrow_id: Cell::new(false),
+            has_synced: Cell::new(false),
             has_metadata: Cell::new(false),
             acks_due: Cell::new(false),
             has_withdrawal: Cell::new(false),

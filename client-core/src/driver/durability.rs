@@ -215,6 +215,9 @@ impl<S: Shell> Document<S> {
             }
             if let Some((acks, _)) = &copy.metadata {
                 client.core_mut().adopt_acks_if_purged(&self.name, acks);
+                if !copy.outbox.is_empty() {
+                    self.follow_withdrawal(acks, &decoded.version);
+                }
             }
             self.inherit_outbox(copy.outbox, &decoded.version);
             self.store_acks();

@@ -12,7 +12,7 @@ use driftwood_sync::{ErrorCode, Level};
 use super::io::{Content as _, Event, Shell, Write};
 use super::{Document, Driver};
 use crate::account::Destination;
-use crate::progress::Fault;
+use crate::progress::{Access, Acks, Fault};
 
 impl<S: Shell> Driver<S> {
     /// Stores what relays have acknowledged of the open documents.
@@ -92,6 +92,28 @@ impl<S: Shell> Document<S> {
 
     pub(super) fn has_outbox_entry(&self) -> bool {
         !self.outbox.borrow().is_empty()
+    }
+
+    /// Returns whether the app's document has acknowledgements only from the storage or a tab, and the relay denies the access
+    /// that could check them.
+    pub(super) fn has_unverifiable_acks(&self) -> bool {
+        let progress = self.progress();
+        self.client.options.has_outbox()
+            && !self.is_background
+            && !self.has_synced.get()
+            && progress.access == Access::None
+            && !progress.acks.relay.is_empty()
+    }
+
+    /// Withdraws unverifiable acknowledgements if a stored copy with outbox entries shows that another tab has withdrawn them.
+    pub(super) fn follow_withdrawal(&self, stored: &Acks, version: &VersionVector) {
+        let own = self.progress().acks.relay.clone();
+        // This tab may have stored its acknowledgements again since. The entries then have no other explanation.
+        let is_withdrawn =
+            !stored.relay.includes(&own) || own.includes(version) && !self.has_outbox_entry();
+        if is_withdrawn && self.has_unverifiable_acks() {
+            self.client.core_mut().withdraw_acks(&self.name);
+        }
     }
 
     fn delete_outbox_entries(&self) {

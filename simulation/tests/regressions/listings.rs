@@ -157,3 +157,19 @@ fn purged_document_is_not_unsent_if_a_sibling_tab_has_uploaded_it() {
         12. device 0 has its relay purge note 0; wait 95 ms",
     );
 }
+
+/// The sibling has finished the comparison when the tab first connects, and the relay does not state its version without access.
+#[test]
+fn tab_withdraws_the_acknowledgements_that_its_sibling_has_withdrawn() {
+    check(
+        "seed 29151: a shared workspace, tokens for 3600 s
+        device 0: Browser, ann, relay 0, workspace
+        device 1: Browser, ann, relay 0, workspace, tab of device 0
+        0. device 0 is offline for 10000 ms; wait 0 ms
+        1. device 0 opens note 0; wait 0 ms
+        2. device 1 opens note 0; wait 500 ms
+        3. device 1 writes in note 0; wait 3000 ms
+        4. ann's right becomes None; wait 0 ms
+        5. relay 0 is wiped; wait 20000 ms",
+    );
+}
