@@ -548,6 +548,12 @@ impl Core {
         self.comparison.on_storage_recovered();
     }
 
+    /// Reports that changes of a closed document have become durable.
+    pub(crate) fn stored_after_closing(&mut self, name: &DocumentName) {
+        self.comparison
+            .on_stored_late(&mut self.session, &mut self.scheduler, name);
+    }
+
     /// Forgets the comparison, because another user has signed in. The shell drops the answers to earlier commands.
     pub fn reset_comparison(&mut self) {
         self.comparison = Comparison::default();

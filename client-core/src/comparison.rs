@@ -277,6 +277,20 @@ impl Comparison {
         self.is_read_due |= self.retry_at.take().is_some();
     }
 
+    /// Doubts a closed document whose changes were stored after an incomplete list. The next list has it, but a workspace may still
+    /// show its older version, which the relay has.
+    pub(crate) fn on_stored_late(
+        &mut self,
+        session: &mut Session,
+        scheduler: &mut Scheduler,
+        name: &DocumentName,
+    ) {
+        if self.is_incomplete && !self.is_first {
+            self.unconfirmed.insert(name.clone());
+            scheduler.mark_unsent(session, name);
+        }
+    }
+
     pub(crate) fn on_storage_recovered(&mut self) {
         if self.is_incomplete {
             (self.is_running, self.is_read_due) = (false, true);

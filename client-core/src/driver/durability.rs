@@ -153,7 +153,7 @@ impl<S: Shell> Driver<S> {
         }
         // A background document can close before the changes that it received are stored.
         let Some(document) = self.document(name) else {
-            return;
+            return self.core_mut().stored_after_closing(name);
         };
         let (mut version, held) = (version.clone(), document.version());
         let is_behind = !held.includes(&version);

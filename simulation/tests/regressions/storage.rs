@@ -225,3 +225,18 @@ fn workspace_is_not_synced_before_a_late_copy_is_uploaded() {
         9. device 0 closes note 0; wait 14394 ms",
     );
 }
+
+/// The comparison lists the copies again before the workspace has read the new version. Few seeds have that order.
+#[test]
+fn change_that_is_stored_after_a_wipe_of_the_relay_stays_unsent() {
+    check(
+        "seed 23: a shared workspace, tokens for 3600 s
+        device 0: Native, bob, relay 0
+        device 1: Browser, ann, relay 0, workspace
+        0. device 1 writes in note 2; wait 3000 ms
+        1. device 1 has a full disk for 4000 ms; wait 75 ms
+        2. device 1 writes in note 2; wait 600 ms
+        3. device 1 closes note 2; wait 600 ms
+        4. relay 0 is wiped; wait 20000 ms",
+    );
+}
