@@ -5,7 +5,7 @@
 import { diffArrays } from "diff";
 import { DriftwoodError } from "./error.js";
 import { ContainerNode } from "./node.js";
-import { isSameValue } from "./same-value.js";
+import { isSameStored } from "./same-value.js";
 import type { Session } from "./session.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, Item, Value } from "./types.js";
 
@@ -39,7 +39,7 @@ export function own<T>(object: Readonly<Record<string, T>>, key: string): T | un
 export function planSet(set: DocSet, before: readonly Value[], after: readonly Value[]): Step[] {
   const without = (values: readonly Value[], others: readonly Value[]): Value[] => {
     const identical = new Set(others);
-    return values.filter((value) => !identical.has(value) && !(typeof value === "object" && others.some((other) => isSameValue(value, other))));
+    return values.filter((value) => !identical.has(value) && !(typeof value === "object" && others.some((other) => isSameStored(value, other))));
   };
   return [...without(before, after).map((value) => () => set.delete(value)), ...without(after, before).map((value) => () => set.add(value))];
 }
@@ -59,7 +59,7 @@ export class Assignment {
   map(map: DocMap, before: Fields, after: Fields, depth: number): void {
     for (const [key, value] of Object.entries(after)) {
       const old = own(before, key);
-      if (value === undefined || isSameValue(old, value)) continue;
+      if (value === undefined || isSameStored(old, value)) continue;
       const current = old === undefined ? undefined : containerAt(map, key, old);
       if (current && this.#container(current, key, old, value, depth - 1)) continue;
       // A stored object stays a value. Two devices that converted it at the same time would each write every field.
@@ -107,11 +107,11 @@ export class Assignment {
   /** Updates the elements that correspond, and inserts or deletes the others. */
   #list(list: DocList, key: string, before: readonly Value[], after: readonly Value[]): void {
     const pairs: Pair[] = [];
-    pairElements(before, after, [0, 0], [isSameValue, isSimilar], pairs);
+    pairElements(before, after, [0, 0], [isSameStored, isSimilar], pairs);
     let [old, now] = [0, 0];
     // The list holds the start of `after` followed by the rest of `before`, so each write uses an index of `after`.
     for (const [nextOld, next] of [...pairs, [before.length, after.length] as const]) {
-      const current = nextOld < before.length && !isSameValue(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
+      const current = nextOld < before.length && !isSameStored(before[nextOld], after[next]) ? list.get(nextOld) : undefined;
       this.#splice(list, now, nextOld - old, after.slice(now, next));
       const container = asContainer(current);
       if (current !== undefined && !(container && this.#container(container, key, before[nextOld], after[next], 0))) {
@@ -149,9 +149,9 @@ function containerAt(map: DocMap, key: string, shown: unknown): Container | unde
 /** Whether two objects look like versions of one record: they have the same `id`, or else share half of their fields. */
 function isSimilar(a: unknown, b: unknown): boolean {
   if (!isFields(a) || !isFields(b)) return false;
-  if (own(a, "id") !== undefined) return isSameValue(a["id"], own(b, "id"));
+  if (own(a, "id") !== undefined) return isSameStored(a["id"], own(b, "id"));
   const keys = Object.keys(a);
-  return 2 * keys.filter((key) => isSameValue(a[key], own(b, key))).length >= keys.length;
+  return 2 * keys.filter((key) => isSameStored(a[key], own(b, key))).length >= keys.length;
 }
 
 /** Adds the pairs that the first comparator finds. The elements between them go to the next comparator, and are finally paired in order. */

@@ -44,7 +44,7 @@ fn undoing_a_creation_removes_a_record_that_another_replica_changed_and_redo_res
             exchange(&mut a, &mut b);
             with_shape(&mut b, kind, false, change);
             exchange(&mut a, &mut b);
-            let changed = seen(&a.doc);
+            let expected = seen(&a.doc);
             for _ in 0..2 {
                 a.undo().unwrap();
                 exchange(&mut a, &mut b);
@@ -52,7 +52,7 @@ fn undoing_a_creation_removes_a_record_that_another_replica_changed_and_redo_res
                 assert!(!b.undo.can_undo_in(&b.doc));
                 a.redo().unwrap();
                 exchange(&mut a, &mut b);
-                assert_eq!(seen(&b.doc), changed, "{kind:?}");
+                assert_eq!(seen(&b.doc), expected, "{kind:?}");
             }
         }
     }
