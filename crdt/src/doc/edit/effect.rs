@@ -145,7 +145,10 @@ impl<'a> Target<'a> {
                     // Another replica's entry for the same container keeps it too. Any other item could take its place.
                     let own = map.children.dots_at(&(name.clone(), kind)).count();
                     let is_alone = own == map.dots_at(&name).count();
-                    own > 1 || is_alone && has_content(name.as_str().into(), kind)
+                    let mut kinds = Kind::ALL.into_iter();
+                    let is_only_content =
+                        kinds.all(|it| has_content(name.as_str().into(), it) == (it == kind));
+                    own > 1 || is_alone && is_only_content
                 })
             }
             Body::List(list) => match list.cells.cell(dot).and_then(CellRef::other) {
