@@ -3,7 +3,7 @@
 use driftwood_crdt::{Changes, Cursor, Delta, Doc, EditError, Key, Path, UndoManager, UndoOptions};
 
 /// An undo manager, and when it last recorded an edit.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Recorder {
     manager: UndoManager,
     /// The containers that the manager covers. Empty for the whole document.
@@ -48,7 +48,7 @@ fn covers(scopes: &[Path], path: &Path) -> bool {
 }
 
 /// The undo managers of a document, by number. Each container belongs to at most one of them.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct UndoManagers {
     recorders: Vec<Option<Recorder>>,
     /// The number of transactions so far.
@@ -225,6 +225,16 @@ impl UndoManagers {
     pub fn clear(&mut self) {
         for recorder in self.recorders.iter_mut().flatten() {
             recorder.manager.clear();
+        }
+    }
+
+    /// Gives each open manager the steps that it has in `earlier`, a clone of `self`. A manager that was opened since gets none.
+    pub fn roll_back(&mut self, earlier: Self) {
+        self.clear();
+        for (recorder, earlier) in self.recorders.iter_mut().zip(earlier.recorders) {
+            if recorder.is_some() {
+                *recorder = earlier;
+            }
         }
     }
 

@@ -206,7 +206,7 @@ test("an incomplete record of a Zod union takes no invalid value", async () => {
   expectRefusal(doc, "INVALID_EDIT", () => shape.set("y", "top"));
 });
 
-test("a transaction may pass through invalid states, and an invalid result is reported", async () => {
+test("a transaction may pass through invalid states, and an invalid result is refused", async () => {
   const doc = await device({ schema: z.object({ trip: z.object({ from: z.number(), to: z.number() }).refine(({ from, to }) => from <= to) }) });
   const trip = doc.map("trip");
   trip.set("from", 1);
@@ -215,9 +215,7 @@ test("a transaction may pass through invalid states, and an invalid result is re
   doc.transact(() => [trip.set("from", 5), trip.set("to", 6)]);
   await events();
   expect(doc.codes()).toEqual([]);
-  doc.transact(() => trip.set("from", 9));
-  await events();
-  expect(doc.codes()).toEqual(["INVALID_CONTENT"]);
+  expectRefusal(doc, "INVALID_EDIT", () => doc.transact(() => trip.set("from", 9)));
 });
 
 test("a higher version makes older clients read-only, and their unsent edits still merge", async () => {

@@ -1,5 +1,5 @@
 /**
- * Makes a map equal to an object. All writes are planned and checked first, because the engine cannot roll back. A container that
+ * Makes a map equal to an object. All writes are planned and checked first, so that a failure changes nothing. A container that
  * can hold its new value is edited in place, so that concurrent edits inside it merge.
  */
 import { diffArrays } from "diff";

@@ -378,7 +378,11 @@ export class RawDocument {
   /** `[complete, handle, differences, handle, differences, …]` */
   differences(version: Uint8Array): unknown[];
   /** `undefined` where the seed is there already. `fill` is called three times. */
-  seed(name: string, fill: () => void): Changes | undefined;
+  seed(name: string, fill: () => void, isUndoable: boolean): Changes | undefined;
+  /** See `src/runtime/document/savepoint.rs`. */
+  openSavepoint(): void;
+  releaseSavepoint(): void;
+  rollBack(): boolean;
   /** Runs `fill` on a copy, under the replica ID with these halves. Returns the canonical bytes of its edit. */
   previewDraft(high: number, low: number, fill: () => void): Uint8Array;
   /** The same, but merges the edit. */

@@ -327,6 +327,7 @@ export class DocumentFace implements Doc {
   export(options?: ExportOptions): Uint8Array {
     // A copy that has nothing lacks everything: the encoded empty version is one zero byte.
     const { since = new Uint8Array(1) } = options ?? {};
+    this.#session.guard?.checkpoint();
     // Later this delta would wait for what is merged meanwhile, which may wait for these very edits: nobody could merge either.
     const delta = this.#isDeltaWanted ? this.#session.takeDelta() : undefined;
     if (delta !== undefined) this.#deltaNews(delta);
@@ -341,24 +342,13 @@ export class DocumentFace implements Doc {
   seed(name: string, fill: (seed: Seed) => void): Write {
     checkedCharacters(name, "the seed name");
     checkedFunction(fill, "the seed callback");
-    let thrown: { error: unknown } | undefined;
-    const once = () => {
-      try {
-        this.#session.apart((draft) => {
-          const answer: unknown = fill(rootsOf(draft));
-          if (answer instanceof Promise) throw new DriftwoodError("INVALID_ARGUMENT", "the seed callback must be synchronous");
-        });
-      } catch (error) {
-        thrown = { error };
-        throw error;
-      }
-    };
-    try {
-      const changes = this.#session.demand((raw) => raw.seed(name, once));
-      if (changes !== undefined) this.#session.take("local", changes);
-    } catch (error) {
-      throw thrown === undefined ? error : thrown.error;
-    }
+    this.#session.checked(() => {
+      this.#session.guard?.beginSeed();
+      this.#session.seed(name, (draft) => {
+        const answer: unknown = fill(rootsOf(draft));
+        if (answer instanceof Promise) throw new DriftwoodError("INVALID_ARGUMENT", "the seed callback must be synchronous");
+      }, false);
+    });
     this.#session.settle();
     return this.#soFar;
   }
@@ -370,7 +360,7 @@ export class DocumentFace implements Doc {
     const node = container as AnyNode;
     // All under a node goes with its data.
     if (node.outer instanceof TreeContainer) return node.outer.erase(node.key as string);
-    return this.#session.write(node, (raw) => raw.erase(node.handle), {}, [node]);
+    return this.#session.checked(() => this.#session.write(node, (raw) => raw.erase(node.handle), {}, [node]));
   }
 
   undoManager(options?: UndoOptions): UndoManager {
@@ -395,8 +385,10 @@ export class DocumentFace implements Doc {
 
   revert(version: string | Uint8Array): Write {
     const bytes = this.#journal.version(version);
-    this.#session.guard?.checkWritable();
-    this.#session.take("local", this.#session.demand((raw) => raw.revert(bytes)));
+    this.#session.checked(() => {
+      this.#session.guard?.beginReversal();
+      this.#session.take("local", this.#session.demand((raw) => raw.revert(bytes)));
+    });
     this.#session.settle();
     return this.#soFar;
   }

@@ -51,7 +51,6 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   }
 
   delete(index: number, count = 1): Write {
-    this.session.guard?.checkSplice(this, checkedCount(index, "an index"), checkedCount(count, "a count"), []);
     return this.#remove(index, count, (raw, at, deleted) => raw.listDelete(this.handle, at, deleted));
   }
 
@@ -62,6 +61,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   #remove(index: number, count: number, call: (raw: RawDocument, at: number, deleted: number) => Mark): Write {
     const at = checkedCount(index, "an index");
     const deleted = checkedCount(count, "a count");
+    this.session.guard?.checkSplice(this, at, deleted, []);
     const detail = { patches: deleted === 0 ? [] : [{ at, deleted, inserted: 0 }] };
     return this.session.write(this, (raw) => call(raw, at, deleted), detail, this.within(detail));
   }
@@ -69,7 +69,7 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   move(from: number, to: number): Write {
     const [at, goal] = [checkedCount(from, "an index"), checkedCount(to, "an index")];
     const patches = at === goal ? [] : [{ at, deleted: 1, inserted: 0 }, { at: goal, deleted: 0, inserted: 1 }];
-    return this.session.write(this, (raw) => raw.listMove(this.handle, at, goal), { patches });
+    return this.session.checked(() => this.session.write(this, (raw) => raw.listMove(this.handle, at, goal), { patches }));
   }
 
   cursor(at: number, side: Side = "left"): string {
@@ -108,14 +108,14 @@ export class ListNode extends ContainerNode<ListSnapshot, ListChange> implements
   #insert<C extends Container>(index: number, kind: Kind): C {
     const at = checkedCount(index, "an index");
     let handle!: Handle;
-    this.session.write(
+    this.session.checked(() => this.session.write(
       this,
       (raw) => {
         handle = raw.listInsertContainer(this.handle, at, kindNumber(kind));
         return 0;
       },
       { patches: [{ at, deleted: 0, inserted: 1 }] },
-    );
+    ));
     return this.session.child(handle, kind, this);
   }
 

@@ -60,6 +60,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
   }
 
   erase(key: string): Write {
+    this.session.guard?.checkDelete(this, key);
     return this.#write(key, (raw) => raw.mapErase(this.handle, checkedText(key, "a key")));
   }
 
@@ -126,6 +127,11 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
 
   protected noteChild(child: AnyNode): void {
     if (child.key !== undefined) (this.#changed ??= new Map()).set(child.key, undefined);
+  }
+
+  override reset(): void {
+    super.reset();
+    this.#keys = undefined;
   }
 
   protected forget(): void {

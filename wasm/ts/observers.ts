@@ -74,6 +74,16 @@ export class Observers {
     }
   }
 
+  /** Returns the function that drops the calls for all later changes, once the module has rolled those back. */
+  savepoint(): () => void {
+    this.#collect();
+    const count = this.#calls.length;
+    return () => {
+      this.#calls.length = count;
+      this.#origin = undefined;
+    };
+  }
+
   /** Returns the calls that report all changes so far. */
   take(): (() => void)[] {
     this.#collect();

@@ -39,7 +39,7 @@ export class Saving {
   /** Waits until a local change is saved. */
   change(mark: Mark, level: Level, options?: SavedOptions): Promise<void> {
     return this.#wait(level, Math.floor(mark / MARK_SEQ), mark, (n) => {
-      if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent()");
+      if (this.session.raw.isDiscarded(mark)) throw new DriftwoodError("DISCARDED", "the change was discarded by discardUnsent(), or refused by the schema");
       return this.session.raw.isSaved(n, mark);
     }, options);
   }
@@ -78,6 +78,8 @@ export class Saving {
   async #wait(level: Level, writer: number, place: number, isSaved: (level: number) => boolean, options?: SavedOptions): Promise<void> {
     // `levels.map(write.saved)` passes an index.
     if (typeof options === "object") checkOptions("saved", options, ["rejectOnRefusal"]);
+    // Asking the module commits the transaction, which its schema may still refuse.
+    if (this.session.inTransaction && this.session.guard?.hasSchema) await undefined;
     const files = level === "relay" || level === "replicated" ? this.session.attachments?.saved(level) : level === "local" ? this.session.attachments?.savedLocally() : undefined;
     const rejectsOnRefusal = level !== "local" && Boolean(options?.rejectOnRefusal);
     const changes = this.#waitForChanges(level, writer, place, isSaved, rejectsOnRefusal);

@@ -106,6 +106,26 @@ export class Session {
     }
   }
 
+  /** Applies a seed. Returns `false` if the document has it already. */
+  seed(name: string, fill: (draft: Session) => void, isUndoable: boolean): boolean {
+    let thrown: { error: unknown } | undefined;
+    const once = () => {
+      try {
+        this.apart(fill);
+      } catch (error) {
+        thrown = { error };
+        throw error;
+      }
+    };
+    try {
+      const changes = this.demand((raw) => raw.seed(name, once, isUndoable));
+      if (changes !== undefined) this.take("local", changes);
+      return changes !== undefined;
+    } catch (error) {
+      throw thrown === undefined ? error : thrown.error;
+    }
+  }
+
   /** The node of a handle; the same one every time. */
   node(handle: Handle): AnyNode {
     let node = this.#nodes.get(handle);
@@ -148,7 +168,7 @@ export class Session {
    * elements of lists around may go too: those that were deleted before, and were there for what others wrote in them.
    */
   write(node: AnyNode, call: (raw: RawDocument) => Mark, detail: Detail, gone?: readonly AnyNode[]): Write {
-    this.guard?.checkWritable();
+    this.guard?.beginWrite();
     const emptied = gone?.flatMap((child) => child.emptying());
     const first = detail.patches?.[0];
     let elements: [AnyNode, number][] | undefined;
@@ -215,13 +235,35 @@ export class Session {
     if (undone) this.ask((raw) => raw.transaction(true));
     this.#depth += 1;
     try {
-      return fn();
+      return this.#depth === 1 && this.guard !== undefined ? this.guard.transact(fn) : fn();
     } finally {
       this.#depth -= 1;
       if (undone) this.ask((raw) => raw.transaction(false));
       if (paused) this.ask((raw) => raw.undoPause(false));
       this.settle();
     }
+  }
+
+  /** Runs a write whose result a schema cannot predict. It gets a transaction, which the schema checks at its end. */
+  checked<T>(write: () => T): T {
+    return this.guard?.hasSchema ? this.transact(write) : write();
+  }
+
+  /** Opens the module's savepoint inside a transaction. Returns the function that takes back all later writes and their notifications. */
+  savepoint(): () => boolean {
+    const [last, count] = [this.#batches.at(-1), this.#batches.length];
+    if (last !== undefined) last.calls ??= this.#ready(last);
+    const dropCalls = this.observers.savepoint();
+    this.demand((raw) => raw.openSavepoint());
+    return () => {
+      if (!this.ask((raw) => raw.rollBack())) return false;
+      this.#batches.length = count;
+      dropCalls();
+      // Children come first, because a node reads its changed children when it forgets their changes.
+      for (const node of [...this.#nodes.values()].reverse()) node.reset();
+      this.touched("remote");
+      return true;
+    };
   }
 
   /** Takes changes that came from elsewhere. It is called from inside the module: subscribers are told later. */
@@ -247,6 +289,7 @@ export class Session {
 
   /** Merges what the app got by ways of its own. */
   import(changes: Uint8Array): void {
+    this.guard?.checkpoint();
     const handle = this.demand((raw) => {
       const done = putBytes(changes) ? raw.importShort(changes.length) : -1;
       if (done === -1) raw.importChanges(changes);

@@ -20,6 +20,7 @@ export class SetNode extends ContainerNode<readonly Value[], Change> implements 
   }
 
   erase(value: Value): Write {
+    this.session.guard?.checkMembership(this, value, false);
     return this.session.write(this, (raw) => raw.setErase(this.handle, value), {}, []);
   }
 

@@ -68,11 +68,11 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
   update(text: string): Write {
     // Checked up front, so that an invalid string changes nothing.
     const hunks = diffText(this.toJSON(), checkedCharacters(text, "the text"));
-    this.session.guard?.checkPatches(this, [{ at: 0, deleted: Infinity, inserted: text }]);
-    return this.session.transact(() => {
+    const write = () => {
       const writes = hunks.map(({ fromA, toA, fromB, toB }) => this.replace(fromB, toA - fromA, text.slice(fromB, toB)));
       return writes.at(-1) ?? this.replace(this.length, 0, "");
-    });
+    };
+    return this.session.guard?.checkAndWrite(this, () => text, undefined, write) ?? this.session.transact(write);
   }
 
   /**
@@ -86,6 +86,7 @@ export class TextNode extends ContainerNode<string, TextChange> implements DocTe
 
   erase(at: number, count: number): Write {
     const [offset, deleted] = [checkedCount(at, "an offset"), checkedCount(count, "a count")];
+    this.session.guard?.checkPatches(this, [{ at: offset, deleted, inserted: "" }]);
     return this.session.write(this, (raw) => raw.textErase(this.handle, offset, deleted), replaced(offset, deleted, ""));
   }
 

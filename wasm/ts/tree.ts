@@ -24,23 +24,23 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
 
   create(parent: string | null = null, index?: number): string {
     const made: string[] = [];
-    this.session.write(
+    this.session.checked(() => this.session.write(
       this,
       (raw) => {
         made.push(raw.treeCreate(this.handle, above(parent), place(index)));
         return 0;
       },
       { keys: made },
-    );
+    ));
     return made[0] as string;
   }
 
   move(id: string, parent: string | null, index?: number): Write {
-    return this.session.write(
+    return this.session.checked(() => this.session.write(
       this,
       (raw) => raw.treeMove(this.handle, checkedId(id), above(parent), place(index)),
       { keys: [id] },
-    );
+    ));
   }
 
   delete(id: string): Write {
@@ -53,7 +53,7 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
 
   #remove(id: string, call: (raw: RawDocument) => Mark): Write {
     const detail = { keys: this.#under(checkedId(id)) };
-    return this.session.write(this, call, detail, this.within(detail));
+    return this.session.checked(() => this.session.write(this, call, detail, this.within(detail)));
   }
 
   /** A node and all under it. */
@@ -85,6 +85,11 @@ export class TreeContainer extends ContainerNode<TreeSnapshot, TreeChange> imple
 
   protected noteChild(child: AnyNode): void {
     this.#changed.add(child.key as string);
+  }
+
+  override reset(): void {
+    super.reset();
+    this.#reshuffles = -1;
   }
 
   protected forget(): void {

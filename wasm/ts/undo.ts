@@ -76,12 +76,12 @@ export class UndoFace implements UndoManager {
   }
 
   #step(type: "undo" | "redo", call: (raw: RawDocument) => [string, Changes] | undefined): boolean {
-    this.session.guard?.checkWritable();
-    const data = this.session.observers.labelled({ undo: type }, () => {
+    const data = this.session.checked(() => this.session.observers.labelled({ undo: type }, () => {
+      this.session.guard?.beginReversal();
       const done = this.session.demand(call);
       if (done !== undefined) this.session.take("local", done[1]);
       return done?.[0];
-    });
+    }));
     if (data !== undefined) {
       this.session.settle();
       this.#onPop?.(data === "" ? undefined : (JSON.parse(data) as Value), type);

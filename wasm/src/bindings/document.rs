@@ -3,7 +3,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{
     Doc, Dot, Item, Kind, LoadError, NodeEdit, NodeRef, PathSegment, VersionVector,
 };
@@ -212,7 +211,7 @@ impl RawDocument {
     pub fn version(&self) -> Vec<u8> {
         // A journal records only committed versions, so commit first. The app can then pass the result to the journal.
         if self.0.journal.borrow().is_some() {
-            self.0.commit();
+            self.0.commit_or_hold();
         }
         self.0.doc.borrow().version().encode()
     }
@@ -302,16 +301,41 @@ impl RawDocument {
     }
 
     /// Creates deterministic initial content by calling `fill` three times. Returns the changes, or `undefined` if the
-    /// document already has this seed.
+    /// document already has this seed. With `is_undoable`, undo managers record it like an edit.
     ///
     /// # Errors
     /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, or the error of an edit.
-    pub fn seed(&self, name: &str, fill: &Function) -> Result<Option<Array>, Failure> {
-        self.0.seed(name, || match fill.call0(&JsValue::UNDEFINED) {
-            Ok(_) => Ok(()),
-            // The wrapper rethrows the original error.
-            Err(error) => Err(Failure::thrown("INTERNAL", &error)),
+    pub fn seed(
+        &self,
+        name: &str,
+        fill: &Function,
+        is_undoable: bool,
+    ) -> Result<Option<Array>, Failure> {
+        self.0.seed(name, is_undoable, || {
+            match fill.call0(&JsValue::UNDEFINED) {
+                Ok(_) => Ok(()),
+                // The wrapper rethrows the original error.
+                Err(error) => Err(Failure::thrown("INTERNAL", &error)),
+            }
         })
+    }
+
+    /// Starts holding back local edits, until [`Self::release_savepoint`] or [`Self::roll_back`]. O(document).
+    #[wasm_bindgen(js_name = openSavepoint)]
+    pub fn open_savepoint(&self) {
+        self.0.open_savepoint();
+    }
+
+    /// Keeps the edits since the savepoint.
+    #[wasm_bindgen(js_name = releaseSavepoint)]
+    pub fn release_savepoint(&self) {
+        self.0.release_savepoint();
+    }
+
+    /// Takes back the edits since the savepoint, without events. Returns `false` if the driver has committed them meanwhile.
+    #[wasm_bindgen(js_name = rollBack)]
+    pub fn roll_back(&self) -> bool {
+        self.0.roll_back()
     }
 
     /// The changes since a version, as `[complete, handle, differences, handle, differences, …]`.

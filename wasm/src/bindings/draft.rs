@@ -3,7 +3,6 @@
 //! A draft is like a seed, but starts from the document's content. `driftwood-sync/yjs` derives the replica ID from the edit, so
 //! replicas that make the same edit write the same dots.
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
 use js_sys::{Array, Function};
 use wasm_bindgen::prelude::*;
@@ -42,7 +41,7 @@ impl RawDocument {
     /// Returns the edit that `fill` makes at time 0, under the replica ID with these halves.
     fn draft(&self, high: u32, low: u32, fill: &Function) -> Result<Delta, Failure> {
         let document = self.document();
-        document.commit();
+        document.commit_or_hold();
         let mut copy = document.doc.borrow().clone();
         let replica = ReplicaId::new(u64::from(high) << 32 | u64::from(low));
         let _nothing_uncommitted = copy.set_replica(replica);

@@ -1,6 +1,5 @@
 //! The methods that `driftwood-sync/history` needs.
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::restore::Restore;
 use driftwood_crdt::{Delta, Doc, Kind};
 use js_sys::Array;
@@ -60,7 +59,7 @@ impl RawDocument {
         for handle in only {
             paths.push(document.handles.borrow().path(handle)?.clone());
         }
-        document.commit();
+        document.commit_or_hold();
         let (doc, random) = (document.doc.borrow(), host::random_u64());
         let restore = Restore::prepare((&doc, &past), &paths, random, host::now_ms())?;
         let delta = restore.as_ref().map(|it| it.delta().encode());

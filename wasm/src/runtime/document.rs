@@ -10,6 +10,7 @@ pub(crate) mod journal;
 pub(crate) mod merging;
 pub(crate) mod observation;
 mod restore;
+mod savepoint;
 pub(crate) mod sink;
 pub(crate) mod snapshot;
 pub(crate) mod undo;
@@ -38,6 +39,7 @@ use crate::runtime::client::{early_changes, Client};
 use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;
+use crate::runtime::document::savepoint::Savepoint;
 use crate::runtime::document::sink::{Event, Sink};
 use crate::storage::loading::{self, Loaded};
 use crate::storage::store::Store;
@@ -134,6 +136,9 @@ pub(crate) struct Document {
     pub(crate) journal: RefCell<Option<Journal>>,
     /// Whether a seed callback is running. `doc` is then a temporary empty document that receives the initial content.
     pub(crate) seeding: Cell<bool>,
+    /// Whether undo managers record the edits of that callback.
+    records_seed: Cell<bool>,
+    savepoint: RefCell<Option<Box<Savepoint>>>,
     /// The state of tombstone collection; see [`crate::runtime::document::gc`].
     pub(crate) collector: Collector,
     /// The timer that compacts the stored records; see [`crate::runtime::document::compaction`].
@@ -201,6 +206,8 @@ impl Document {
             restore: RefCell::default(),
             journal: RefCell::default(),
             seeding: Cell::new(false),
+            records_seed: Cell::new(false),
+            savepoint: RefCell::default(),
             collector,
             compaction: timer(Self::compact),
             compacting: Cell::new(false),
@@ -301,7 +308,10 @@ impl Document {
             let now_ms = if seeding { 0 } else { self.task_ms() };
             let mut undo = self.undo.borrow_mut();
             let manager = if seeding {
-                None
+                let is_recorded = self.records_seed.get();
+                is_recorded
+                    .then(|| undo.manager_for(path, host::now_ms()))
+                    .flatten()
             } else {
                 undo.manager_for(path, now_ms)
             };
@@ -359,6 +369,7 @@ impl Document {
     /// Commits the pending edits and submits their delta.
     pub(crate) fn commit_edits(&self) {
         self.edited_at.set(0);
+        self.release_savepoint();
         if !self.commit_due.replace(false) {
             return;
         }
@@ -418,6 +429,9 @@ impl Document {
     /// Takes a local delta that is already applied, records it in the journal, emits it to the app, and queues it to be stored
     /// and sent.
     pub(crate) fn submit(&self, delta: &Delta) {
+        if self.hold(delta) {
+            return;
+        }
         self.record_in_journal(delta);
         self.emit_delta(delta);
         if !delta.is_empty() {
@@ -455,13 +469,14 @@ impl Document {
     }
 
     /// Runs `fill` on a temporary empty document and merges the result. Returns the changes, unless the seed already
-    /// exists.
+    /// exists. With `is_undoable`, undo managers record it like an edit.
     ///
     /// # Errors
     /// As for [`Doc::seed`], or the error that `fill` returns.
     pub(crate) fn seed(
         &self,
         name: &str,
+        is_undoable: bool,
         mut fill: impl FnMut() -> Result<(), Failure>,
     ) -> Result<Option<Array>, Failure> {
         if self.seeding.replace(true) {
@@ -469,16 +484,22 @@ impl Document {
                 "seed() cannot be called inside a seed callback",
             ));
         }
-        self.commit();
+        self.commit_or_hold();
+        let (version, mut runs) = (self.version().clone(), 0);
         let nothing = || Doc::new(ReplicaId::new(0));
         let mut doc = self.doc.replace(nothing());
         let seeded = doc.seed_by(name, |empty| {
+            // Only the third run writes the final dots.
+            runs += 1;
+            let is_new = runs == 3 && version.get(empty.replica()) == 0;
+            self.records_seed.set(is_undoable && is_new);
             self.doc.replace(empty);
             fill()?;
             Ok::<_, Failure>(self.doc.replace(nothing()))
         });
         self.doc.replace(doc);
         self.seeding.set(false);
+        self.records_seed.set(false);
         let Some((delta, changes)) = seeded? else {
             return Ok(None);
         };

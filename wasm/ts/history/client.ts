@@ -92,7 +92,7 @@ export class HistoryClient implements History {
     await link.until(() => session.demand((raw) => raw.includesState(state)), signal);
     // The relay would refuse the edit, and it would then block the document's uploads.
     if (doc.status.access === "read") throw new DriftwoodError("HISTORY_FORBIDDEN", "restoring a version needs the write right, and this token may only read");
-    session.guard?.checkWritable();
+    session.guard?.checkReversal(() => session.demand((raw) => raw.prepareRestore(state, only) && raw.endRestore(true)));
     // Edits that arrive from now on are concurrent with the restore, and so survive it.
     const body = session.demand((raw) => raw.prepareRestore(state, only));
     let applies = false;

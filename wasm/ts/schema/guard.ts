@@ -1,8 +1,9 @@
 /**
  * Enforces the schema of one open document.
  *
- * The engine cannot roll back, so each write is checked in advance, on a prediction of the content. A write is never refused for an
- * issue that the document already has: content that a merge made invalid stays editable.
+ * A simple write is checked in advance, on a prediction of the content. A transaction, and a write whose result only the engine knows, is
+ * checked at its end and then rolled back if necessary, which costs a copy of the document. A write is never refused for an issue that
+ * the document already has: content that a merge made invalid stays editable.
  */
 import type { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
@@ -11,12 +12,21 @@ import { isSameValue } from "../same-value.js";
 import type { Schema, SchemaOptions, SchemaStatus } from "../schema-types.js";
 import type { Session } from "../session.js";
 import type { DocSet, DocSnapshot, TextPatch } from "../types.js";
+import { addedIssues, changedPaths, isWithin } from "./added-issues.js";
 import { describe, findIssues, forApp, highestVersion, Reporter, statusOf, tooNew, VERSIONS } from "./issues.js";
-import { asStored, predict, type Prediction } from "./prediction.js";
-import { type Finding, hidesRules, isMissing, NOT_SYNCHRONOUS, type Path } from "./validator.js";
+import { asStored, predict } from "./prediction.js";
+import { type Finding, NOT_SYNCHRONOUS, type Path } from "./validator.js";
 
 /** Whether a path, relative to the changed container, lies in a value that the write supplies. */
 type IsWritten = (path: Path) => boolean;
+
+/** The writes of a transaction that the schema has not accepted yet. */
+interface Pending {
+  readonly before: DocSnapshot;
+  readonly hadWritten: boolean;
+  readonly rollBack: () => boolean;
+  keepsFields: boolean;
+}
 
 export class Guard {
   #schema: Schema | undefined;
@@ -24,6 +34,7 @@ export class Guard {
   readonly #versions: DocSet;
   readonly #reporter = new Reporter();
   #isPrechecked = false;
+  #pending: Pending | undefined;
   #isReviewQueued = false;
   /** Whether a local write has happened since the last call of {@link recordVersion}. */
   hasWritten = false;
@@ -73,8 +84,82 @@ export class Guard {
     if (highestVersion(this.#versions.toJSON()) < this.#version) this.#writePrechecked(() => this.#versions.add(this.#version), false);
   }
 
-  checkWritable(): void {
-    if (highestVersion(this.#versions.toJSON()) > this.#version) throw tooNew(this.document.name);
+  get #isOutdated(): boolean {
+    return highestVersion(this.#versions.toJSON()) > this.#version;
+  }
+
+  /** Call it before each local write. The first one of a transaction opens a savepoint. */
+  beginWrite(): void {
+    if (this.#isOutdated) throw tooNew(this.document.name);
+    if (this.#schema === undefined || this.#isPrechecked || !this.session.inTransaction) return;
+    this.#pending ??= { before: this.document.toJSON(), hadWritten: this.hasWritten, rollBack: this.session.savepoint(), keepsFields: true };
+  }
+
+  /** An outdated client may still apply its seeds, and its validator does not describe the content. */
+  beginSeed(): void {
+    if (!this.#isOutdated) this.beginWrite();
+  }
+
+  /** Call it before an undo, a redo or a revert. Those may return to a record that was still being written. */
+  beginReversal(): void {
+    this.beginWrite();
+    if (this.#pending !== undefined) this.#pending.keepsFields = false;
+  }
+
+  /** Throws if the schema refuses the result of `reverse`, which is rolled back in any case. */
+  checkReversal(reverse: () => void): void {
+    this.session.transact(() => {
+      this.beginReversal();
+      const pending = this.#pending;
+      if (pending === undefined) return;
+      this.#pending = undefined;
+      try {
+        reverse();
+        this.#checkResult(pending);
+      } finally {
+        pending.rollBack();
+      }
+    });
+  }
+
+  /** Runs the callback of an outermost transaction. If it throws, its writes are checked too, but its own error is passed on. */
+  transact<T>(callback: () => T): T {
+    let result: T;
+    try {
+      result = callback();
+    } catch (error) {
+      try {
+        this.checkpoint();
+      } catch {
+        // The writes have been rolled back.
+      }
+      throw error;
+    }
+    this.checkpoint();
+    return result;
+  }
+
+  /** Accepts the transaction's writes so far, or rolls them back and throws. Call it before they can leave the document. */
+  checkpoint(): void {
+    const pending = this.#pending;
+    if (pending === undefined) return;
+    this.#pending = undefined;
+    try {
+      this.#checkResult(pending);
+    } catch (error) {
+      // If the writes have been committed, they stay and the review reports them.
+      if (!pending.rollBack()) return;
+      this.hasWritten = pending.hadWritten;
+      throw error;
+    }
+    this.session.ask((raw) => raw.releaseSavepoint());
+  }
+
+  #checkResult({ before, keepsFields }: Pending): void {
+    const after = this.document.toJSON();
+    if (this.#schema === undefined || after === before) return;
+    const issues = findIssues(this.#schema, after);
+    if (issues.length > 0) refuse(addedIssues(this.#schema, { before, after, paths: changedPaths(before, after), keepsFields }, issues));
   }
 
   checkSet(map: AnyNode, key: string, value: unknown): void {
@@ -108,59 +193,42 @@ export class Guard {
   }
 
   /** Checks the combined result of several writes to a container, and then makes them as one transaction. */
-  checkAndWrite(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten, write: () => void): void {
+  checkAndWrite<T>(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten | undefined, write: () => T): T {
     this.#check(node, () => result(asStored), isWritten);
-    this.#writePrechecked(write, true);
+    return this.#writePrechecked(write, true);
   }
 
-  #writePrechecked(write: () => void, isUndone: boolean): void {
+  #writePrechecked<T>(write: () => T, isUndone: boolean): T {
     // The flag is reset inside the transaction, so that the writes of subscribers are checked.
-    this.session.transact(() => {
+    return this.session.transact(() => {
+      const wasPrechecked = this.#isPrechecked;
       this.#isPrechecked = true;
       try {
-        write();
+        return write();
       } finally {
-        this.#isPrechecked = false;
+        this.#isPrechecked = wasPrechecked;
       }
     }, isUndone);
   }
 
-  /** Inside a transaction, only the supplied values are checked, because a later write may resolve any other issue. */
+  /** Inside a transaction, only the supplied values are checked here, because a later write may resolve any other issue. */
   #check<T>(node: AnyNode, result: (old: T) => unknown, isWritten?: IsWritten): void {
-    this.checkWritable();
+    this.beginWrite();
     const { inTransaction } = this.session;
     if (this.#schema === undefined || this.#isPrechecked || (inTransaction && isWritten === undefined)) return;
     const before = this.document.toJSON();
     const after = predict(before, node, result(node.toJSON() as T));
     if (after === undefined) return;
     const issues = findIssues(this.#schema, after.content);
-    let refused = issues.filter(({ path }) => path.length > after.path.length && isWithin(path, after.path) && isWritten?.(path.slice(after.path.length)));
-    if (refused.length === 0) refused = addedIssues(this.#schema, before, after, inTransaction ? issues.filter(isThrown) : issues);
-    if (refused.some(isThrown)) throw new DriftwoodError("INVALID_ARGUMENT", NOT_SYNCHRONOUS);
-    if (refused.length > 0) throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(refused)}`, { cause: forApp(refused) });
+    const written = issues.filter(({ path }) => path.length > after.path.length && isWithin(path, after.path) && isWritten?.(path.slice(after.path.length)));
+    refuse(written);
+    refuse(addedIssues(this.#schema, { before, after: after.content, paths: [after.path], keepsFields: false }, inTransaction ? issues.filter(isThrown) : issues));
   }
 }
 
 const isThrown = ({ kind }: Finding): boolean => kind === "thrown";
-const isWithin = (path: Path, outer: Path): boolean => outer.every((step, depth) => step === path[depth]);
 
-/** The issues that a write causes. A record is written one field at a time, so a missing field is none of them. */
-function addedIssues(schema: Schema, before: DocSnapshot, after: Prediction, issues: readonly Finding[]): Finding[] {
-  const present = issues.filter(({ path, kind }) => !isMissing(after.content, path) && !(kind === "incomplete" && isMissing(before, path)));
-  if (present.length === 0) return [];
-  // Indexes are left out, because an insertion or deletion shifts the issues after it.
-  const pattern = ({ path }: Finding): string => JSON.stringify(path.map((step) => (typeof step === "number" ? 0 : step)));
-  const known = findIssues(schema, before).filter(({ path }) => !isMissing(before, path));
-  const patterns = known.map(pattern);
-  const added = present.filter((issue) => {
-    const wanted = pattern(issue);
-    const index = patterns.findIndex((other, at) => other === wanted && (known[at]?.kind !== "incomplete" || issue.kind === "incomplete"));
-    if (index >= 0) patterns[index] = "";
-    return index < 0;
-  });
-  // The validator skips the rules around an invalid value and around a missing root. The write that ends this only reveals their issues.
-  const [root = ""] = after.path;
-  const isRepair = known.some(({ path, kind }, at) => patterns[at] !== "" && kind !== "incomplete" && isWithin(path, [root]));
-  const reveals = isRepair || (isMissing(before, [root]) && hidesRules(schema, root));
-  return reveals ? added.filter(({ path }) => isWithin(path, after.path)) : added;
+function refuse(issues: readonly Finding[]): void {
+  if (issues.some(isThrown)) throw new DriftwoodError("INVALID_ARGUMENT", NOT_SYNCHRONOUS);
+  if (issues.length > 0) throw new DriftwoodError("INVALID_EDIT", `the schema refuses this edit: ${describe(issues)}`, { cause: forApp(issues) });
 }

@@ -11,8 +11,8 @@ export type Path = SchemaIssue["path"];
 type Content = Readonly<Record<string, unknown>>;
 
 export interface Finding extends SchemaIssue {
-  /** `"incomplete"` marks a record that may still become a member of its union, and `"thrown"` an exception in the validator. */
-  readonly kind?: "incomplete" | "thrown";
+  /** `"incomplete"` marks a record that may still become a member of its union, `"type"` a value of the wrong type, and `"thrown"` an exception in the validator. */
+  readonly kind?: "incomplete" | "type" | "thrown";
 }
 
 interface StandardIssue {
@@ -22,6 +22,8 @@ interface StandardIssue {
   readonly code?: string;
   /** The failed check, in Valibot. */
   readonly type?: string;
+  /** `"schema"` for a value of the wrong type, in Valibot. */
+  readonly kind?: string;
   /** The issues of each member of a union, in Zod. */
   readonly errors?: readonly (readonly StandardIssue[])[];
   /** The issues of all members of a union, in Valibot. */
@@ -32,13 +34,15 @@ export const NOT_SYNCHRONOUS = "the schema must validate synchronously, and its 
 
 /** How the kinds of container read while they are empty. */
 const EMPTY_CONTAINERS = ["", 0, Object.freeze({}), Object.freeze([])];
+/** The codes for a value of the wrong type, in Zod and ArkType. */
+const TYPE_CODES = new Set<string | undefined>(["invalid_type", "invalid_union", "domain", "proto"]);
 const emptyRootsOf = new WeakMap<Schema, Content>();
 
 export function isMissing(content: unknown, path: Path): boolean {
   return valueAt(content, path) === undefined;
 }
 
-function valueAt(content: unknown, path: Path): unknown {
+export function valueAt(content: unknown, path: Path): unknown {
   return path.reduce((value, step) => (value as Content | undefined)?.[step], content);
 }
 
@@ -103,7 +107,8 @@ export function validate(schema: Schema, content: Content): Finding[] {
   }
   const findings = (issues ?? []).map((issue): Finding => {
     const [path, { message }] = [pathOf(issue), issue];
-    return isIncomplete(issue, valueAt(content, path)) ? { path, message, kind: "incomplete" } : { path, message };
+    if (isIncomplete(issue, valueAt(content, path))) return { path, message, kind: "incomplete" };
+    return issue.kind === "schema" || TYPE_CODES.has(issue.code) ? { path, message, kind: "type" } : { path, message };
   });
   return [...thrown.map((path): Finding => ({ path, message: NOT_SYNCHRONOUS, kind: "thrown" })), ...findings.filter(({ path }) => !isMissing(content, path.slice(0, 1)))];
 }

@@ -90,6 +90,8 @@ export class LocalIndex {
   /** Shows the summary of an edited document. Its row and its revision follow with {@link update}. */
   preview(document: EditedDocument): void {
     const { name } = document;
+    // The schema has rolled back the first edit of a new document. One zero byte encodes the empty version.
+    if (!this.catalog.copies.has(name) && document.version().length === 1) return;
     this.#edited.add(name);
     this.#prepared.delete(name);
     let copy = this.catalog.copies.get(name) ?? { revision: hash(document.version()), bytes: 0, summary: undefined };

@@ -32,7 +32,7 @@ export const importsIn = (session: Session): string[] => [...decodeVersion(sessi
 export function draft<T>(session: Session, edit: Edit<T>): Draft<T> {
   const [operations, result] = runApart(session, (copy) => edit(copy, replicaOf(0)), (raw, fill) => raw.previewDraft(TAG, 0, fill));
   const apply = (): string => {
-    session.guard?.checkWritable();
+    session.guard?.beginWrite();
     let low = new DataView(sha256(operations).buffer).getUint32(0);
     // After a restore has undone an import, the same edit needs other dots.
     for (const used = new Set(importsIn(session)); low === 0 || used.has(replicaOf(low)); ) low = (low + 1) >>> 0;

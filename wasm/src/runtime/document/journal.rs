@@ -167,7 +167,7 @@ impl Document {
         &self,
         act: impl FnOnce(&mut Journal) -> R,
     ) -> Result<R, Failure> {
-        self.commit();
+        self.commit_or_hold();
         let mut journal = self.journal.borrow_mut();
         let journal = journal.as_mut().ok_or_else(|| {
             Failure::argument("the document was not opened with { journal: true }")

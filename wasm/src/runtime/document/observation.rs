@@ -60,6 +60,15 @@ impl Observation {
         }
     }
 
+    /// Drops the events of edits that were rolled back to `doc`. The wrapper has taken all earlier ones.
+    pub(crate) fn roll_back(&mut self, doc: &Doc) {
+        *self = Self {
+            containers: std::mem::take(&mut self.containers),
+            roots: self.roots.is_some().then(|| roots_of(doc)),
+            ..Self::default()
+        };
+    }
+
     /// Notes that an empty document has replaced `old`.
     pub(crate) fn note_replacement(&mut self, handles: &Handles, old: &Doc) {
         self.rebuilds = SortedMap::new();

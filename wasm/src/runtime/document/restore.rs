@@ -1,6 +1,5 @@
 //! Applies a [restore](driftwood_client_core::restore) of this document, which the relay may send before it answers the request.
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::MergeError;
 
 use super::Document;
@@ -24,7 +23,7 @@ impl Document {
         self.adopt_restore();
         let delta = self.restore.borrow().as_ref().map(|it| it.delta().clone());
         if let Some(delta) = delta {
-            self.commit();
+            self.commit_or_hold();
             self.apply_unrecorded(&delta)?;
             self.submit(&delta);
         }

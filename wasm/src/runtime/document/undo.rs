@@ -1,6 +1,5 @@
 //! Undo and redo on an open document.
 
-use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::{Doc, UndoManager, Undone};
 use js_sys::Array;
 
@@ -36,7 +35,7 @@ impl Document {
         number: usize,
         act: impl FnOnce(&mut UndoManager, &mut Doc, u64) -> Option<Undone>,
     ) -> Result<Option<Array>, Failure> {
-        self.commit();
+        self.commit_or_hold();
         self.before_edit();
         let undone = self.with_undo(number, |manager| {
             act(manager, &mut self.doc.borrow_mut(), host::now_ms())
