@@ -6,6 +6,7 @@ import type { Path } from "../schema/validator.js";
 import type { DocMap, Value } from "../types.js";
 import { type Fields, isFields, own, type Step } from "../assign.js";
 import { checkLossless, checkStorable, type FieldKinds, isJson, planFields } from "./fields.js";
+import { isRandomId, RowSeeds } from "./row-seeds.js";
 
 /** The parts of TanStack DB's `PendingMutation` that are needed here. */
 export interface Mutation {
@@ -109,7 +110,8 @@ export function writeRecord({ map, isLive, rowOf, hides }: RowDocument, mutation
     if (isLive) change.checkVacant(stored);
     if (hides(change.result)) throw rowExists();
   } else checkLossless(map, change.before, change.after);
-  commit(map, planFields(map, change.before, change.after, kinds), () => change.result, (path) => change.covers(path, map));
+  const steps = mutation.type === "insert" ? new RowSeeds(kinds).plan(map, change.before, change.after) : planFields(map, change.before, change.after, kinds);
+  commit(map, steps, () => change.result, (path) => change.covers(path, map));
 }
 
 /** Replaces each field that is the JSON copy of a stored one, so that a deleted row keeps its bytes when it is inserted again. */
@@ -124,7 +126,7 @@ function withOriginals(row: Fields, stored: Fields): Fields {
 /** Writes mutations to a map of records, as one transaction. */
 export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds: FieldKinds, rowOf: RowOf): void {
   const stored = map.toJSON();
-  const changes = new Map<string, RecordChange | undefined>();
+  const [changes, seeds] = [new Map<string, RecordChange | undefined>(), new RowSeeds(kinds)];
   const steps = mutations.flatMap((mutation) => inRow(mutation.key, (): Step[] => {
     const { key } = mutation;
     const change = mutation.type === "delete" ? undefined : new RecordChange(mutation, own(stored, key), rowOf);
@@ -132,7 +134,9 @@ export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds:
     if (change === undefined) return [() => map.delete(key)];
     change.checkVacant(own(stored, key));
     const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
-    return isPlainValue ? [() => map.set(key, change.result as Value)] : planFields(map.map(key), change.before, change.after, kinds);
+    if (isPlainValue) return [() => map.set(key, change.result as Value)];
+    const { before, after } = change;
+    return mutation.type === "insert" && !isRandomId(key) ? seeds.plan(map.map(key), before, after) : planFields(map.map(key), before, after, kinds);
   }));
   const result: Result = (asStored) => {
     const entries = [...Object.entries(stored).filter(([key]) => !changes.has(key)), ...[...changes].map(([key, change]) => [key, asStored(change?.result)])];
