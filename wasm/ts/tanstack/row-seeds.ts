@@ -87,11 +87,13 @@ function keysTo({ outer, key = "" }: AnyNode): string[] | undefined {
   return keys && [...keys, key];
 }
 
+const sortKey = (value: unknown): string => JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? `${part}n` : part)) ?? "";
+
 /** Equal rows must be written in the same order: their fields, and the keys and elements of their containers. */
 function sorted(fields: Fields, kinds: FieldKinds = {}): Fields {
   return Object.fromEntries(Object.keys(fields).sort().map((field) => {
     const [kind, value] = [own(kinds, field), fields[field]];
-    if (kind === "set" && Array.isArray(value)) return [field, value.every((element) => typeof element !== "object") ? [...value].sort() : value];
+    if (kind === "set" && Array.isArray(value)) return [field, [...value].sort((a, b) => Number(sortKey(a) > sortKey(b)) - Number(sortKey(a) < sortKey(b)))];
     return [field, kind === "map" && isFields(value) ? sorted(value) : value];
   }));
 }
