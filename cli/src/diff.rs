@@ -187,15 +187,21 @@ impl<'a> Line<'a> {
     }
 }
 
-/// Returns whether a line of one list has all the words of a line of the other, as two versions of one line would.
-pub(crate) fn have_line_in_two_versions(a: &[&str], b: &[&str]) -> bool {
-    let [a, b] = [a, b].map(|lines| {
-        let lines = lines.iter().take(PAIRING_DISTANCE_MAX);
-        let words = lines.map(|line| Line::of(line).words);
-        words.filter(|it| it.len() > 1).collect::<Vec<_>>()
+/// Returns the candidates that have all the words of `line`, or only words of it, as another version of that line would.
+pub(crate) fn versions_of<'a>(line: &str, candidates: &[&'a str]) -> Vec<&'a str> {
+    let words = Line::of(line).words;
+    let candidates = candidates.iter().copied().take(PAIRING_DISTANCE_MAX);
+    let versions = candidates.filter(|it| {
+        let other = Line::of(it).words;
+        words.len().min(other.len()) > 1 && (words.is_subset(&other) || other.is_subset(&words))
     });
-    a.iter()
-        .any(|a| b.iter().any(|b| a.is_subset(b) || b.is_subset(a)))
+    versions.collect()
+}
+
+/// Returns whether a line of one list is a version of a line of the other.
+pub(crate) fn have_line_in_two_versions(a: &[&str], b: &[&str]) -> bool {
+    let mut lines = a.iter().take(PAIRING_DISTANCE_MAX);
+    lines.any(|line| !versions_of(line, b).is_empty())
 }
 
 /// Returns whether `whole` contains the items of `part` in the same order.

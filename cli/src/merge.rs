@@ -4,6 +4,7 @@
 //! result. Every function returns `None` for a conflict, and the caller then keeps both versions.
 
 mod outline;
+mod structure;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,7 +12,9 @@ use std::ops::Range;
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use self::outline::{depth, is_fence, is_heading, leaves_section_of, opening_depth};
-use crate::diff::{has_words, have_line_in_two_versions, hunks, is_subsequence, Alignment, Fate};
+use crate::diff::{
+    has_words, have_line_in_two_versions, hunks, is_subsequence, versions_of, Alignment, Fate,
+};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -72,6 +75,19 @@ impl<'a> Side<'a> {
         &self.lines[self.alignment.inserted[line].clone()]
     }
 
+    /// Returns the lines that continue no base line in its place.
+    fn added(&self) -> Vec<&'a str> {
+        let replacements = self.alignment.fates.iter().filter_map(|fate| match fate {
+            Fate::Replaced(range) => Some(range),
+            _ => None,
+        });
+        let ranges = self.alignment.inserted.iter().chain(replacements);
+        ranges
+            .flat_map(|it| &self.lines[it.clone()])
+            .copied()
+            .collect()
+    }
+
     /// Returns the lines that stand in the place of a base line.
     fn version_of(&self, line: usize) -> &'a [&'a str] {
         match &self.alignment.fates[line] {
@@ -110,6 +126,9 @@ impl Merge<'_> {
         {
             return None;
         }
+        if self.kind == Kind::Prose && self.has_line_with_two_fates() {
+            return None;
+        }
         let mut merged = Vec::new();
         let mut starts = [0; 3];
         for line in 0..=self.base.len() {
@@ -137,7 +156,28 @@ impl Merge<'_> {
         let is_doubled = (self.ours.alignment.moved)
             .intersection(&self.theirs.alignment.moved)
             .any(|&line| multiplied.contains(self.base[line]));
-        (!is_doubled).then_some(merged)
+        let lines: Vec<&str> = merged.iter().map(String::as_str).collect();
+        let is_broken = self.kind == Kind::Prose
+            && !structure::is_intact(&lines, [self.ours.lines, self.theirs.lines]);
+        (!is_doubled && !is_broken).then_some(merged)
+    }
+
+    /// Returns whether both sides have taken a line from its place, and only one has put it elsewhere, or each in its own version.
+    fn has_line_with_two_fates(&self) -> bool {
+        let sides = [&self.ours, &self.theirs];
+        let added = sides.map(Side::added);
+        let mut removed =
+            (0..self.base.len()).filter(|&at| sides.iter().all(|it| it.alignment.is_removed(at)));
+        removed.any(|at| {
+            let [ours, theirs] = [0, 1].map(|side| {
+                if sides[side].alignment.moved.contains(&at) {
+                    vec![self.base[at]]
+                } else {
+                    versions_of(self.base[at], &added[side])
+                }
+            });
+            ours != theirs
+        })
     }
 
     /// Returns whether a side has replaced the whole text, so that the other side's changes have no place in it.

@@ -136,6 +136,39 @@ fn unclear_changes_are_a_conflict_whichever_side_made_them() {
                 "# mon|[ ] gym||# tue|[x] gym|",
             ],
         ),
+        ("move of a deleted line", ["a|b|c|d|", "b|c|d|", "b|c|d|a|"]),
+        (
+            "move and tick of a deleted task",
+            ["[ ] buy milk|b|c|", "b|c|", "b|c|[x] buy milk|"],
+        ),
+        (
+            "two moves, one with a tick",
+            [
+                "[ ] buy milk|b|c|d|",
+                "b|c|[ ] buy milk|d|",
+                "b|c|d|[x] buy milk|",
+            ],
+        ),
+        (
+            "one code block",
+            ["```|[|1|]|```|", "```|[|1,|2|]|```|", "```|[|1,|3|]|```|"],
+        ),
+        (
+            "code block with an inner fence",
+            [
+                "````|```|a|b|c|````|",
+                "````|```|a 1|b|c|````|",
+                "````|```|a|b|c 2|````|",
+            ],
+        ),
+        (
+            "one label for two footnotes",
+            ["a||b|", "a[^1]||b||[^1]: map|", "a||b[^1]||[^1]: old book|"],
+        ),
+        (
+            "use of a deleted footnote",
+            ["a[^1]||b||[^1]: map|", "a||b|", "a[^1]||b[^1]||[^1]: map|"],
+        ),
         ("two moves", ["a|b|c|d|e|", "b|c|a|d|e|", "b|c|d|e|a|"]),
         (
             "shared line in different additions",
@@ -144,6 +177,47 @@ fn unclear_changes_are_a_conflict_whichever_side_made_them() {
     ] {
         assert_eq!(merged(base, one, other), None, "{what}");
         assert_eq!(merged(base, other, one), None, "{what}");
+    }
+}
+
+#[test]
+fn table_rows_merge_only_under_the_columns_that_their_author_saw() {
+    let base = "| Item | Price |\n|-|-|\n| Tea | 3 |\n";
+    let added = format!("{base}| Milk | 2 |\n");
+    for (other, is_merged) in [
+        (
+            "| Item | Count | Price |\n|-|-|-|\n| Tea | 10 | 3 |\n",
+            false,
+        ),
+        ("| Price | Item |\n|-|-|\n| 3 | Tea |\n", false),
+        ("| Item | Cost |\n|-|-|\n| Tea | 3 |\n", true),
+        ("| Item  | Price |\n|---|---|\n| Tea   | 3 |\n", true),
+        ("| Item | Price |\n|-|-|\n| Tea | 3 |\n| Jam | 4 |\n", true),
+    ] {
+        for (ours, theirs) in [(&*added, other), (other, &*added)] {
+            let merged = text(base, ours, theirs, Kind::Prose);
+            assert_eq!(merged.is_some(), is_merged, "{other}");
+        }
+    }
+}
+
+#[test]
+fn separate_code_blocks_and_footnotes_merge() {
+    for [base, ours, theirs, expected] in [
+        [
+            "```|a|```|x|```|b|```|",
+            "```|a 1|```|x|```|b|```|",
+            "```|a|```|x|```|b 2|```|",
+            "```|a 1|```|x|```|b 2|```|",
+        ],
+        [
+            "a||b|",
+            "a[^1]||b|[^1]: map|",
+            "a||b[^2]|[^2]: book|",
+            "a[^1]||b[^2]|[^2]: book|[^1]: map|",
+        ],
+    ] {
+        assert_eq!(merged(base, ours, theirs).as_deref(), Some(expected));
     }
 }
 
