@@ -166,6 +166,21 @@ impl Transaction {
         self.load_as(name, lease.replica())
     }
 
+    /// Returns the stored deltas of a document, each after those that it depends on. A checkpoint replaces the older ones with one delta.
+    ///
+    /// # Errors
+    /// If the document is damaged or the log cannot be read.
+    pub fn deltas(&self, name: &DocumentName) -> Result<Vec<Delta>> {
+        let records = self.records_since(name, &VersionVector::new())?;
+        let deltas = records.iter().map(|bytes| Delta::decode(bytes));
+        deltas
+            .collect::<Result<_, _>>()
+            .map_err(|error| Error::Damaged {
+                document: name.clone(),
+                reason: error.to_string(),
+            })
+    }
+
     fn load_as(&self, name: &DocumentName, replica: ReplicaId) -> Result<Doc> {
         let mut doc = Doc::new(replica);
         // Another process may store an edit after the erasure of its container.
