@@ -21,6 +21,8 @@ pub(crate) type Claims = BTreeMap<DocumentName, Vec<(String, String)>>;
 pub(crate) trait Store {
     fn version(&self, document: &DocumentName) -> Result<VersionVector>;
     fn load(&self, document: &DocumentName) -> Result<Doc>;
+    /// See [`Transaction::deltas`].
+    fn deltas(&self, document: &DocumentName) -> Result<Vec<Delta>>;
     fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()>;
     fn flush(&mut self) -> Result<()>;
     /// See [`Lease::set_reusable`].
@@ -40,6 +42,10 @@ impl Store for DataFolder {
 
     fn load(&self, document: &DocumentName) -> Result<Doc> {
         Ok(self.transaction.load(document, &self.lease)?)
+    }
+
+    fn deltas(&self, document: &DocumentName) -> Result<Vec<Delta>> {
+        Ok(self.transaction.deltas(document)?)
     }
 
     fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()> {
@@ -93,6 +99,11 @@ impl Batch {
     /// Loads a stored document, without this batch's edits.
     pub(crate) fn load(&self, document: &DocumentName) -> Result<Doc> {
         self.store.load(document)
+    }
+
+    /// Returns the stored deltas of a document in causal order, without this batch's edits.
+    pub(crate) fn log(&self, document: &DocumentName) -> Result<Vec<Delta>> {
+        self.store.deltas(document)
     }
 
     pub(crate) fn set_replica_reusable(&mut self, reusable: bool) -> Result<()> {

@@ -6,7 +6,7 @@ use driftwood_crdt::{
 };
 use serde_json::json;
 
-use crate::json;
+use crate::{json, note};
 
 /// The context shown on each side of a text change.
 const CONTEXT_CHARS: usize = 12;
@@ -127,7 +127,8 @@ fn describe(path: &Path, change: &ChangeKind, by: &[ReplicaId], doc: &Doc) -> Ve
                 Some(Item::Container(kind)) => format!("{name}.{key} is a {}", kind_name(kind)),
                 None => format!("{name}.{key} deleted"),
             };
-            keys.iter().map(line).collect()
+            let is_shown = |key: &&String| name != note::FILE || *key != note::SAVED_BY;
+            keys.iter().filter(is_shown).map(line).collect()
         }
         ChangeKind::Tree(nodes) => {
             let tree = doc.at(path).as_tree();

@@ -11,7 +11,7 @@ use anyhow::Result;
 use driftwood_crdt::{Doc, Edit, EditError, Item};
 
 use self::front_matter::Metadata;
-pub(crate) use self::merge::{merge, plain_text};
+pub(crate) use self::merge::{has_same_text, merge, plain_text};
 use crate::note::{self, BODY, FILE, META};
 use crate::{json, text_edits};
 

@@ -9,7 +9,7 @@
 //! 2. If the three do not merge clearly, both versions are kept and the conflict is reported.
 //! 3. A file is replaced only if its content is already in the note, and never deleted, only moved to the trash.
 //! 4. Each merge and replacement is recorded before it happens, so a crash neither loses nor repeats it (`state`).
-//! 5. A change can still cross another on its way to the relay, so it is checked once more after it has arrived (`crossing`).
+//! 5. A change can still cross another on its way to the relay, and then gets the same merge afterwards (`crossing`).
 //!
 //! This module reads no clock, and reaches the disk only through [`Files`] and [`Batch`]. The `simulation` runs it in memory.
 
@@ -178,6 +178,11 @@ impl Mirror {
         Ok(self.scanner.scan(&mut self.state, is_quiet, log, now_ms)? && self.outbound.is_blocked)
     }
 
+    /// Returns whether the last scan found a file created, changed or removed since the scan before it.
+    pub(crate) fn has_new_listing(&self) -> bool {
+        self.scanner.has_new_listing
+    }
+
     /// Returns when to scan again even if nothing else happens.
     pub(crate) fn next_scan_ms(&self, now_ms: u64) -> Option<u64> {
         let check = (!self.state.writes().is_empty()).then_some(now_ms + SETTLE_MS);
@@ -205,7 +210,9 @@ impl Mirror {
         } = self;
         let (entries, messages) = (state.entries().len(), log.messages.len());
         log.begin_pass();
-        let has_work = !scanner.changes.is_empty() || !state.unconfirmed().is_empty();
+        let crossed = std::mem::take(&mut outbound.crossed);
+        let has_work =
+            !scanner.changes.is_empty() || !state.unconfirmed().is_empty() || !crossed.is_empty();
         if has_work && pass.relay.is_current(&note::notebook()) {
             if !pass.allows_mass_deletion {
                 pass.outcome.mass_deletion =
@@ -215,11 +222,15 @@ impl Mirror {
                 }
             }
             let revision = state.revision();
-            inbound::run(&mut pass, &mut batch, layouts, state, log, &scanner.changes)?;
+            let changes = &scanner.changes;
+            inbound::run(
+                &mut pass, &mut batch, layouts, state, log, changes, &crossed,
+            )?;
             pass.outcome.has_progressed |= state.revision() != revision;
         }
         let layout = layouts.get(&batch.names, state.file_system);
         let plan = outbound.plan(&mut pass, &batch, &layout, state, scanner, log);
+        pass.outcome.has_progressed |= !outbound.crossed.is_subset(&crossed);
         drop(batch);
         (pass.on_stored)();
         outbound::apply(plan, state, log, pass.now_ms)?;

@@ -27,6 +27,8 @@ const FILES: &str = "files";
 const CLAIMS: &str = "claims";
 /// The map that describes a document's file.
 pub(crate) const FILE: &str = "file";
+/// The key in [`FILE`] that a mirror sets to its name with each edit of a note.
+pub(crate) const SAVED_BY: &str = "savedBy";
 const CONTENT: &str = "content";
 const ATTACHMENT_PREFIX: &str = "file-";
 const ATTACHMENT_DIGITS: usize = 32;

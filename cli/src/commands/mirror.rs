@@ -276,6 +276,7 @@ impl Session<'_> {
             mirror
         } else {
             self.is_pass_due = true;
+            self.watcher.forget_listing();
             Mirror::open(
                 Box::new(self.folder.clone()),
                 Batch::begin(self.storage)?,
@@ -284,9 +285,10 @@ impl Session<'_> {
             )?
         };
         self.is_pass_due |= self.link.has_changed() | self.transfers.has_changed();
-        self.is_pass_due |= self
-            .watcher
-            .scan(|is_quiet| mirror.scan(is_quiet, &mut self.log, now_ms()))?;
+        self.watcher.scan(Instant::now(), |is_quiet| {
+            self.is_pass_due |= mirror.scan(is_quiet, &mut self.log, now_ms())?;
+            Ok(mirror.has_new_listing())
+        })?;
         let mut pause = self.watcher.pause();
         self.check_folder()?;
         if self.tidied.is_none() {

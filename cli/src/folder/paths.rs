@@ -3,7 +3,7 @@
 //! Note names are untrusted, because collaborators choose them. Escaping ensures that every path is relative, is not
 //! hidden, and has a Markdown extension unless it belongs to an attachment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::rc::Rc;
 
@@ -105,6 +105,11 @@ pub(crate) fn is_conflict_copy(path: &str) -> bool {
     path.contains(CONFLICT_LABEL)
 }
 
+/// Returns the folders that contain `path`, outermost first.
+pub(crate) fn folders_of(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(at, _)| &path[..at])
+}
+
 /// How a file system compares paths.
 #[derive(Clone, Copy)]
 pub(crate) struct FileSystem {
@@ -156,19 +161,21 @@ pub(crate) struct Layout {
 
 impl Layout {
     pub(crate) fn of(names: &Names) -> Self {
-        Self::of_notes(names, FileSystem::default())
+        Self::new(names, Vec::new(), FileSystem::default())
     }
 
     /// Also gives a path to each listed attachment.
     pub(crate) fn with_attachments(names: &Names, file_system: FileSystem) -> Self {
-        let mut layout = Self::of_notes(names, file_system);
-        for (document, name) in &names.attachments {
-            layout.add(document, to_attachment_path(name));
-        }
-        layout
+        let attachments = names.attachments.iter();
+        let attachments = attachments.map(|(document, name)| (document, to_attachment_path(name)));
+        Self::new(names, attachments.collect(), file_system)
     }
 
-    fn of_notes(names: &Names, file_system: FileSystem) -> Self {
+    fn new(
+        names: &Names,
+        attachments: Vec<(&DocumentName, String)>,
+        file_system: FileSystem,
+    ) -> Self {
         let notes = names
             .listed
             .iter()
@@ -183,16 +190,26 @@ impl Layout {
             file_system,
             ..Self::default()
         };
-        for (document, _, path) in notes {
+        let notes = notes
+            .into_iter()
+            .map(|(document, _, path)| (document, path));
+        let files: Vec<_> = notes.chain(attachments).collect();
+        // A folder keeps its name, and a file of the same name gets a suffix.
+        let folders: BTreeSet<_> = files.iter().flat_map(|(_, it)| folders_of(it)).collect();
+        let folders: BTreeSet<_> = folders.into_iter().map(|it| file_system.key(it)).collect();
+        for (document, mut path) in files {
+            let is_free = |path: &str| {
+                layout.owner(path).is_none() && !folders.contains(&file_system.key(path))
+            };
+            if !is_free(&path) {
+                path = sibling(&path, "", is_free);
+            }
             layout.add(document, path);
         }
         layout
     }
 
-    fn add(&mut self, document: &DocumentName, mut path: String) {
-        if self.owner(&path).is_some() {
-            path = sibling(&path, "", |path| self.owner(path).is_none());
-        }
+    fn add(&mut self, document: &DocumentName, path: String) {
         let key = self.file_system.key(&path);
         if !is_nfc(&key) {
             self.decomposed
@@ -206,10 +223,18 @@ impl Layout {
         self.owners.get(&self.file_system.key(path))
     }
 
-    /// Finds a note whose path equals this one after Unicode normalization.
-    pub(crate) fn equivalent_owner(&self, path: &str) -> Option<&DocumentName> {
-        let key: String = self.file_system.key(path).nfc().collect();
-        self.owners.get(&key).or_else(|| self.decomposed.get(&key))
+    /// Finds the note that a new file stands for. That is the owner of its path, or else a note whose path differs only in Unicode
+    /// normalization, unless `has_file` finds a file of its own for that note and its path.
+    pub(crate) fn note_for(
+        &self,
+        path: &str,
+        has_file: impl Fn(&DocumentName, &str) -> bool,
+    ) -> Option<&DocumentName> {
+        self.owner(path).or_else(|| {
+            let key: String = self.file_system.key(path).nfc().collect();
+            let document = self.owners.get(&key).or_else(|| self.decomposed.get(&key));
+            document.filter(|it| !has_file(it, &self.paths[*it]))
+        })
     }
 }
 

@@ -52,6 +52,11 @@ pub(crate) fn plain_text(bytes: &[u8]) -> Option<String> {
     Decoded::of(bytes).map(|it| it.text)
 }
 
+/// Returns whether two files differ at most in their line endings and their encoding.
+pub(crate) fn has_same_text(a: &[u8], b: &[u8]) -> bool {
+    a == b || plain_text(a).is_some_and(|a| Some(a) == plain_text(b))
+}
+
 /// Merges the changes from `base` to `file` with those from `base` to `note`. Returns `None` for a conflict.
 pub(crate) fn merge(base: &[u8], file: &[u8], note: &[u8]) -> Option<Vec<u8>> {
     if let Some(merged) = merge::whole(base, file, note) {

@@ -1,275 +1,184 @@
-//! Finds the damage when a merged edit has crossed another edit on its way to the relay.
+//! Gives the three-way merge to edits that have crossed on their way to the relay.
 //!
-//! The mirror merges into a note that is in sync, but the result reaches the relay later: after a round trip, or after a restart or
-//! a lost connection. The CRDT merges edits that were made meanwhile character by character. A task that both sides ticked then
-//! reads `[xx]`, and an edit to a line that the other side deleted leaves a fragment in front of the next line.
+//! A mirror merges into a note that is in sync, but the result reaches the relay later. The CRDT combines it with concurrent edits
+//! character by character, which can yield a value that nobody typed. The note's log still has each side: a delta lists the
+//! changes that it depends on, so replaying a part of the log restores any author's version and the common base.
 //!
-//! The mirror therefore remembers the lines that it changed until the relay has acknowledged them, and then checks them. A repair
-//! only deletes characters, and every mirror chooses the same ones, so two repairs that cross do no harm.
+//! Each edit by a mirror is a *save*, and also sets the register [`SAVED_BY`]. A mirror resolves every crossing that it knows before
+//! it saves. Only the saves that no later save has seen can therefore be unresolved, and those are the register's concurrent values.
+//! The [`Resolution`] depends only on the log, so all mirrors compute the same one. Storing it is a save too, so two repairs that
+//! cross are resolved in turn. Edits by other clients that cross only each other stay as the CRDT has merged them.
 
-use std::ops::Range;
+use std::cmp::Reverse;
 
-use driftwood_crdt::{Cursor, Doc, Dot, ReplicaId, Side, Unit, VersionVector};
+use anyhow::Result;
+use driftwood_client::DocumentName;
+use driftwood_crdt::{Delta, Doc, Dot, ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use crate::diff::{Alignment, Fate};
-use crate::note::BODY;
+use crate::batch::Batch;
+use crate::markdown::{self, Markdown};
+use crate::note::{FILE, SAVED_BY};
 
 /// A change that is stored, but that the relay may not have yet.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Unconfirmed {
     pub(super) path: String,
-    /// The hash of the file that was merged or deleted.
+    /// The hash of the file that was merged or deleted. It is empty for a repair.
     pub(super) base: String,
     /// `None` if the file was deleted.
-    pub(super) edit: Option<ChangedLines>,
+    pub(super) edit: Option<Receipt>,
 }
 
-/// The lines that one merge edited or removed. Versions and cursors are in their binary encoding.
+/// Identifies a save in its note's log.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct ChangedLines {
-    before: Vec<u8>,
+pub(super) struct Receipt {
+    /// The note's encoded version right after the save.
     after: Vec<u8>,
-    /// The start and the end of each line.
-    lines: Vec<[Vec<u8>; 2]>,
+    /// The replica that saved. Format 2 of the state lacks it, and its edits did not set [`SAVED_BY`].
+    #[serde(default)]
+    replica: Option<u64>,
 }
 
-#[derive(Debug, Default, PartialEq)]
-pub(super) struct Damage {
-    /// The characters to delete from the body, last first.
-    pub(super) excess: Vec<Range<usize>>,
-    /// Whether the note lacks the file's version of a line, even after the repair.
-    pub(super) is_conflict: bool,
-    /// The text that other users typed into lines that this file no longer has.
-    pub(super) fragments: Vec<String>,
+impl Receipt {
+    /// Returns whether the note has changed since the save, and the log cannot tell which of those changes crossed it.
+    pub(super) fn is_untraceable(&self, doc: &Doc, log: &[Delta]) -> bool {
+        let Ok(after) = VersionVector::decode(&self.after) else {
+            return true;
+        };
+        let replica = self.replica.map(ReplicaId::new);
+        let save = || replica.and_then(|it| Save::find(log, Dot::new(it, after.get(it))));
+        *doc.version() != after && doc.version().includes(&after) && save().is_none()
+    }
 }
 
-impl ChangedLines {
-    /// Records how the body of `after` differs from that of `before`. Returns `None` if lines were only added.
-    pub(super) fn between(before: &Doc, after: &Doc) -> Option<Self> {
-        let texts = [before, after].map(|it| it.text(BODY).to_string());
-        let [old, new] = texts
-            .each_ref()
-            .map(|it| it.split_inclusive('\n').collect::<Vec<_>>());
-        let [old_ranges, new_ranges] = [&old, &new].map(|it| char_ranges(it));
-        let fates = Alignment::of(&old, &new).fates.into_iter();
-        let lines = fates.zip(old_ranges).filter_map(|(fate, range)| {
-            let ends = match fate {
-                Fate::Kept(_) => return None,
-                Fate::Edited(to) => ends_of(after, &new_ranges[to])?,
-                Fate::Deleted | Fate::Replaced(_) => ends_of(before, &range)?,
-            };
-            // A line that has only new characters would later be mistaken for a fragment.
-            let mut dots = range_of(after, &ends)
-                .filter_map(|at| dot_at(after, at))
-                .peekable();
-            (dots.peek().is_none() || dots.any(|it| before.version().contains(it)))
-                .then(|| ends.map(|it| it.encode()))
-        });
-        let lines: Vec<_> = lines.collect();
-        (!lines.is_empty()).then(|| Self {
-            before: before.version().encode(),
-            after: after.version().encode(),
-            lines,
+/// Makes `file` the content of a note, as a save by the mirror `name`.
+pub(super) fn save(doc: &mut Doc, file: &Markdown, name: &str, now_ms: u64) -> Result<Receipt> {
+    let current = Markdown::of(doc);
+    file.write(&mut doc.edit(now_ms), &current)?;
+    doc.edit(now_ms).map(FILE).set(SAVED_BY, name)?;
+    Ok(Receipt {
+        after: doc.version().encode(),
+        replica: Some(doc.replica().get()),
+    })
+}
+
+/// Returns whether the mirror `name` made one of the saves that may be unresolved.
+pub(super) fn is_saved_by(doc: &Doc, name: &str) -> bool {
+    let saves = doc.map(FILE).conflicts(SAVED_BY);
+    saves.iter().any(|it| it.value.as_str() == Some(name))
+}
+
+/// The three-way merge of crossed edits.
+#[derive(Debug, PartialEq)]
+pub(super) struct Resolution {
+    pub(super) content: Vec<u8>,
+    /// The versions of the file that conflict with `content`.
+    pub(super) rejected: Vec<Vec<u8>>,
+}
+
+impl Resolution {
+    /// Returns `None` if no edits have crossed, or if the note already has their three-way merge.
+    pub(super) fn of(batch: &Batch, document: &DocumentName, doc: &Doc) -> Result<Option<Self>> {
+        Ok(if doc.map(FILE).has(SAVED_BY) {
+            Self::from_log(doc, &batch.log(document)?)
+        } else {
+            None
         })
     }
 
-    /// Checks the lines in the current note. Returns `None` if they are intact.
-    pub(super) fn damage(&self, doc: &Doc) -> Option<Damage> {
-        let before = VersionVector::decode(&self.before).ok()?;
-        let after = VersionVector::decode(&self.after).ok()?;
-        if *doc.version() == after || !doc.version().includes(&after) {
-            return None;
+    fn from_log(doc: &Doc, log: &[Delta]) -> Option<Self> {
+        let dots = doc.map(FILE).conflicts(SAVED_BY).into_iter();
+        let mut saves: Vec<_> = dots.filter_map(|it| Save::find(log, it.dot)).collect();
+        match &saves[..] {
+            [] => return None,
+            [only] if version_without(log, [only]) == only.before => return None,
+            _ => {}
         }
-        let author = |at| match dot_at(doc, at) {
-            Some(dot) if !after.contains(dot) => Author::Other(dot.replica),
-            Some(dot) if !before.contains(dot) => Author::This(dot.replica),
-            _ => Author::Earlier,
-        };
-        let body: Vec<char> = doc.text(BODY).to_string().chars().collect();
-        let mut damage = Damage::default();
-        for [start, end] in &self.lines {
-            let ends = [Cursor::decode(start).ok()?, Cursor::decode(end).ok()?];
-            let chars = range_of(doc, &ends).map(|at| (at, author(at)));
-            let chars: Vec<_> = chars.collect();
-            let runs = chars.chunk_by(|a, b| a.1 == b.1).map(|run| Run {
-                range: run[0].0..run[0].0 + run.len(),
-                author: run[0].1,
-            });
-            let runs: Vec<_> = runs.collect();
-            if runs.iter().any(|it| it.author == Author::Earlier) {
-                damage.add_collisions(&body, &runs);
-            } else {
-                damage.add_fragments(&body, &runs);
+        // An earlier save wins a conflict. Saves that other clients have built on come first, and then those that knew the most.
+        let size = |version: &VersionVector| version.ahead_of(&VersionVector::new());
+        saves.sort_by_cached_key(|it| {
+            let independent =
+                size(&version_without(log, [it])) + size(&it.after) - size(&it.before);
+            (independent, Reverse(size(&it.before)), it.dot)
+        });
+        let mut version = version_without(log, &saves);
+        let (mut content, mut rejected) = (render_at(log, &version)?, Vec::new());
+        for (index, save) in saves.iter().enumerate() {
+            version.merge(&save.after);
+            let (base, ours) = (render_at(log, &save.before)?, render_at(log, &save.after)?);
+            let combined = render_at(log, &version)?;
+            // Lines that both sides added in one place can stay in the order that the CRDT gave them.
+            let merged = markdown::merge(&base, &content, &ours).filter(|it| *it == combined);
+            let merged = merged.or_else(|| markdown::merge(&base, &ours, &content));
+            // Other clients saw the CRDT's result. If their later edits fit only that, it stays.
+            version = version_without(log, &saves[index + 1..]);
+            let later = render_at(log, &version)?;
+            let rebased = markdown::merge(&combined, merged.as_ref().unwrap_or(&content), &later);
+            if merged.is_none() || rebased.is_none() {
+                rejected.push(ours);
             }
+            if rebased.is_none() && content != base {
+                rejected.push(content);
+            }
+            content = rebased.unwrap_or(later);
         }
-        damage.excess.sort_by_key(|it| std::cmp::Reverse(it.start));
-        damage.excess.dedup();
-        (damage != Damage::default()).then_some(damage)
+        (!rejected.is_empty() || content != Markdown::of(doc).render())
+            .then_some(Self { content, rejected })
     }
 }
 
-/// Who inserted a character, in relation to the merge.
-#[derive(Clone, Copy, PartialEq)]
-enum Author {
-    /// The character is older than the merge.
-    Earlier,
-    This(ReplicaId),
-    Other(ReplicaId),
+/// A save, with the versions of the note that its author had before and after it.
+struct Save {
+    dot: Dot,
+    before: VersionVector,
+    after: VersionVector,
 }
 
-/// Adjacent characters of one author.
-struct Run {
-    range: Range<usize>,
-    author: Author,
-}
-
-impl Damage {
-    /// Handles the insertions that two authors made in one place of a line.
-    fn add_collisions(&mut self, body: &[char], runs: &[Run]) {
-        for pair in runs.windows(2) {
-            let ((Author::This(first), Author::Other(second))
-            | (Author::Other(first), Author::This(second))) = (pair[0].author, pair[1].author)
-            else {
-                continue;
-            };
-            let [left, right] = [0, 1].map(|at| &body[pair[at].range.clone()]);
-            if left == right {
-                self.excess
-                    .push(pair[usize::from(first < second)].range.clone());
-            } else {
-                // Words that stand side by side are both readable. Other text may be a mixture that nobody wrote.
-                let boundary = pair[1].range.start;
-                let has_word = |run: &[char]| run.iter().any(|it| !it.is_whitespace());
-                self.is_conflict |= !(has_word(left)
-                    && has_word(right)
-                    && body[boundary - 1..=boundary]
-                        .iter()
-                        .any(|it| it.is_whitespace()));
+impl Save {
+    /// Returns `None` if a checkpoint has merged the save, or a change that it depends on, with later changes.
+    fn find(log: &[Delta], dot: Dot) -> Option<Self> {
+        let index = log.iter().position(|it| it.to().contains(dot))?;
+        let delta = Some(&log[index]).filter(|it| it.to().len() == 1 && !it.from().is_empty())?;
+        // A delta may omit the dependencies that those of its author's earlier deltas imply.
+        let (mut before, mut recorded) = (delta.from().clone(), VersionVector::new());
+        for earlier in log[..index].iter().rev() {
+            if before.includes(earlier.to()) {
+                before.merge(earlier.from());
+                recorded.merge(earlier.to());
             }
         }
-    }
-
-    /// Handles the insertions that are all that is left of a deleted line. Complete lines among them stay.
-    fn add_fragments(&mut self, body: &[char], runs: &[Run]) {
-        for Run { range, author } in runs.iter().rev() {
-            let line_break = range.clone().rfind(|&at| body[at] == '\n');
-            let fragment = line_break.map_or(range.start, |at| at + 1)..range.end;
-            if !fragment.is_empty() {
-                if matches!(author, Author::This(_)) {
-                    self.is_conflict = true;
-                } else {
-                    self.fragments.push(body[fragment.clone()].iter().collect());
-                }
-                self.excess.push(fragment);
-            }
-            if line_break.is_some() {
-                return;
-            }
-        }
+        let mut after = before.clone();
+        after.merge(delta.to());
+        (recorded == before).then_some(Self { dot, before, after })
     }
 }
 
-fn char_ranges(lines: &[&str]) -> Vec<Range<usize>> {
-    let ranges = lines.iter().scan(0, |end, line| {
-        let start = *end;
-        *end += line.chars().count();
-        Some(start..*end)
-    });
-    ranges.collect()
+/// Returns the latest version that has none of these saves, and no change that depends on one.
+fn version_without<'a>(
+    log: &[Delta],
+    saves: impl IntoIterator<Item = &'a Save> + Copy,
+) -> VersionVector {
+    let mut version = VersionVector::new();
+    for delta in log {
+        if version.includes(delta.from())
+            && !saves.into_iter().any(|it| delta.to().contains(it.dot))
+        {
+            version.merge(delta.to());
+        }
+    }
+    version
 }
 
-/// Returns cursors that are anchored to the first and the last character of a range.
-fn ends_of(doc: &Doc, range: &Range<usize>) -> Option<[Cursor; 2]> {
-    let cursor = |at, side| doc.text(BODY).cursor(Unit::Chars, at, side).ok();
-    Some([
-        cursor(range.start, Side::Right)?,
-        cursor(range.end, Side::Left)?,
-    ])
-}
-
-/// Returns the current range between two cursors.
-fn range_of(doc: &Doc, ends: &[Cursor; 2]) -> Range<usize> {
-    let [start, end] = ends.map(|it| doc.text(BODY).resolve(&it).chars);
-    start..end
-}
-
-fn dot_at(doc: &Doc, at: usize) -> Option<Dot> {
-    doc.text(BODY)
-        .cursor(Unit::Chars, at, Side::Right)
-        .ok()?
-        .dot()
+/// Returns the note's file at an earlier version, or `None` if the log's deltas do not add up to that version.
+fn render_at(log: &[Delta], version: &VersionVector) -> Option<Vec<u8>> {
+    let mut doc = Doc::new(ReplicaId::new(0));
+    doc.keep_tombstones(true);
+    for delta in log.iter().filter(|it| version.includes(it.to())) {
+        doc.merge(delta).ok()?;
+    }
+    (doc.version() == version).then(|| Markdown::of(&doc).render())
 }
 
 #[cfg(test)]
-mod tests {
-    use anyhow::Result;
-
-    use super::*;
-    use crate::markdown::Markdown;
-
-    fn edited(base: &Doc, replica: u64, text: &str) -> Result<Doc> {
-        let mut doc = base.clone();
-        doc.set_replica(ReplicaId::new(replica));
-        let mut edit = doc.edit(0);
-        Markdown::parse(text.as_bytes())?.write(&mut edit, &Markdown::of(base))?;
-        edit.commit();
-        Ok(doc)
-    }
-
-    /// Lets two mirrors edit a text at once, and then repair it at once. Returns the result, and what each of them found.
-    fn crossed(base: &str, texts: [&str; 2]) -> Result<(String, [Damage; 2])> {
-        let base = edited(&Doc::new(ReplicaId::new(1)), 1, base)?;
-        let sides = [edited(&base, 2, texts[0])?, edited(&base, 3, texts[1])?];
-        let (mut result, mut found) = (base.clone(), [Damage::default(), Damage::default()]);
-        for (at, side) in sides.iter().enumerate() {
-            let mut doc = side.clone();
-            doc.merge(&sides[1 - at].delta_since(base.version()))?;
-            let lines = ChangedLines::between(&base, side);
-            found[at] = lines.and_then(|it| it.damage(&doc)).unwrap_or_default();
-            let mut edit = doc.edit(0);
-            for range in &found[at].excess {
-                edit.text(BODY).delete(range.clone())?;
-            }
-            edit.commit();
-            result.merge(&doc.delta_since(result.version()))?;
-        }
-        Ok((result.text(BODY).to_string(), found))
-    }
-
-    #[test]
-    fn task_that_both_sides_ticked_has_one_tick() -> Result<()> {
-        let (text, found) = crossed("[ ] buy milk\n", ["[x] buy milk\n"; 2])?;
-        assert_eq!(text, "[x] buy milk\n");
-        assert!(found.iter().all(|it| !it.is_conflict));
-        Ok(())
-    }
-
-    #[test]
-    fn edit_to_a_deleted_line_leaves_no_fragment_and_is_reported_on_both_sides() -> Result<()> {
-        let (text, [editor, deleter]) = crossed(
-            "buy milk\npay rent\n",
-            ["buy oat milk\npay rent\n", "pay rent\n"],
-        )?;
-        assert_eq!(text, "pay rent\n");
-        assert!(editor.is_conflict);
-        assert_eq!(deleter.fragments.concat().trim(), "oat");
-        Ok(())
-    }
-
-    #[test]
-    fn different_replacements_of_one_word_are_a_conflict() -> Result<()> {
-        let (_, found) = crossed("we meet at 6\n", ["we meet at 5\n", "we meet at 9\n"])?;
-        assert!(found.iter().all(|it| it.is_conflict));
-        Ok(())
-    }
-
-    #[test]
-    fn edits_to_different_words_and_lines_need_no_repair() -> Result<()> {
-        let texts = ["[x] buy milk\n", "[ ] buy milk today\npay rent\ncall Ann\n"];
-        let (text, found) = crossed("[ ] buy milk\npay rent\n", texts)?;
-        assert_eq!(text, "[x] buy milk today\ncall Ann\n");
-        assert_eq!(found, [Damage::default(), Damage::default()]);
-        Ok(())
-    }
-}
+mod tests;

@@ -4,9 +4,11 @@
 //!
 //! 1. The same inode and birth time.
 //! 2. The same path with the same or similar content, as after a save through a temporary file.
-//! 3. Identical content at another path.
-//! 4. Much of the text that no other note has, at another path. Headings do not count, because templates supply them.
+//! 3. Identical content that no other note has, at another path.
+//! 4. Much of the text that no other note has, at another path, unless the two look like one template that was filled in twice.
 //! 5. The same path.
+//!
+//! A rename without the first kind of evidence is a guess, which the scanner withdraws if the old path returns.
 //!
 //! A file without evidence is a new file. That errs on the safe side: a missed rename keeps both notes, while a false one would
 //! send edits to the wrong file.
@@ -18,6 +20,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use unicode_segmentation::UnicodeSegmentation as _;
 
 use super::files::hash;
+use crate::diff::{has_words, loses_text, Alignment, Fate};
 use crate::folder::paths::{is_conflict_copy, is_markdown};
 use crate::folder::FileId;
 
@@ -34,10 +37,13 @@ pub(super) struct File<'a> {
 
 /// The texts of Markdown files. They are requested only if cheaper evidence does not decide.
 pub(super) trait Texts {
-    fn old(&self, index: usize) -> Option<String>;
+    /// Returns the versions of an old file that an editor may have saved, the latest last.
+    fn old(&self, index: usize) -> Vec<String>;
     fn current(&self, index: usize) -> Option<String>;
     /// Returns the texts of all other notes than those of these old files.
     fn others(&self, except: &BTreeSet<usize>) -> impl Iterator<Item = String>;
+    /// Returns whether a note whose file has not changed has the content of this old file.
+    fn has_twin(&self, index: usize) -> bool;
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,9 +81,8 @@ pub(super) fn identify(
         |from, to| {
             !old_hashes.contains(&current[to].hash)
                 && texts
-                    .old(from)
-                    .zip(texts.current(to))
-                    .is_some_and(|(a, b)| are_similar(&a, &b))
+                    .current(to)
+                    .is_some_and(|it| are_similar(&texts.old(from).join("\n"), &it))
         },
     );
 
@@ -87,9 +92,13 @@ pub(super) fn identify(
         |it| Some((it.hash.filter(|it| *it != empty)?, file_name(it.path))),
         any,
     );
-    matching.pair_by(|it| it.hash.filter(|it| *it != empty), any);
+    matching.pair_by(
+        |it| it.hash.filter(|it| *it != empty),
+        |from, _| !texts.has_twin(from),
+    );
     matching.pair_by_distinctive_text(texts);
     matching.pair_by(|it| Some(it.path), any);
+    matching.resolve_conflicts();
     matching.identities
 }
 
@@ -149,6 +158,27 @@ impl<'a> Matching<'a> {
         }
     }
 
+    /// A conflict copy that is moved over another file becomes that note's new content, so concurrent edits of the note merge with it.
+    fn resolve_conflicts(&mut self) {
+        for copy in (0..self.old.len()).filter(|&at| is_conflict_copy(self.old[at].path)) {
+            let Identity::Found(to) = self.identities[copy] else {
+                continue;
+            };
+            let Some(note) = self
+                .old
+                .iter()
+                .position(|it| it.path == self.current[to].path)
+            else {
+                continue;
+            };
+            match self.identities[note] {
+                Identity::Missing => self.identities.swap(copy, note),
+                Identity::Undecided => self.identities[copy] = Identity::Undecided,
+                Identity::Found(_) => {}
+            }
+        }
+    }
+
     fn postpone_for_unfinished_files(&mut self) {
         let unfinished = self
             .open_current()
@@ -171,7 +201,7 @@ impl<'a> Matching<'a> {
         // The only old file that has each shingle.
         let mut owners: BTreeMap<u64, Option<usize>> = BTreeMap::new();
         for &from in &open {
-            for shingle in shingles(&texts.old(from).unwrap_or_default()) {
+            for shingle in shingles(&texts.old(from).join("\n")) {
                 owners
                     .entry(shingle)
                     .and_modify(|it| *it = None)
@@ -200,7 +230,11 @@ impl<'a> Matching<'a> {
                 {
                     let has_other_name =
                         file_name(self.old[from].path) != file_name(self.current[to].path);
-                    pairs.push((Reverse(shared), has_other_name, from, to));
+                    let is_sibling =
+                        |new: String| texts.old(from).iter().all(|it| share_template(it, &new));
+                    if !(has_other_name && texts.current(to).is_some_and(is_sibling)) {
+                        pairs.push((Reverse(shared), has_other_name, from, to));
+                    }
                 }
             }
         }
@@ -227,7 +261,8 @@ fn file_name(path: &str) -> &str {
 fn shingles(text: &str) -> BTreeSet<u64> {
     let mut shingles = BTreeSet::new();
     for line in text.lines().filter(|line| !line.starts_with('#')) {
-        let mut previous = "";
+        // A ticked task is still the same text.
+        let (line, mut previous) = (line.replacen("[x]", "", 1), "");
         for word in line.unicode_words() {
             let mut hasher = DefaultHasher::new();
             (std::mem::replace(&mut previous, word), word).hash(&mut hasher);
@@ -235,6 +270,27 @@ fn shingles(text: &str) -> BTreeSet<u64> {
         }
     }
     shingles
+}
+
+/// Returns whether two texts differ as two copies of a template do: in their titles, or in what fills several of its places.
+fn share_template(a: &str, b: &str) -> bool {
+    let [a, b] = [a, b].map(|text| text.lines().filter(|it| has_words(it)).collect::<Vec<_>>());
+    let titles = [&a, &b].map(|lines| {
+        let mut lines = lines.iter();
+        lines.find(|it| it.starts_with("# ") || it.starts_with("title:"))
+    });
+    let label = |line: &str| line.split_once(':').map(|it| it.0.to_owned());
+    let fates = Alignment::of(&a, &b).fates;
+    let refilled = a.iter().zip(fates).filter(|(old, fate)| match fate {
+        Fate::Kept(_) | Fate::Deleted => false,
+        Fate::Edited(to) => loses_text(old, b[*to]) && loses_text(b[*to], old),
+        // A replaced passage is one place, but each field in it is another.
+        Fate::Replaced(new) => {
+            !new.is_empty()
+                || label(old).is_some_and(|it| b.iter().any(|new| label(new).as_ref() == Some(&it)))
+        }
+    });
+    matches!(titles, [Some(a), Some(b)] if a != b) || refilled.count() > 1
 }
 
 fn are_similar(a: &str, b: &str) -> bool {
@@ -252,8 +308,12 @@ mod tests {
     struct Samples<'a>(&'a [Sample<'a>], &'a [Sample<'a>], &'a [&'a str]);
 
     impl Texts for Samples<'_> {
-        fn old(&self, index: usize) -> Option<String> {
-            Some(self.0[index].2.to_owned())
+        fn old(&self, index: usize) -> Vec<String> {
+            vec![self.0[index].2.to_owned()]
+        }
+
+        fn has_twin(&self, index: usize) -> bool {
+            self.2.contains(&self.0[index].2)
         }
 
         fn current(&self, index: usize) -> Option<String> {
@@ -347,11 +407,36 @@ mod tests {
     }
 
     #[test]
+    fn short_task_is_followed_through_a_rename_although_it_was_ticked() {
+        let [old, new] = ["- [ ] buy oat milk", "- [x] buy oat milk"];
+        assert_eq!(
+            found(&[("a.md", 1, old)], &[("b.md", 2, new)], &[]),
+            [Some(0)]
+        );
+    }
+
+    #[test]
     fn text_from_a_template_is_no_evidence_of_a_rename() {
         let form = "## Agenda\nList the topics here, one per line\n";
         let (alder, birch) = (format!("# Alder\n{form}"), format!("# Birch\n{form}"));
         assert_eq!(
             found(&[("a.md", 1, &alder)], &[("b.md", 2, &birch)], &[form]),
+            [None]
+        );
+    }
+
+    #[test]
+    fn notes_from_a_template_that_is_not_in_the_folder_are_no_renames() {
+        let form = "List the topics here, one per line\nSend the minutes to everyone who came\n";
+        for [a, b] in [
+            ["# Alder\n", "# Birch\n"],
+            ["Client: Alder\nRoom: 12\n", "Client: Birch\nRoom: 7\n"],
+        ] {
+            let (a, b) = (format!("{a}{form}"), format!("{b}{form}"));
+            assert_eq!(found(&[("a.md", 1, &a)], &[("b.md", 2, &b)], &[]), [None]);
+        }
+        assert_eq!(
+            found(&[("a.md", 1, form)], &[("b.md", 2, form)], &[form]),
             [None]
         );
     }

@@ -9,7 +9,7 @@ use anyhow::{ensure, Result};
 use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::Doc;
 
-use super::crossing::{ChangedLines, Unconfirmed};
+use super::crossing::{self, Receipt, Resolution, Unconfirmed};
 use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
@@ -63,11 +63,13 @@ struct Inbound<'a, 'p> {
     merges: Entries,
     /// The changes of this batch that must be checked once the relay has them.
     unconfirmed: BTreeMap<DocumentName, Unconfirmed>,
-    /// The notes that this batch repairs. Their files wait for the next one.
+    /// The notes that need a repair. Their files wait for the next batch.
     repaired: BTreeSet<DocumentName>,
+    /// The notes that this batch lists again, because their deletion crossed an edit.
+    relisted: Vec<DocumentName>,
 }
 
-/// Applies one batch of file changes to the notes.
+/// Applies one batch of file changes to the notes, and repairs the `crossed` ones.
 pub(super) fn run(
     pass: &mut Pass<'_>,
     batch: &mut Batch,
@@ -75,6 +77,7 @@ pub(super) fn run(
     state: &mut State,
     log: &mut Log,
     changes: &Changes,
+    crossed: &BTreeSet<DocumentName>,
 ) -> Result<()> {
     let mut inbound = Inbound {
         layout: layouts.get(&batch.names, state.file_system),
@@ -84,6 +87,7 @@ pub(super) fn run(
         merges: Entries::new(),
         unconfirmed: BTreeMap::new(),
         repaired: BTreeSet::new(),
+        relisted: Vec::new(),
         pass,
         batch,
         state,
@@ -92,6 +96,11 @@ pub(super) fn run(
     for (document, change) in inbound.state.unconfirmed().clone() {
         if inbound.pass.relay.is_current(&document) {
             inbound.confirm(document, &change);
+        }
+    }
+    for document in crossed {
+        if let Some(entry) = inbound.syncable_entry(document) {
+            inbound.is_resolved(document, &entry.path);
         }
     }
     for document in &changes.deleted {
@@ -134,7 +143,7 @@ impl Inbound<'_, '_> {
         }
         self.state.save()?;
         self.batch.store()?;
-        for document in self.repaired {
+        for document in self.relisted {
             self.state.set_unconfirmed(document, None);
         }
         if has_merges {
@@ -181,7 +190,7 @@ impl Inbound<'_, '_> {
         document: &DocumentName,
         path: &str,
         base: String,
-        edit: Option<ChangedLines>,
+        edit: Option<Receipt>,
     ) {
         if !matches!(self.pass.relay, Relay::None) {
             let path = path.to_owned();
@@ -192,56 +201,80 @@ impl Inbound<'_, '_> {
 
     /// Checks a change that the relay now has against the edits that it crossed on its way there.
     fn confirm(&mut self, document: DocumentName, change: &Unconfirmed) {
-        let repaired = self
-            .batch
-            .load(&document)
-            .and_then(|doc| match &change.edit {
-                Some(lines) => self.repair(&document, doc, change, lines),
-                None if self.batch.names.contains(&document)
-                    || doc.version().is_empty()
-                    || self.has_content(&doc, &change.path, &change.base) =>
-                {
-                    Ok(false)
-                }
-                // An edit wins over a concurrent deletion.
-                None => self.batch.list(&document).map(|()| true),
-            });
-        if self.log.check(&change.path, repaired) == Some(true) {
-            self.repaired.insert(document);
-        } else {
+        let is_confirmed = match &change.edit {
+            Some(receipt) => self.confirm_edit(&document, change, receipt),
+            None => self.confirm_deletion(&document, change),
+        };
+        if self.log.check(&change.path, is_confirmed) == Some(true) {
             self.state.set_unconfirmed(document, None);
         }
     }
 
-    /// Returns whether the note needed a repair.
-    fn repair(
+    fn confirm_deletion(&mut self, document: &DocumentName, change: &Unconfirmed) -> Result<bool> {
+        let doc = self.batch.load(document)?;
+        if self.batch.names.contains(document)
+            || doc.version().is_empty()
+            || self.has_content(&doc, &change.path, &change.base)
+        {
+            return Ok(true);
+        }
+        // An edit wins over a concurrent deletion.
+        self.batch.list(document)?;
+        self.repaired.insert(document.clone());
+        self.relisted.push(document.clone());
+        Ok(false)
+    }
+
+    fn confirm_edit(
         &mut self,
         document: &DocumentName,
-        mut doc: Doc,
         change: &Unconfirmed,
-        lines: &ChangedLines,
+        receipt: &Receipt,
     ) -> Result<bool> {
-        let (path, Some(damage)) = (&change.path, lines.damage(&doc)) else {
+        let (path, doc) = (&change.path, self.batch.load(document)?);
+        if receipt.is_untraceable(&doc, &self.batch.log(document)?) {
+            let note = plain_text(&Markdown::of(&doc).render()).unwrap_or_default();
+            let lines: BTreeSet<_> = note.lines().collect();
+            let is_intact = |it: &str| it.lines().all(|line| lines.contains(line));
+            let saved = self.state.base(&change.base);
+            if let Some(saved) = saved.filter(|it| !plain_text(it).is_some_and(|it| is_intact(&it)))
+            {
+                let cause = "the file's changes may have crossed changes from elsewhere";
+                self.keep_version(path, &saved, cause)?;
+            }
+        }
+        Ok(self.is_resolved(document, path))
+    }
+
+    /// Returns whether a note is free of unresolved crossings. Otherwise repairs it, and its file must wait.
+    fn is_resolved(&mut self, document: &DocumentName, path: &str) -> bool {
+        let repair = self.repair(document, path);
+        let is_resolved = self.log.check(path, repair) == Some(false);
+        if !is_resolved {
+            self.repaired.insert(document.clone());
+        }
+        is_resolved
+    }
+
+    /// Returns whether the note needed a repair.
+    fn repair(&mut self, document: &DocumentName, path: &str) -> Result<bool> {
+        let mut doc = self.batch.load(document)?;
+        let Some(Resolution { content, rejected }) = Resolution::of(self.batch, document, &doc)?
+        else {
             return Ok(false);
         };
-        if let Some(bytes) = self.state.base(&change.base).filter(|_| damage.is_conflict) {
-            let cause = "the file's changes crossed changes from elsewhere to the same line";
-            self.keep_copy(path, &change.base, cause, |state, copy| {
-                state.files.write(copy, &bytes)
-            })?;
+        if !rejected.is_empty() && !self.knows_copies_of(path) {
+            return Ok(true);
         }
-        if !damage.fragments.is_empty() {
-            self.keep_in_trash(path, &Markdown::of(&doc).render())?;
-            let fragments = &damage.fragments;
-            self.log.warn(path, format_args!("text was typed elsewhere into lines that this file no longer has, and is now only in the trash: {fragments:?}"));
+        for version in rejected {
+            let cause = "two overlapping changes crossed on their way to the relay";
+            self.keep_version(path, &version, cause)?;
         }
-        if !damage.excess.is_empty() {
-            for range in damage.excess {
-                doc.edit(self.pass.now_ms).text(note::BODY).delete(range)?;
-            }
-            self.batch.commit(document, &mut doc);
-            self.actions.push(("repaired", path.clone(), None));
-        }
+        let file = Markdown::parse(&content)?;
+        let receipt = crossing::save(&mut doc, &file, self.pass.claimant, self.pass.now_ms)?;
+        self.batch.commit(document, &mut doc);
+        self.await_relay(document, path, String::new(), Some(receipt));
+        self.actions.push(("repaired", path.to_owned(), None));
         Ok(true)
     }
 
@@ -250,6 +283,9 @@ impl Inbound<'_, '_> {
         let Some(entry) = self.syncable_entry(document) else {
             return Ok(());
         };
+        if !self.is_resolved(document, &entry.path) {
+            return Ok(());
+        }
         let path = self.layout.paths.get(document);
         if path.is_some_and(|it| self.state.file_system.is_same_name(it, &entry.name))
             && self
@@ -275,6 +311,7 @@ impl Inbound<'_, '_> {
             self.actions.push(("renamed", from, Some(to)));
         }
         entry.name.clone_from(&entry.path);
+        entry.guess = None;
         self.updates.insert(document.clone(), Some(entry));
         Ok(())
     }
@@ -325,6 +362,9 @@ impl Inbound<'_, '_> {
         saved: &Saved,
         bytes: &[u8],
     ) -> Result<Synced> {
+        if !self.is_resolved(document, &entry.path) {
+            return Ok(None);
+        }
         let (path, mut doc) = (&entry.path, self.batch.load(document)?);
         let is_merged = if is_markdown(path) {
             self.merge_note(document, entry, &mut doc, bytes)?
@@ -338,6 +378,9 @@ impl Inbound<'_, '_> {
         } else {
             return Ok(None);
         };
+        if !is_merged && !self.knows_copies_of(path) {
+            return Ok(None);
+        }
         self.batch.list(document)?;
         if is_merged {
             self.batch.commit(document, &mut doc);
@@ -364,8 +407,7 @@ impl Inbound<'_, '_> {
         doc: &mut Doc,
         bytes: &[u8],
     ) -> Result<bool> {
-        let current = Markdown::of(doc);
-        let note = current.render();
+        let note = Markdown::of(doc).render();
         // Without the stored base, its hash still shows whether the note has changed.
         let is_base = hash(&note) == entry.base || note == bytes;
         let base = self
@@ -382,11 +424,8 @@ impl Inbound<'_, '_> {
             if let Some(warning) = &file.warning {
                 self.log.warn(&entry.path, warning);
             }
-            let before = doc.clone();
-            file.write(&mut doc.edit(self.pass.now_ms), &current)?;
-            if let Some(lines) = ChangedLines::between(&before, doc) {
-                self.await_relay(document, &entry.path, hash(bytes), Some(lines));
-            }
+            let receipt = crossing::save(doc, &file, self.pass.claimant, self.pass.now_ms)?;
+            self.await_relay(document, &entry.path, hash(bytes), Some(receipt));
         }
         self.keep_overwritten(entry, &base, bytes)?;
         Ok(true)
@@ -404,9 +443,7 @@ impl Inbound<'_, '_> {
             .filter_map(|it| self.state.base_text(it));
         if earlier.any(|earlier| skips_update(&earlier, &old, &new)) {
             let cause = "the save removed all text that had just arrived, so the editor may not have reloaded the file";
-            return self.keep_copy(&entry.path, &entry.base, cause, |state, copy| {
-                state.files.write(copy, base)
-            });
+            return self.keep_version(&entry.path, base, cause);
         }
         self.keep_in_trash(&entry.path, base)
     }
@@ -419,7 +456,24 @@ impl Inbound<'_, '_> {
         Ok(())
     }
 
-    /// Has `create` make a conflict copy of `path` with the given hash, unless one exists from an interrupted attempt.
+    fn keep_version(&mut self, path: &str, bytes: &[u8], cause: &str) -> Result<()> {
+        self.keep_copy(path, &hash(bytes), cause, |state, copy| {
+            state.files.write(copy, bytes)
+        })
+    }
+
+    /// Returns whether the conflict copies that other devices have made of `path` are downloaded, so that none is made twice.
+    fn knows_copies_of(&self, path: &str) -> bool {
+        let mut are_known = true;
+        paths::conflict_copy(path, |copy| {
+            let owner = self.layout.owner(copy);
+            are_known &= owner.is_none_or(|it| self.pass.relay.is_current(it));
+            self.is_free(copy)
+        });
+        are_known
+    }
+
+    /// Has `create` make a conflict copy of `path` with the given hash, unless an interrupted attempt or another device has made it.
     fn keep_copy(
         &mut self,
         path: &str,
@@ -429,9 +483,14 @@ impl Inbound<'_, '_> {
     ) -> Result<()> {
         let files = &self.state.files;
         let is_done = |copy: &str| {
-            files
-                .hash(copy)
-                .is_ok_and(|it| it.as_deref() == Some(content))
+            let arriving = self.layout.owner(copy);
+            let arriving = arriving.filter(|it| self.entry(it).is_none());
+            match files.hash(copy) {
+                Ok(Some(hash)) => hash == content,
+                _ => arriving
+                    .and_then(|it| self.batch.load(it).ok())
+                    .is_some_and(|doc| self.has_content(&doc, copy, content)),
+            }
         };
         let copy = paths::conflict_copy(path, |it| self.is_free(it) || is_done(it));
         if !is_done(&copy) {
@@ -447,16 +506,10 @@ impl Inbound<'_, '_> {
     }
 
     fn create(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
-        let namesake = || {
-            let document = self.layout.equivalent_owner(path)?;
-            let has_own_file = self
-                .state
-                .files
-                .metadata(&self.layout.paths[document])
-                .is_some();
-            (!has_own_file && self.entry(document).is_none()).then_some(document)
+        let has_file = |document: &DocumentName, path: &str| {
+            self.state.files.metadata(path).is_some() || self.entry(document).is_some()
         };
-        if let Some(document) = self.layout.owner(path).or_else(namesake).cloned() {
+        if let Some(document) = self.layout.note_for(path, has_file).cloned() {
             return self.adopt(document, path, saved, bytes);
         }
         let imported = if is_markdown(path) {
@@ -492,7 +545,9 @@ impl Inbound<'_, '_> {
             "waiting for the note of this name to download"
         );
         let is_equal = if is_markdown(path) {
-            plain_text(&Markdown::of(&doc).render()) == plain_text(bytes)
+            let resolution = Resolution::of(self.batch, &document, &doc)?;
+            let note = resolution.map_or_else(|| Markdown::of(&doc).render(), |it| it.content);
+            markdown::has_same_text(&note, bytes)
         } else {
             note::attachment(&doc).is_some_and(|it| it.sha256() == saved.hash)
         };
@@ -501,10 +556,19 @@ impl Inbound<'_, '_> {
         }
         // The file and the note have no common ancestor, so an insertion in one cannot be distinguished from a deletion in the
         // other.
-        let copy = paths::conflict_copy(path, |it| self.is_free(it));
-        self.state.files.relocate(path, &copy)?;
-        self.log
-            .conflict(path, &copy, "a different note already has this name");
+        if !self.knows_copies_of(path) {
+            return Ok(None);
+        }
+        let (cause, mut is_moved) = ("a different note already has this name", false);
+        self.keep_copy(path, &saved.hash, cause, |state, copy| {
+            is_moved = true;
+            state.files.relocate(path, copy)
+        })?;
+        if !is_moved {
+            let target = trash::free_path(&*self.state.files, path, self.pass.now_ms);
+            self.state.files.relocate(path, &target)?;
+            self.pass.outcome.has_progressed = true;
+        }
         Ok(None)
     }
 

@@ -7,6 +7,7 @@ use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
 use unicode_normalization::UnicodeNormalization as _;
 
+use super::crossing::{self, Resolution};
 use super::files::hash;
 use super::log::Log;
 use super::scanner::Scanner;
@@ -27,6 +28,8 @@ pub(super) struct Outbound {
     rendered: BTreeMap<DocumentName, (VersionVector, String)>,
     /// Whether the last plan left out a note because of the state of a file.
     pub(super) is_blocked: bool,
+    /// The notes in which a save of this mirror has crossed another edit. Their files wait until the next pass has repaired them.
+    pub(super) crossed: BTreeSet<DocumentName>,
 }
 
 #[derive(Default)]
@@ -70,7 +73,10 @@ impl Occupied {
 
     fn is_free(&self, path: &str) -> bool {
         let key = self.file_system.key(path);
-        !self.tracked.contains(&key) && !self.new.contains(&key.nfc().collect::<String>())
+        let mut needed = paths::folders_of(&key).chain([&*key]);
+        needed.all(|it| {
+            !self.tracked.contains(it) && !self.new.contains(&it.nfc().collect::<String>())
+        })
     }
 }
 
@@ -199,7 +205,14 @@ impl Outbound {
             {
                 log.warn(path, warning);
             }
-            let bytes = file.render();
+            let bytes = match Resolution::of(batch, document, &doc)? {
+                Some(_) if old.is_some() && crossing::is_saved_by(&doc, pass.claimant) => {
+                    self.crossed.insert(document.clone());
+                    return Ok(None);
+                }
+                Some(resolution) => resolution.content,
+                None => file.render(),
+            };
             ensure!(
                 bytes.len() as u64 <= FILE_BYTES_MAX,
                 "the note exceeds the limit of 16 MiB; use `driftwood export`"

@@ -20,7 +20,7 @@ pub(super) const SETTLE_MS: u64 = 50;
 /// The same for a file that is empty or cut off, because a slow save passes through those states.
 const UNFINISHED_MS: u64 = 5_000;
 /// Files count as deleted once no further file has disappeared for this long. Editors move a file away while saving, and the
-/// guard against mass deletion must see the whole of a slow `rm -r`.
+/// guard against mass deletion must see the whole of a slow `rm -r`. A guessed rename waits as long.
 const MISSING_MS: u64 = 1_000;
 
 /// A new or changed file that is completely written.
@@ -77,6 +77,8 @@ pub(super) struct Scanner {
     pub(super) changes: Changes,
     /// When the next scan is due, because a file has not settled yet.
     pub(super) due_ms: Option<u64>,
+    /// Whether the last scan listed other files, or other metadata, than the one before it.
+    pub(super) has_new_listing: bool,
     observed: BTreeMap<String, Observed>,
     missing_since_ms: BTreeMap<DocumentName, u64>,
     /// The revision of the state that `changes` refers to.
@@ -98,9 +100,11 @@ impl Scanner {
         now_ms: u64,
     ) -> Result<bool> {
         let mut has_changed = self.due_ms.is_some();
+        self.has_new_listing = false;
         if !(is_quiet && self.is_listing_current(state)) {
             let listing = state.files.list()?;
-            has_changed |= listing.files != self.listing.files
+            self.has_new_listing = listing.files != self.listing.files;
+            has_changed |= self.has_new_listing
                 || listing.skipped != self.listing.skipped
                 || listing.excluded != self.listing.excluded;
             self.listing = listing;
@@ -136,11 +140,18 @@ impl Scanner {
             && self.observed.iter().all(is_unchanged)
     }
 
+    /// Returns the path that a file had before a guessed rename, if an unknown file is there again.
+    fn returned_path<'a>(&self, state: &State, entry: &'a Entry) -> Option<&'a str> {
+        let from = &entry.guess.as_ref()?.from;
+        let is_known = || state.entries().values().any(|it| it.path == *from);
+        (self.listing.files.contains_key(from) && !is_known()).then_some(from)
+    }
+
     /// Updates `observed`, and returns the notes whose file is not as the mirror left it.
     fn observe(&mut self, state: &State, now_ms: u64) -> Vec<DocumentName> {
         let (mut clean, mut changed) = (BTreeSet::new(), Vec::new());
         for (document, entry) in state.entries() {
-            if self.is_clean(entry) {
+            if self.is_clean(entry) && self.returned_path(state, entry).is_none() {
                 clean.insert(entry.path.as_str());
             } else if !self.listing.hides(&entry.path) {
                 changed.push(document.clone());
@@ -167,14 +178,15 @@ impl Scanner {
     }
 
     fn identify(&self, state: &State, changed: &[DocumentName], now_ms: u64) -> Vec<Identity> {
-        let old = changed
-            .iter()
-            .map(|it| &state.entries()[it])
-            .map(|entry| File {
-                path: &entry.path,
-                id: entry.id,
+        let old = changed.iter().map(|it| &state.entries()[it]).map(|entry| {
+            // The file is identified afresh, as if no scan had missed it.
+            let returned = self.returned_path(state, entry);
+            File {
+                path: returned.unwrap_or(&entry.path),
+                id: entry.id.filter(|_| returned.is_none()),
                 hash: Some(&entry.base),
-            });
+            }
+        });
         let current = self.observed.iter().map(|(path, file)| File {
             path,
             id: file.metadata.id,
@@ -243,7 +255,7 @@ impl Scanner {
                 away.insert(document);
                 continue;
             }
-            entry.found_at(path, file.metadata.id);
+            entry.follow(path, file.metadata.id, now_ms);
             match &file.content {
                 Content::Read { hash, .. } if *hash == entry.base => {
                     entry.metadata = Some(file.metadata);
@@ -293,12 +305,16 @@ impl Scanner {
         if are_all_accounted_for {
             self.changes.deleted.extend(missing.keys().cloned());
         }
-        let renamed = state.entries().iter().filter(|(document, entry)| {
-            !state.file_system.is_same_name(&entry.path, &entry.name) && !away.contains(*document)
-        });
-        self.changes
-            .renamed
-            .extend(renamed.map(|(document, _)| document.clone()));
+        for (document, entry) in state.entries() {
+            let guessed_ms = entry.guess.as_ref().map(|it| it.since_ms);
+            if guessed_ms.is_some_and(|it| it <= now_ms && !has_passed(it + MISSING_MS)) {
+                self.changes.edited.remove(document);
+            } else if !state.file_system.is_same_name(&entry.path, &entry.name)
+                && !away.contains(document)
+            {
+                self.changes.renamed.insert(document.clone());
+            }
+        }
         self.missing_since_ms = missing;
         self.due_ms = due.first().copied();
     }
@@ -345,12 +361,21 @@ struct StoredTexts<'a> {
 }
 
 impl Texts for StoredTexts<'_> {
-    fn old(&self, index: usize) -> Option<String> {
+    fn old(&self, index: usize) -> Vec<String> {
         let entry = &self.state.entries()[&self.changed[index]];
-        // An editor may have saved one of the earlier versions, so their text is evidence too.
         let bases = entry.earlier.iter().chain([&entry.base]);
-        let texts: Vec<_> = bases.filter_map(|it| self.state.base_text(it)).collect();
-        (!texts.is_empty()).then(|| texts.join("\n"))
+        bases.filter_map(|it| self.state.base_text(it)).collect()
+    }
+
+    fn has_twin(&self, index: usize) -> bool {
+        let entry = &self.state.entries()[&self.changed[index]];
+        let mut others = self.state.entries().iter();
+        is_markdown(&entry.path)
+            && others.any(|(document, other)| {
+                other.base == entry.base
+                    && !is_conflict_copy(&other.path)
+                    && self.changed.binary_search(document).is_err()
+            })
     }
 
     fn current(&self, index: usize) -> Option<String> {

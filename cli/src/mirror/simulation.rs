@@ -3,8 +3,8 @@
 //! Users create, edit, tick, rename, swap, copy and delete files, also with stale and slow saves. Computers go offline, and mirrors
 //! are killed at any write. In the end all folders must be equal, and `lines` checks that no text is lost, doubled or garbled.
 //!
-//! In every third story, stored changes reach the relay late, so the CRDT merges them with the edits that they cross. A line can
-//! then be garbled until the late mirror has repaired it. Users do not edit, copy or delete a text in that state.
+//! In every third story, stored changes reach the relay late and cross other edits, and users often change one line at the same moment.
+//! No file may ever have a garbled line. The live client can see one until a mirror has repaired it, and does not edit that note.
 //!
 //! `DRIFTWOOD_SEED=N` plays one story, and `DRIFTWOOD_STORIES=N` sets their number.
 
@@ -109,11 +109,42 @@ impl Story {
                 }
                 3..=5 => self.use_live_client()?,
                 6..=16 => self.use_files(at)?,
+                17 if self.has_late_uploads => self.cross(at)?,
                 _ => _ = self.step(at, true)?,
             }
         }
         self.settle()?;
         self.check()
+    }
+
+    /// Lets users change the same line of a note, and their mirrors store that before any of them uploads.
+    fn cross(&mut self, first: usize) -> Result<()> {
+        let Some(path) = self.existing_path(first).filter(|it| is_markdown(it)) else {
+            return Ok(());
+        };
+        let (line, users) = (self.random.usize(..6), self.random.usize(2..=3));
+        let users: Vec<_> = (first..first + users).map(|it| it % 3).collect();
+        for &at in &users {
+            self.finish_slow_save(at);
+            self.step(at, false)?;
+            let disk = self.computers[at].folder.disk.clone();
+            let Some(lineage) = disk.borrow().nodes.get(&path).map(|it| it.lineage) else {
+                continue;
+            };
+            self.editors[at].buffer.take_if(|it| it.0 == lineage);
+            let text = disk.borrow().text(&path);
+            let edited = self.lines.change(&text, line, &mut self.random);
+            self.save(at, &path, &edited);
+        }
+        for at in users {
+            for _ in 0..2 {
+                self.computers[at].now_ms += 100;
+                self.computers[at].scan()?;
+            }
+            self.computers[at].sync(&self.relay.logs.borrow(), &mut self.blobs)?;
+            self.trace.push(format!("{at} syncs without uploading"));
+        }
+        Ok(())
     }
 
     /// Lets a mirror scan and sync once. Returns whether it has more to do.
@@ -152,6 +183,9 @@ impl Story {
             "{at} syncs {:?}",
             &self.computers[at].actions[reported..]
         ));
+        for text in computer.files().values() {
+            self.lines.check_text(text)?;
+        }
         Ok(is_busy)
     }
 
@@ -245,9 +279,6 @@ impl Story {
             disk.borrow().text(&path),
             disk.borrow().nodes[&path].clone(),
         );
-        if action > 5 && self.lines.is_garbled(&text) {
-            return Ok(());
-        }
         match action {
             2..=4 => {
                 if let Some(target) = self.free_path(at, is_note) {
@@ -315,11 +346,10 @@ impl Story {
         let path = disk.visible().find(|it| disk.nodes[*it].lineage == lineage);
         let file = path.map(|it| (it.clone(), disk.text(it)));
         drop(disk);
-        let Some((path, text)) = file.filter(|it| !self.lines.is_garbled(&it.1)) else {
+        let Some((path, text)) = file else {
             return;
         };
         let overwritten = &facts(&text) - &facts(&buffer);
-        self.lines.overwritten.extend(overwritten.iter().cloned());
         let edited = self.lines.add(&buffer, &mut self.random);
         self.editors[at].stale_saves.push(StaleSave {
             lineage,
@@ -357,7 +387,7 @@ impl Story {
         let current = Markdown::of(&batch.load(&document)?);
         let text = String::from_utf8(current.render())?;
         match action {
-            _ if self.lines.is_garbled(&text) => {}
+            _ if self.lines.check_text(&text).is_err() => {}
             1 => {
                 self.trace
                     .push(format!("the client renames {document} to {name}"));

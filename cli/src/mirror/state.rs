@@ -34,8 +34,9 @@ const STATE: &str = ".driftwood/state.json";
 const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
-/// Format 2 adds attachments, and the fields that have defaults.
-const FORMAT: u32 = 2;
+/// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames, and identifies an unconfirmed edit
+/// by its replica instead of its lines.
+const FORMAT: u32 = 3;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 
@@ -50,6 +51,9 @@ pub(super) struct Entry {
     /// The target of a move that the mirror has begun. Finding the file there does not mean that the user renamed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) moving_to: Option<String>,
+    /// Set while the note's pending rename rests only on the file's content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) guess: Option<Guess>,
     #[serde(default)]
     pub(super) id: Option<FileId>,
     /// The file's metadata when it was last found to equal the base. While that stays the same, the file is not read.
@@ -67,6 +71,13 @@ pub(super) struct Entry {
     pub(super) is_conflict: bool,
     /// The note's version vector at a point when the note contained the file's last synced content.
     version: Vec<(u64, u64)>,
+}
+
+/// A rename that may be a misreading of the moment in which an editor has moved a file away to save it.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct Guess {
+    pub(super) from: String,
+    pub(super) since_ms: u64,
 }
 
 impl Entry {
@@ -94,6 +105,20 @@ impl Entry {
     pub(super) fn shows(&self, version: &VersionVector) -> bool {
         let version = version.iter().map(|(replica, seq)| (replica.get(), seq));
         self.is_from_note && version.eq(self.version.iter().copied())
+    }
+
+    /// Records where a scan has found the file.
+    pub(super) fn follow(&mut self, path: &str, id: Option<FileId>, now_ms: u64) {
+        let is_certain = (id.is_some() && id == self.id) || self.moving_to.as_deref() == Some(path);
+        if path == self.name || self.guess.as_ref().is_some_and(|it| it.from == path) {
+            self.guess = None;
+        } else if path != self.path && !is_certain {
+            self.guess = Some(Guess {
+                from: self.path.clone(),
+                since_ms: now_ms,
+            });
+        }
+        self.found_at(path, id);
     }
 
     pub(super) fn found_at(&mut self, path: &str, id: Option<FileId>) {

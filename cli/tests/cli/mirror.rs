@@ -4,6 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::time::Duration;
 
+use driftwood_crdt::{ReplicaId, VersionVector};
 use serde_json::json;
 
 use crate::folders::{scaled, Files};
@@ -424,4 +425,132 @@ fn deleting_a_file_that_exceeds_a_quota_makes_the_mirror_succeed_again() {
         .contains("QUOTA"));
     files.remove("inbox/second.md");
     assert_eq!(mirror_once(&device, &files), "unlisted inbox/second.md\n");
+}
+
+/// Two computers that have synced a note, and then stored these edits of it without a relay, so that the edits cross.
+fn crossed(relay: &Relay, base: &str, edits: [&str; 2]) -> [(Device, Files); 2] {
+    let computers = [(); 2].map(|()| mirrored(&[("plan.md", base)]));
+    for ((_, files), edit) in computers.iter().zip(edits) {
+        files.write("plan.md", edit);
+    }
+    for (device, files) in &computers {
+        mirror_once(device, files);
+    }
+    for (device, files) in &computers {
+        device.run(&["mirror", files.root(), "--once", "--relay", &relay.url()]);
+    }
+    computers
+}
+
+#[test]
+fn edits_that_cross_get_the_three_way_merge() {
+    let edits = ["[x] pay\nDue 05-10\nKeys\n", "[x] pay\nDue 05-31\nKeys\n"];
+    let relay = Relay::start();
+    let computers = crossed(&relay, "[ ] pay\nDue 05-10\n", edits);
+    assert_converged(&computers, &[("plan.md", edits[1])]);
+    assert_eq!(computers[0].0.body("plan"), edits[1]);
+
+    let edits = ["Due 05-31\n", "Due 06-10\n"];
+    let relay = Relay::start();
+    let computers = crossed(&relay, "Due 05-10\n", edits);
+    let note = computers[1].0.body("plan");
+    let copy = edits[usize::from(note == edits[0])];
+    assert!(edits.contains(&&*note), "{note}");
+    assert_converged(
+        &computers,
+        &[("plan (conflict).md", copy), ("plan.md", &note)],
+    );
+}
+
+#[test]
+fn conflict_copy_is_made_once_and_can_be_moved_over_its_note() {
+    let relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("party.md", "In the hall\n\nAt six\n")]);
+    let [(here, a), (there, b)] = &computers;
+    let (third, c) = (Device::new(), Files::new());
+    third.run(&["mirror", c.root(), "--once", "--relay", &relay.url()]);
+    let [garden, cellar] = ["garden", "cellar"].map(|it| format!("In the {it}\n\nAt six\n"));
+    for (device, files, text) in [
+        (&third, &c, &garden),
+        (here, a, &cellar),
+        (there, b, &cellar),
+    ] {
+        files.write("party.md", text);
+        mirror_once(device, files);
+    }
+    assert_converged(
+        &computers,
+        &[("party (conflict).md", &cellar), ("party.md", &garden)],
+    );
+
+    a.rename("party (conflict).md", "party.md");
+    b.write("party.md", format!("{garden}Bring a coat\n"));
+    assert_converged(
+        &computers,
+        &[("party.md", &format!("{cellar}Bring a coat\n"))],
+    );
+}
+
+#[test]
+fn file_makes_way_for_a_folder_of_the_same_name() {
+    let relay = Relay::start();
+    let computers = two_mirrors(&relay, &[("recipes", "list")]);
+    let (_, files) = &computers[1];
+    let (third, other) = mirrored(&[("recipes/soup.md", "Leeks")]);
+    assert_files(files, &[("recipes", "list")]);
+    third.run(&["mirror", other.root(), "--once", "--relay", &relay.url()]);
+    let expected = [("recipes/soup.md", "Leeks"), ("recipes~2", "list")];
+    assert_converged(&computers, &expected);
+    assert_files(&other, &expected);
+}
+
+#[test]
+fn guessed_rename_is_withdrawn_when_the_old_path_returns() {
+    let relay = Relay::start();
+    let tide = "The tide turns twice a day along this coast\n";
+    let trip = format!("Leave on Friday\n{tide}Pack boots\n");
+    let computers = two_mirrors(&relay, &[("trip.md", &trip)]);
+    let [(_, a), (there, b)] = &computers;
+    b.write("quotes.md", tide);
+    b.rename("trip.md", "trip.md~");
+    let offline = format!("{}/offline", relay.url());
+    there.fails(3, &["mirror", b.root(), "--once", "--relay", &offline]);
+    b.write("trip.md", format!("{trip}Book the ferry\n"));
+    b.remove("trip.md~");
+    let trip = trip.replace("Friday", "Monday");
+    a.write("trip.md", &trip);
+    assert_converged(
+        &computers,
+        &[
+            ("quotes.md", tide),
+            ("trip.md", &format!("{trip}Book the ferry\n")),
+        ],
+    );
+}
+
+#[test]
+fn unconfirmed_edit_in_a_state_of_format_2_is_kept_if_the_note_lacks_it() {
+    let (device, files) = mirrored(&[("trip.md", "Due 06-10\n")]);
+    let mut state: serde_json::Value =
+        serde_json::from_str(&files.read(".driftwood/state.json")).expect("JSON");
+    let entry = state["entries"]["trip"].clone();
+    let version: Vec<(u64, u64)> = serde_json::from_value(entry["version"].clone()).expect("pairs");
+    let version = version
+        .into_iter()
+        .map(|(id, seq)| (ReplicaId::new(id), seq));
+    let after = version.collect::<VersionVector>().encode();
+    let edit = json!({ "before": VersionVector::new().encode(), "after": after, "lines": [] });
+    state["format"] = json!(2);
+    state["unconfirmed"] =
+        json!({ "trip": { "path": "trip.md", "base": entry["base"], "edit": edit } });
+    files.write(".driftwood/state.json", state.to_string());
+    device.write("trip", "Due 06-31\n");
+    mirror_once(&device, &files);
+    assert_files(
+        &files,
+        &[
+            ("trip (conflict).md", "Due 06-10\n"),
+            ("trip.md", "Due 06-31\n"),
+        ],
+    );
 }

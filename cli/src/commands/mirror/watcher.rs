@@ -1,10 +1,12 @@
 //! Tells when the mirrored folder should be scanned: after a notification from the file system, or else regularly.
 
+use std::fmt::Display;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::Result;
 use notify::{Event, RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::sync::Notify;
 
@@ -19,6 +21,9 @@ const POLL_PAUSE_MAX: Duration = Duration::from_secs(2);
 const BACKUP_FACTOR: u32 = 1_000;
 const BACKUP_PAUSE_MIN: Duration = Duration::from_secs(10);
 const BACKUP_PAUSE_MAX: Duration = Duration::from_secs(120);
+/// If a change is still not announced this long after a scan has found it, notifications count as broken. On Windows, `notify` can
+/// drop events or the whole subscription without reporting an error.
+const ANNOUNCEMENT_DELAY_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Watcher {
@@ -26,6 +31,8 @@ pub(super) struct Watcher {
     shared: Arc<Shared>,
     /// When the folder must be listed again even without a notification.
     due: Option<Instant>,
+    /// When a change that a scan has found must have been announced.
+    announcement_due: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -36,7 +43,7 @@ struct Shared {
 }
 
 impl Shared {
-    fn fail(&self, error: &notify::Error) {
+    fn fail(&self, error: &dyn Display) {
         if !self.has_failed.swap(true, Ordering::Relaxed) {
             complain(format_args!(
                 "warning: cannot watch the folder ({error}); scanning it regularly instead"
@@ -66,6 +73,7 @@ impl Watcher {
             notifier: notifier.map_err(|error| shared.fail(&error)).ok(),
             shared,
             due: None,
+            announcement_due: None,
         }
     }
 
@@ -78,13 +86,30 @@ impl Watcher {
         self.notifier.is_some() && !self.shared.has_failed.load(Ordering::Relaxed)
     }
 
-    /// Runs a scan, and tells it whether the folder has been quiet since the previous one.
-    pub(super) fn scan<T>(&mut self, scan: impl FnOnce(bool) -> T) -> T {
-        let began = Instant::now();
-        let is_quiet = !self.shared.has_changed.swap(false, Ordering::SeqCst)
-            && self.is_notified()
-            && self.due.is_some_and(|it| began < it);
-        let result = scan(is_quiet);
+    /// Tells that the next scan has no earlier listing to compare with.
+    pub(super) fn forget_listing(&mut self) {
+        self.due = None;
+    }
+
+    /// Runs a scan, and tells it whether the folder has been quiet since the previous one. The scan returns whether it found a change.
+    pub(super) fn scan(
+        &mut self,
+        began: Instant,
+        scan: impl FnOnce(bool) -> Result<bool>,
+    ) -> Result<()> {
+        let is_announced = self.shared.has_changed.swap(false, Ordering::SeqCst);
+        let ended = self
+            .announcement_due
+            .take_if(|it| is_announced || began >= *it);
+        if ended.is_some() && !is_announced {
+            self.shared.fail(&"the system did not announce a change");
+        }
+        let expects_nothing = !is_announced && self.is_notified() && self.due.is_some();
+        let is_quiet = expects_nothing && self.due.is_some_and(|it| began < it);
+        if scan(is_quiet)? && expects_nothing {
+            self.announcement_due
+                .get_or_insert(began + ANNOUNCEMENT_DELAY_MAX);
+        }
         if !is_quiet {
             let pause = if self.is_notified() {
                 (began.elapsed() * BACKUP_FACTOR).clamp(BACKUP_PAUSE_MIN, BACKUP_PAUSE_MAX)
@@ -93,12 +118,13 @@ impl Watcher {
             };
             self.due = Some(Instant::now() + pause);
         }
-        result
+        Ok(())
     }
 
     /// Returns the longest pause before the next scan.
     pub(super) fn pause(&self) -> Duration {
-        self.due.map_or(Duration::ZERO, |it| {
+        let due = self.due.into_iter().chain(self.announcement_due).min();
+        due.map_or(Duration::ZERO, |it| {
             it.saturating_duration_since(Instant::now())
         })
     }
@@ -111,4 +137,29 @@ fn is_relevant(root: &Path, event: &Event) -> bool {
         names.all(|name| name == IGNORE_FILE || !name.as_encoded_bytes().starts_with(b"."))
     };
     event.need_rescan() || (!event.kind.is_access() && event.paths.iter().any(|it| is_visible(it)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn change_that_is_never_announced_starts_polling_and_a_late_announcement_does_not() -> Result<()>
+    {
+        for is_announced in [false, true] {
+            let folder = tempfile::tempdir()?;
+            let (mut watcher, start) = (Watcher::start(folder.path()), Instant::now());
+            for time in [start, start + BACKUP_PAUSE_MAX * 2] {
+                watcher.scan(time, |_| Ok(true))?;
+                assert!(watcher.is_notified());
+            }
+            watcher
+                .shared
+                .has_changed
+                .store(is_announced, Ordering::SeqCst);
+            watcher.scan(start + BACKUP_PAUSE_MAX * 3, |_| Ok(false))?;
+            assert_eq!(watcher.is_notified(), is_announced);
+        }
+        Ok(())
+    }
 }

@@ -1,7 +1,7 @@
 //! The lines that simulated users write, and the checks of what became of them.
 //!
-//! Line 7 is `- [ ] a7 b7 c7`. A user may tick it, and append words such as `e7n12`. Each of these is a *fact* that must survive,
-//! unless a user who saw it deleted its line.
+//! Line 7 is `- [ ] a7 b7 c7`. A user may tick it, and append or replace words such as `e7n12`. Each of these is a *fact* that must
+//! survive, unless a user who saw it deleted it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -14,8 +14,6 @@ pub(super) struct Lines {
     counter: u32,
     written: BTreeSet<String>,
     deleted: BTreeSet<String>,
-    /// The facts that a save from an outdated buffer removed.
-    pub(super) overwritten: BTreeSet<String>,
     /// The lines that a user has copied to another file. They are no longer unique, and their number cannot be checked: a note that
     /// was replaced and renamed looks exactly like a deleted note and a further copy.
     copied: BTreeSet<String>,
@@ -89,6 +87,33 @@ impl Lines {
         edited
     }
 
+    /// Ticks, deletes or moves a given line, or sets the value at its end.
+    pub(super) fn change(&mut self, text: &str, line: usize, random: &mut Rng) -> String {
+        let mut lines: Vec<String> = text.split_inclusive('\n').map(str::to_owned).collect();
+        if lines.len() < 2 {
+            return self.add(text, random);
+        }
+        let at = line % lines.len();
+        match random.u8(..8) {
+            0 => drop(lines.remove(at)),
+            1 => {
+                let moved = lines.remove(at);
+                lines.insert(random.usize(..=lines.len()), moved);
+            }
+            2 | 3 => lines[at] = lines[at].replace("[ ]", "[x]"),
+            _ => {
+                self.counter += 1;
+                let (old, number) = (lines[at].trim_end(), &first_word(&lines[at])[1..]);
+                let start = old.rsplit_once(" e").map_or(old, |it| it.0);
+                lines[at] = format!("{start} e{number}n{}\n", self.counter);
+            }
+        }
+        let edited = lines.concat();
+        self.written.extend(&facts(&edited) - &facts(text));
+        self.delete(&facts(text) - &facts(&edited));
+        edited
+    }
+
     /// Checks the final texts of the notes, of the conflict copies, and of the files that a mirror reported as kept in its trash.
     /// `unread` has the facts that were removed by a stale save that no mirror has read.
     pub(super) fn check(
@@ -99,20 +124,11 @@ impl Lines {
         unread: &BTreeSet<String>,
     ) -> Result<()> {
         for text in notes.iter().chain(conflicts) {
-            let mut seen = BTreeSet::new();
-            // A repair leaves an empty line if another mirror has meanwhile added a line after a fragment.
-            for line in text.lines().filter(|it| !it.is_empty()) {
-                self.check_line(line)?;
-                let word = first_word(line);
-                ensure!(
-                    seen.insert(word) || self.deleted.contains(word),
-                    "{word} is twice in one file"
-                );
-            }
+            self.check_text(text)?;
         }
         let mut counts: BTreeMap<&str, u32> = BTreeMap::new();
         let lines = notes.iter().flat_map(|it| it.lines());
-        for word in lines.filter(|it| !it.is_empty()).map(first_word) {
+        for word in lines.map(first_word) {
             let count = counts.entry(word).or_default();
             *count += 1;
             ensure!(
@@ -127,31 +143,23 @@ impl Lines {
             .collect();
         for fact in &(&self.written - &self.deleted) - &present {
             let is_kept = unread.contains(&fact) && kept.iter().any(|it| facts(it).contains(&fact));
-            ensure!(
-                is_kept || self.is_kept_as_fragment(&fact, kept),
-                "{fact} is lost"
-            );
+            ensure!(is_kept, "{fact} is lost");
         }
         Ok(())
     }
 
-    /// Returns whether a tick or a word was added to a line that another user removed at that moment, and is in the trash.
-    fn is_kept_as_fragment(&self, fact: &str, kept: &[String]) -> bool {
-        let (line, fragment) = match (fact.strip_prefix("tick of "), fact.split_once('n')) {
-            (Some(line), _) => (line.to_owned(), "x"),
-            (None, Some((start, _))) => (start.replace('e', "a"), fact),
-            (None, None) => return false,
-        };
-        let mut starts = kept
-            .iter()
-            .flat_map(|it| it.lines())
-            .filter_map(|it| it.split('-').next());
-        (self.deleted.contains(&line) || self.overwritten.contains(&line))
-            && starts.any(|it| it.contains(fragment))
-    }
-
-    pub(super) fn is_garbled(&self, text: &str) -> bool {
-        text.lines().any(|it| self.check_line(it).is_err())
+    /// Checks that a text has only lines that users wrote, and each once.
+    pub(super) fn check_text(&self, text: &str) -> Result<()> {
+        let mut seen = BTreeSet::new();
+        for line in text.lines() {
+            self.check_line(line)?;
+            let word = first_word(line);
+            ensure!(
+                seen.insert(word) || self.deleted.contains(word),
+                "{word} is twice in one file"
+            );
+        }
+        Ok(())
     }
 
     fn check_line(&self, line: &str) -> Result<()> {

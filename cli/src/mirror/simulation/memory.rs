@@ -253,6 +253,11 @@ impl Store for MemoryStore {
         Ok(doc)
     }
 
+    fn deltas(&self, document: &DocumentName) -> Result<Vec<Delta>> {
+        let logs = self.logs.borrow();
+        Ok(logs.0.get(document).map_or(Vec::new(), |it| it.1.clone()))
+    }
+
     fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()> {
         self.lifetime.spend()?;
         self.logs.borrow_mut().append(document, delta);
