@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::{ensure, Context as _, Result};
 use driftwood_client::storage::Storage;
+use driftwood_client::DocumentName;
 use driftwood_crdt::Doc;
 use serde_json::{json, Value};
 
@@ -14,7 +15,7 @@ use crate::batch::{Batch, BATCH_NOTES};
 use crate::folder::ignore::IGNORE_FILE;
 use crate::folder::paths::{to_name, Layout};
 use crate::folder::{Folder, Scope};
-use crate::markdown::Markdown;
+use crate::markdown::{has_same_text, Markdown};
 use crate::names::Names;
 use crate::note;
 use crate::output::{complain, confirm, progress_bar, tell};
@@ -117,13 +118,8 @@ pub(super) fn import(
     }
     report_excluded(&listing.excluded);
     let bar = progress_bar(listing.files.len(), "files");
-    for chunk in listing
-        .files
-        .into_keys()
-        .collect::<Vec<_>>()
-        .chunks(BATCH_NOTES)
-    {
-        let read = |path: &String| {
+    for chunk in listing.files.keys().collect::<Vec<_>>().chunks(BATCH_NOTES) {
+        let read = |path: &&String| {
             Markdown::parse(
                 &folder
                     .read(path)?
@@ -134,9 +130,10 @@ pub(super) fn import(
         let mut batch = Batch::begin(storage)?;
         let layout = Layout::of(&batch.names);
         for (path, file) in chunk.iter().zip(files) {
+            let document = layout.note_for(path, |_, own| listing.files.contains_key(own));
             totals.add(
                 path,
-                file.and_then(|file| import_file(&mut batch, &layout, path, &file, overwrite)),
+                file.and_then(|file| import_file(&mut batch, document, path, &file, overwrite)),
             );
             bar.inc(1);
         }
@@ -148,7 +145,7 @@ pub(super) fn import(
 
 fn import_file(
     batch: &mut Batch,
-    layout: &Layout,
+    document: Option<&DocumentName>,
     path: &str,
     file: &Markdown,
     overwrite: bool,
@@ -156,13 +153,14 @@ fn import_file(
     if let Some(warning) = &file.warning {
         complain(format_args!("warning: {path}: {warning}"));
     }
-    let Some(document) = layout.owner(path) else {
+    let Some(document) = document else {
         return batch.import(to_name(path), file).map(|()| Copied::Created);
     };
     let doc = batch.load(document)?;
     ensure!(!doc.version().is_empty(), NOT_DOWNLOADED);
     let current = Markdown::of(&doc);
-    if current.render() == file.render() {
+    let (old, new) = (current.render(), file.render());
+    if old == new || (!overwrite && has_same_text(&old, &new)) {
         return Ok(Copied::Unchanged);
     }
     ensure!(

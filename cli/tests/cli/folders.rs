@@ -226,3 +226,15 @@ fn note_names_and_symlinks_cannot_escape_the_folder() {
         assert_eq!(written, ["../outside/a", ".git/d", "e", "e.md"]);
     }
 }
+
+#[test]
+fn import_finds_a_note_in_another_unicode_form_and_with_other_line_endings() {
+    let (device, composed, decomposed) = (Device::new(), Files::new(), Files::new());
+    composed.write("caf\u{e9}.md", "Open\nDaily\n");
+    decomposed.write("cafe\u{301}.md", "\u{feff}Open\r\nDaily\r\n");
+    device.run(&["import", composed.root()]);
+    let output = device.run(&["import", decomposed.root()]);
+    assert_eq!(output, "0 notes created, 1 unchanged\n");
+    let output = device.run(&["import", decomposed.root(), "--overwrite"]);
+    assert_eq!(output, "0 notes created, 1 updated\n");
+}
