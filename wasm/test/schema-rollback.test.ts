@@ -215,6 +215,8 @@ test("an editor returns to the shared text when the schema refuses its edit", as
   view.dispatch({ changes: { from: 0, insert: "Short" } });
   view.dispatch({ changes: { from: 5, insert: " and long" } });
   await expect.poll(() => view.state.doc.toString()).toBe("Short");
+  expectRefusal(doc, () => doc.transact(() => view.dispatch({ changes: { from: 0, insert: "Not so " } })));
+  await expect.poll(() => view.state.doc.toString()).toBe("Short");
   view.dispatch({ changes: { from: 5, insert: "er" } });
   expect(doc.toJSON()).toEqual({ body: "Shorter" });
 });

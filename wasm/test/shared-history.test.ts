@@ -2,7 +2,8 @@
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
+import { z } from "zod";
 
 import { type Doc, type DocText, open } from "driftwood-sync";
 import { type AuthorRange, history } from "driftwood-sync/history";
@@ -49,6 +50,21 @@ describe("versions", () => {
     const [c, b, a] = await Promise.all([third, second, first].map((id) => past.read(id)));
     expect([a, c].map((version) => version.toJSON())).toEqual([{ body: "Hello" }, { body: "Bye" }]);
     expect([a, b].map((version) => version.text("body").toDelta())).toEqual([[{ insert: "Hello" }], [{ insert: "Hello", attributes: { bold: true } }]]);
+  });
+
+  test("one that the schema refuses is not restored", async () => {
+    const { name, ada, commit } = await relay.team();
+    const long = await commit(ada, () => ada.text("body").insert(0, "Far too long"));
+    const short = await commit(ada, () => ada.text("body").update("Short"));
+    await commit(ada, () => ada.text("body").update("Other"));
+    const doc = await open(name, { relay: relay.url, token: tokenOf("cy", "write"), namespace: `checked ${name}`, storage: "memory", schema: z.object({ body: z.string().max(5) }) });
+    onTestFinished(() => doc.close());
+    await doc.synced();
+    const before = doc.version();
+    await rejects(history(doc).restore(long), "INVALID_EDIT");
+    expect([doc.version(), doc.toJSON()]).toEqual([before, { body: "Other" }]);
+    await history(doc).restore(short);
+    await expect.poll(() => ada.toJSON(), { timeout: 60_000 }).toEqual({ body: "Short" });
   });
 
   test("the list includes an edit that was made just before the call", async () => {

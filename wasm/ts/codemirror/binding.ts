@@ -121,6 +121,8 @@ class Binding {
     };
     try {
       this.doc.transact(write, { undo });
+      // A schema may still roll back the app's transaction around this one, which no subscriber hears of.
+      if (this.isAhead && !this.waiting) this.restoreSoon();
     } catch (error) {
       this.restoreSoon();
       report(this.doc, asDriftwoodError(error), this.refused);
