@@ -7,8 +7,8 @@ import { type Fields, own } from "./assign.js";
 import type { FieldKinds } from "./tanstack/fields.js";
 import { inRow, type Mutation, type RowOf, writeRecord, writeRecords } from "./tanstack/records.js";
 import type { AsMap, Doc, DocMap, DocSnapshot, KeyOf, Status } from "./types.js";
+import { internals } from "./workspace/internals.js";
 import { forEachLimited } from "./workspace/scheduling.js";
-import { summarizers } from "./workspace/summarizers.js";
 import type { Workspace } from "./workspace/types.js";
 
 export type { CollectionOptions, Row };
@@ -78,7 +78,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(opti
   const [root, kinds, { prefix }] = [checkedCharacters(options.map, "map"), checkedKinds(options.containers), workspace];
   const idsOf = (names: readonly string[]): string[] => names.map((name) => name.slice(prefix.length));
 
-  const summarize = summarizers.get(workspace);
+  const { summarize, summary = (name: string) => workspace.summaries().get(name) } = internals.get(workspace) ?? {};
 
   const write = (doc: Doc, mutation: Mutation, wasRefused: boolean): void => inRow(mutation.key, () => {
     checkAccess(doc.status, wasRefused);
@@ -113,7 +113,7 @@ export function workspaceCollectionOptions<S, T extends object | undefined>(opti
 
   return collectionOptions({
     ids: () => idsOf(workspace.names()),
-    record: (id) => workspace.summaries().get(prefix + id),
+    record: (id) => summary(prefix + id),
     subscribe: (refresh) => workspace.on("change", ({ created, changed, deleted }) => refresh(idsOf([...created, ...changed, ...deleted]))),
     write: writeAll,
   });

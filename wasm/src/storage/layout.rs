@@ -18,6 +18,7 @@
 //! ["erased", name]         the records still hold erased content                (optional)
 //! ["view", name]           the revision marker and the stored view              (optional)
 //! ["hidden", prefix]       the indexed copies that a workspace does not list    (optional)
+//! ["pack", prefix, number] copies of index rows; any removal deletes them all   (optional)
 //! ["user", relays]         the last user of these relays; "" for any relay      (layout 2)
 //! ["removed", index]       the removal log                                      (layout 2)
 //! ```
@@ -55,6 +56,7 @@ pub(super) const COMPARISONS: &str = "cmp";
 const EXPIRED: &str = "exp";
 const ERASED: &str = "erased";
 const VIEWS: &str = "view";
+pub(super) const PACKS: &str = "pack";
 pub(super) const USERS: &str = "user";
 const ATTACHMENTS: &str = "att";
 const ATTACHMENT_PARTS: &str = "att-part";

@@ -15,7 +15,7 @@ use crate::platform::convert;
 use crate::platform::error::Failure;
 use crate::platform::fields::{field, FromJs};
 use crate::platform::host;
-use crate::storage::database::{between, Database, Operation};
+use crate::storage::database::{between, prefix, Database, Operation};
 use crate::storage::layout;
 
 const SECTION: &str = "removed";
@@ -94,6 +94,7 @@ impl Removal {
     ) -> Result<(), Failure> {
         let mut ranges = Vec::new();
         if let Some((name, user)) = copy {
+            ranges.push(prefix(&[layout::PACKS])?);
             for owner in layout::visible_to(user) {
                 ranges.extend(layout::all_ranges(owner, name)?);
             }

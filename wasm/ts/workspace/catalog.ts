@@ -27,19 +27,29 @@ export class Catalog {
   readonly #early = new Map<string, string>();
   #names: readonly string[] | undefined;
   #summaries: ReadonlyMap<string, unknown> | undefined;
+  /** The names whose summary in `#summaries` has been replaced by another. */
+  readonly #replaced = new Set<string>();
 
   names(): readonly string[] {
     return (this.#names ??= Object.freeze([...this.live].sort()));
   }
 
   summaries(): ReadonlyMap<string, unknown> {
-    if (this.#summaries !== undefined) return this.#summaries;
+    if (this.#summaries !== undefined && this.#replaced.size === 0) return this.#summaries;
     const summaries = new Map<string, unknown>();
-    for (const name of this.names()) {
+    // In V8 this is faster than the constructor, and over twice as fast as looking up each name.
+    this.#summaries?.forEach((summary, name) => summaries.set(name, summary));
+    for (const name of this.#summaries === undefined ? this.names() : this.#replaced) {
       const summary = this.copies.get(name)?.summary;
       if (summary !== undefined) summaries.set(name, summary);
     }
+    this.#replaced.clear();
     return (this.#summaries = summaries);
+  }
+
+  /** One entry of {@link summaries}. O(1), also after a change. */
+  summary(name: string): unknown {
+    return this.live.has(name) ? this.copies.get(name)?.summary : undefined;
   }
 
   /** Applies an entry of the listing. */
@@ -75,8 +85,10 @@ export class Catalog {
 
   setCopy(name: string, copy: LocalCopy | undefined): void {
     const old = this.copies.get(name);
-    const hasSameSummary = JSON.stringify(old?.summary) === JSON.stringify(copy?.summary);
-    if (!hasSameSummary) this.#summaries = undefined;
+    const hasBoth = old?.summary !== undefined && copy?.summary !== undefined;
+    const hasSameSummary = hasBoth ? JSON.stringify(old.summary) === JSON.stringify(copy.summary) : old?.summary === copy?.summary;
+    if (!hasSameSummary && hasBoth && this.#summaries?.has(name)) this.#replaced.add(name);
+    else if (!hasSameSummary) this.#summaries = undefined;
     if (!hasSameSummary || old?.revision !== copy?.revision) this.#touch(name);
     if (copy !== undefined && old?.revision !== copy.revision) this.onCopy?.(name);
     this.bytes += (copy?.bytes ?? 0) - (old?.bytes ?? 0);

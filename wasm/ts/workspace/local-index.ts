@@ -10,11 +10,14 @@ import type { EditedDocument } from "../edit-watchers.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { SchemaSupport } from "../schema/install.js";
 import type { Catalog } from "./catalog.js";
+import { IndexPacks } from "./index-packs.js";
 import { batches, forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
 import type { WorkspaceOptions } from "./types.js";
 
 const ROW_FORMAT = 1;
-const ROWS_PER_SCAN = 256;
+const ROWS_PER_SCAN = 1_024;
+/** Reading one row takes four requests, which count as this many rows of a range. */
+const SINGLE_READ_COST = 16;
 const DOCUMENTS_PER_TRANSACTION = 48;
 const PARALLEL_TRANSACTIONS = 8;
 /** An open document of up to this size is summarized faster than a task is scheduled. */
@@ -23,6 +26,8 @@ const SMALL_BYTES = 4_096;
 const SAMPLES = 8;
 
 export type Row = [format: number, marker: string, version: number[], bytes: number, summarizer: number, summary?: unknown];
+
+type StoredRows = Awaited<ReturnType<RawWorkspace["readIndex"]>>;
 
 export type IndexOptions = Pick<WorkspaceOptions<unknown, unknown>, "summarize" | "summaryVersion"> & { readonly schema: SchemaSupport | undefined };
 
@@ -33,6 +38,9 @@ export class LocalIndex {
   readonly #edited = new Set<string>();
   /** The rows of dirty documents that were built as the documents closed. They save reading the documents again. */
   readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[] }>();
+  /** The rows of documents that are not stored. */
+  readonly #transient = new WeakSet<Row>();
+  readonly packs: IndexPacks;
   /** Identifies the function that made a summary. */
   readonly summarizer: number;
   /** For each other function that made stored summaries, whether they have the same shape as this function's. */
@@ -46,24 +54,46 @@ export class LocalIndex {
     private readonly signal: AbortSignal,
     private readonly sink: Pick<WorkspaceSink, "error" | "wake">,
   ) {
+    this.packs = new IndexPacks(raw, prefix, catalog.copies, signal);
     this.summarizer = hash(new TextEncoder().encode(`${options.summaryVersion} ${String(options.summarize)}`));
   }
 
   /** Compares the whole catalog with storage. Outdated summaries are left to {@link update}. */
   async scan(): Promise<void> {
     const [names, repeated] = [new Set<string>(), new Set<string>()];
-    for (const name of await this.raw.storedNames()) {
+    const [packed, storedNames] = await Promise.all([this.packs.read(), this.raw.storedNames()]);
+    await nextTask();
+    for (const name of storedNames) {
       if (name.startsWith(this.prefix)) (names.has(name) ? repeated : names).add(name);
     }
+    for (const name of packed.keys()) {
+      if (names.has(name)) continue;
+      packed.delete(name);
+      this.packs.set(name, undefined);
+    }
     for (const name of this.catalog.copies.keys()) names.add(name);
-    await nextTask();
-    for (const batch of batches([...names].sort(), ROWS_PER_SCAN)) {
-      const rows = await this.#readRows([batch[0] as string, batch.at(-1) as string]);
+    const all = [...batches([...names].sort(), ROWS_PER_SCAN)];
+    const read = (batch: string[] = []): Promise<StoredRows> => {
+      const wanted = batch.filter((name) => !packed.has(name));
+      const reading = this.#readIndex(wanted.length * SINGLE_READ_COST > batch.length ? [wanted[0] as string, wanted.at(-1) as string] : wanted.flatMap((name) => [name, name]));
+      // The loop may end before it awaits this.
+      reading.catch(() => undefined);
+      return reading;
+    };
+    let next = read(all[0]);
+    for (const [index, batch] of all.entries()) {
+      const current = next;
+      // The database reads the next batch while the page handles this one.
+      next = read(all[index + 1]);
+      await nextTask();
+      const rows = this.#validRows(await current);
+      for (const name of batch) if (packed.has(name)) rows.set(name, packed.get(name) as Row);
       await this.#sample(rows);
       const missing: string[] = [];
       for (const name of batch) {
         const row = repeated.has(name) || this.raw.isOpen(name) ? undefined : rows.get(name);
         if (row === undefined) missing.push(name);
+        else if (row === packed.get(name)) this.#show(name, row, false);
         else this.#accept(name, row);
         if (row !== undefined && this.#lacksSummary(row)) this.dirty.add(name);
       }
@@ -127,7 +157,7 @@ export class LocalIndex {
     for (const batch of batches([...this.dirty], DOCUMENTS_PER_TRANSACTION)) {
       for (const name of batch) this.dirty.delete(name);
       const closed = batch.filter((name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name));
-      const rows = await this.#readRows(closed.flatMap((name) => [name, name]));
+      const rows = this.#validRows(await this.#readIndex(closed.flatMap((name) => [name, name])));
       const [missing, writes] = [[] as string[], [] as StorageWrite[]];
       for (const name of batch) {
         const [row, prepared] = [rows.get(name), this.#prepared.get(name)];
@@ -176,13 +206,17 @@ export class LocalIndex {
     }
   }
 
-  /** The valid rows in some ranges of names. */
-  async #readRows(bounds: string[]): Promise<Map<string, Row>> {
+  /** The markers and rows in some ranges of names. */
+  async #readIndex(bounds: string[]): Promise<StoredRows> {
     this.signal.throwIfAborted();
+    return bounds.length > 0 ? this.raw.readIndex(bounds) : [];
+  }
+
+  #validRows(stored: StoredRows): Map<string, Row> {
     const [markers, rows] = [new Map<string, string>(), new Map<string, Row>()];
     const decoder = new TextDecoder();
     // The markers come before the rows.
-    for (const [[, name, prefix], value] of bounds.length > 0 ? await this.raw.readIndex(bounds) : []) {
+    for (const [[, name, prefix], value] of stored) {
       if (value instanceof Uint8Array) markers.set(name, decoder.decode(value));
       else if (prefix === this.prefix) {
         const row = parseRow(value);
@@ -226,6 +260,7 @@ export class LocalIndex {
       this.sink.error(new DriftwoodError("SUMMARY_FAILED", `summarize failed for "${name}": ${String(cause)}`, { cause }));
     }
     if (key !== undefined) writes.push([key, JSON.stringify(row)]);
+    else this.#transient.add(row);
     return row;
   }
 
@@ -245,6 +280,11 @@ export class LocalIndex {
   }
 
   #accept(name: string, row: Row | undefined, isNew = false): void {
+    this.#show(name, row, isNew);
+    this.packs.set(name, row && !this.#transient.has(row) ? row : undefined);
+  }
+
+  #show(name: string, row: Row | undefined, isNew: boolean): void {
     if (this.signal.aborted) return;
     // One zero byte encodes the empty version.
     const [, , version = [0], bytes = 0, summarizer = 0, stored] = row ?? [];

@@ -247,6 +247,7 @@ export class Synchronizer implements WorkspaceSink {
         if (this.#needsScan && this.#isDue(this.#retryDueMs)) await this.#scan(index);
         if (await index.storeDownloads()) this.#hasWork = true;
         if (index.dirty.size + this.#unsent > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
+        if (this.#arePacksDue(index)) await index.packs.store();
         if (this.raw.status().listed && this.#isDue(this.#listingDueMs)) await this.#storeListing();
       }
     } catch (error) {
@@ -264,6 +265,13 @@ export class Synchronizer implements WorkspaceSink {
     return remainingMs <= 0 && this.#isRunning;
   }
 
+  /** After `synced()`, a reload must find the packs. Writing them after each batch of a download would take quadratic time. */
+  #arePacksDue({ packs: { dueMs } }: LocalIndex): boolean {
+    if (dueMs === Infinity || !this.#isRunning) return false;
+    const { state, pending } = this.raw.status();
+    return this.#isDue(this.#waiters.size > 0 && !this.#hasWork && (state !== "online" || pending === 0) ? 0 : dueMs);
+  }
+
   #retryLater(cause: unknown): void {
     const error = fromModule(cause);
     this.error(error);
@@ -274,8 +282,9 @@ export class Synchronizer implements WorkspaceSink {
   }
 
   async #scan(index: LocalIndex): Promise<void> {
-    this.#needsScan = false;
     if (!this.expectsMemory && await this.raw.attach().catch((error: unknown) => this.error(error))) this.#hasListing = true;
+    // Attaching applies the removals of earlier visits, and this scan covers them.
+    this.#needsScan = false;
     const { unsent } = await this.#readOutbox();
     const { state, persistent, unreadable } = this.raw.status();
     // Without a relay, these are documents that were closed before storage became available.

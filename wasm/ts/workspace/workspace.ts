@@ -13,8 +13,8 @@ import { storageSetup } from "../storage/setup.js";
 import { warmUpStorage } from "../storage/warm-up.js";
 import type { Doc, OpenOptions } from "../types.js";
 import { newScope } from "../workerd.js";
+import { internals } from "./internals.js";
 import type { IndexOptions } from "./local-index.js";
-import { summarizers } from "./summarizers.js";
 import { Synchronizer, unreadableError } from "./synchronizer.js";
 import type { Workspace, WorkspaceOptions } from "./types.js";
 import { update, type UpdateHost } from "./update.js";
@@ -60,7 +60,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     const current = synchronizer.raw.token();
     return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider, scope);
   });
-  summarizers.set(workspace, summarize);
+  internals.set(workspace, { summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
   return workspace;
 }
 
