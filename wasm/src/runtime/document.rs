@@ -39,7 +39,6 @@ use crate::runtime::client::{early_changes, Client};
 use crate::runtime::document::collector::Collector;
 use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;
-use crate::runtime::document::savepoint::Savepoint;
 use crate::runtime::document::sink::{Event, Sink};
 use crate::storage::loading::{self, Loaded};
 use crate::storage::store::Store;
@@ -105,6 +104,14 @@ pub(crate) struct Decoded {
     pub(crate) verified_ms: Option<u64>,
     /// The stored journal, and the records that continue it.
     pub(crate) journal: Option<(Vec<u8>, loading::Records)>,
+}
+
+/// A document's state before some local edits; see [`savepoint`].
+struct Savepoint {
+    doc: Doc,
+    undo: UndoManagers,
+    /// The deltas that were committed since, in order.
+    held: Vec<Delta>,
 }
 
 /// An open document.

@@ -4,18 +4,9 @@
 //! is open, deltas are therefore held back. The driver commits before it stores or sends anything, and its commit releases the savepoint.
 
 use driftwood_client_core::driver::io::Content as _;
-use driftwood_client_core::undo::UndoManagers;
-use driftwood_crdt::{Delta, Doc};
+use driftwood_crdt::Delta;
 
-use super::Document;
-
-/// A document's state before some local edits.
-pub(super) struct Savepoint {
-    doc: Doc,
-    undo: UndoManagers,
-    /// The deltas that were committed since, in order.
-    held: Vec<Delta>,
-}
+use super::{Document, Savepoint};
 
 impl Document {
     /// Starts holding back local edits. O(document).
