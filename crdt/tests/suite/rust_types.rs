@@ -750,3 +750,27 @@ fn uncommon_types_round_trip() {
     assign(&mut here, "m", &rare);
     assert_eq!(here.map("m").read::<Rare>().unwrap(), rare);
 }
+
+#[test]
+fn a_line_that_an_assignment_extends_keeps_its_attributes() {
+    for (new, heading) in [
+        ("Minutes of May\nDraft only\nAll came\n", "Minutes of May"),
+        ("Minute book\nOne\nTwo\nAll came\n", "Minute book"),
+        ("Minutes\nDraft only\nAll came\n", "Minutes"),
+    ] {
+        let mut doc = doc(1);
+        let mut edit = doc.edit(0);
+        let mut text = edit.text("page");
+        text.insert(0, "Minutes\nAll came\n").unwrap();
+        text.mark(Unit::Chars, 7..8, "header", 1, Expand::None)
+            .unwrap();
+        edit.at(&Path::root("page", Kind::Text))
+            .assign(new)
+            .unwrap();
+        drop(edit);
+        assert_eq!(doc.text("page").to_string(), new);
+        let segments = doc.text("page").segments();
+        assert_eq!(segments[0].text, heading);
+        assert_eq!(segments[1].marks["header"], Value::Int(1));
+    }
+}

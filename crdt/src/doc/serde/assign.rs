@@ -12,6 +12,7 @@ use crate::doc::edit::NodeEdit;
 use crate::doc::read::{ItemRef, NodeRef};
 use crate::limits::Limit;
 use crate::model::{EditError, Kind, Value};
+use crate::sequence::Unit;
 use crate::util::ordered::{BTreeMap, BTreeSet};
 
 impl NodeEdit<'_> {
@@ -254,7 +255,27 @@ fn replace_unlike(
     let ends = old[start..].iter().rev().zip(new[start..].iter().rev());
     let end = ends.take_while(|(a, b)| a == b).count();
     let between: String = new[start..new.len() - end].iter().collect();
-    edit.replace(offset + start..offset + old.len() - end, &between)
+    let range = offset + start..offset + old.len() - end;
+    // A line's attributes are marks on its "\n". New lines go after that, so that the line which grows keeps them.
+    if let Some((rest, lines)) = between.split_once('\n') {
+        let ends_line = old[start..].iter().position(|&it| it == '\n') == Some(range.len());
+        if ends_line
+            && end > 0
+            && continues_line(edit, range.start)
+            && !edit.marks_at(Unit::Chars, range.end)?.is_empty()
+        {
+            edit.insert(range.end + 1, &format!("{lines}\n"))?;
+            return edit.replace(range, rest);
+        }
+    }
+    edit.replace(range, &between)
+}
+
+/// Whether a line has characters before `offset`.
+fn continues_line(edit: &TextEdit<'_>, offset: usize) -> bool {
+    let before = offset.saturating_sub(1)..offset;
+    let before = edit.0.found().as_text().slice(Unit::Chars, before);
+    before.is_ok_and(|it| !it.is_empty() && it != "\n")
 }
 
 fn assign_set(set: &mut SetEdit<'_>, values: BTreeSet<Value>) -> Result<(), EditError> {
