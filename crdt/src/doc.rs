@@ -7,6 +7,7 @@ mod edit;
 mod fast_path;
 mod gc;
 mod inspect;
+mod moves;
 mod read;
 mod seed;
 #[cfg(feature = "serde")]
@@ -29,6 +30,7 @@ pub use edit::unordered::{CounterEdit, MapEdit, SetEdit};
 pub use edit::{Edit, NodeEdit};
 pub use fast_path::TextDelta;
 use gc::GcQueue;
+pub use moves::{GapMark, Lineage};
 pub use read::{CounterRef, Item, ItemRef, ListRef, MapRef, NodeRef, SetRef, TextRef, TreeRef};
 pub use seed::SeedError;
 pub use text_delta::{DeltaError, DeltaOp};

@@ -249,6 +249,19 @@ impl<C: Content> Sequence<C> {
         self.runs.run_of(dot).is_some()
     }
 
+    /// Returns `dot` together with the tombstones that directly precede it in its run, and the parent of the first.
+    pub(crate) fn dead_ancestors(&self, dot: Dot) -> Option<RunLink> {
+        let run = self.runs.run(self.id(dot).filter(|_| self.knows(dot))?);
+        let (mut start, len) = (Dot::new(dot.replica, run.seq), dot.seq - run.seq);
+        if len > 0 {
+            if let Some(alive) = self.alive_in(DotRun { start, len }).last() {
+                start.seq = alive.end();
+            }
+        }
+        let len = dot.seq - start.seq + 1;
+        self.runs.part_of(DotRun { start, len })
+    }
+
     /// Iterates over the invisible runs between `left` and the next visible element. `None` means
     /// the start of the sequence.
     pub(crate) fn gap_after(&self, left: Option<Dot>) -> impl Iterator<Item = DotRun> + '_ {

@@ -13,6 +13,7 @@ pub(crate) mod history;
 pub(crate) mod journal;
 pub(crate) mod list;
 pub(crate) mod map;
+pub(crate) mod moves;
 pub(crate) mod observe;
 pub(crate) mod set;
 pub(crate) mod snapshot;

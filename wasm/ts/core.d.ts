@@ -348,6 +348,12 @@ export class RawDocument {
   textBlame(handle: Handle, start: number, end: number): Blame[];
   /** The visible runs in order, flat: `[UTF-16 length, replica, first sequence number, characters, time]*`. */
   textDots(handle: Handle): (number | string)[];
+  textRuns(handle: Handle, start: number, end: number): string;
+  textLineage(handle: Handle, dot: string): [offset?: number, isAlive?: boolean, first?: number, parent?: string, isRight?: boolean];
+  /** Flat: `[name, value, start, is right, end, is right]*`. */
+  textGapMarks(handle: Handle, start: number, end: number): unknown[];
+  textMarkThrough(handle: Handle, start: number, last: string, name: string, value: unknown): Mark;
+  restoredSince(version: Uint8Array): string;
 
   setAdd(handle: Handle, value: unknown): Mark;
   setDelete(handle: Handle, value: unknown): Mark;

@@ -9,6 +9,7 @@
 //!   The highest level wins, so causality outranks clocks. Ties go to the greatest (timestamp,
 //!   dot).
 
+mod link;
 pub(super) mod mark_positions;
 mod marks;
 
@@ -180,7 +181,7 @@ impl TextBody {
     }
 
     /// Looks at the tombstones between `left` and the next visible character. Returns those that anchor a mark, in order.
-    fn anchored_in_gap(&self, left: Option<Dot>) -> Vec<Dot> {
+    pub(crate) fn anchored_in_gap(&self, left: Option<Dot>) -> Vec<Dot> {
         let runs = self.chars.gap_after(left);
         runs.flat_map(|run| self.anchored.within(run)).collect()
     }

@@ -575,7 +575,7 @@ pub struct ListRef<'a>(pub(super) NodeRef<'a>);
 pub struct TextRef<'a>(pub(super) NodeRef<'a>);
 
 impl<'a> TextRef<'a> {
-    fn text(&self) -> Option<&'a LazyText> {
+    pub(super) fn text(&self) -> Option<&'a LazyText> {
         match self.0.body()? {
             Body::Text(text) => Some(text),
             _ => None,

@@ -274,15 +274,17 @@ impl RawDocument {
         }
         memory::reserve_for(bytes.len());
         match Doc::load(self.0.replica(), bytes) {
-            Err(LoadError::NotADocument) => Ok(self.0.import(bytes)?),
+            Err(LoadError::NotADocument) => self.0.import(bytes)?,
             // Stores and peers take deltas, not the output of `Doc::save`.
-            Ok(snapshot) => Ok(self.0.import(&snapshot.encode_whole())?),
+            Ok(snapshot) => self.0.import(&snapshot.encode_whole())?,
             // A delta can start with the magic bytes of a snapshot by chance.
             Err(error) => self
                 .0
                 .import(bytes)
-                .map_err(|_| Failure::new("BAD_BYTES", error.to_string())),
+                .map_err(|_| Failure::new("BAD_BYTES", error.to_string()))?,
         }
+        self.0.follow_deletions();
+        Ok(())
     }
 
     /// As [`Self::import_changes`], for `len` bytes in the shared buffer. Returns -1 on failure, and -2 if the change

@@ -26,6 +26,8 @@ impl io::Shell for Client {
         decoded: Box<Decoded>,
         sink: Option<Sink>,
     ) -> Document {
-        Document::new(me, state, *decoded, sink)
+        let document = Document::new(me, state, *decoded, sink);
+        document.follow_deletions_soon();
+        document
     }
 }

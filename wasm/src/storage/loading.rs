@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use driftwood_client_core::Acks;
 use driftwood_crdt::codec::{Reader, Writer};
-use driftwood_crdt::{Delta, Doc, LoadError, MergeError, ReplicaId, VersionVector};
+use driftwood_crdt::{Delta, Doc, DotSet, LoadError, MergeError, ReplicaId, VersionVector};
 use driftwood_sync::deletion;
 
 use crate::platform::error::Failure;
@@ -56,6 +56,8 @@ pub(crate) struct Loaded {
     /// Whether the records may still contain content that one of them erases.
     pub(crate) has_erased: bool,
     pub(crate) backups: Backups,
+    /// See [`Doc::deleted_copies`]. The records may have been stored without being merged.
+    pub(crate) deleted_copies: DotSet,
 }
 
 /// The backups that loading found. A backup is the snapshot from before a garbage collection.
@@ -133,7 +135,8 @@ fn load_records(
 
     let is_in_snapshot = |(_, _, delta): &(_, _, Delta)| doc.version().includes(delta.to());
     let has_late_delta = deltas.iter().any(is_in_snapshot);
-    let lacks_tombstones = merge_all(&mut doc, &deltas);
+    let mut deleted_copies = DotSet::new();
+    let lacks_tombstones = merge_all(&mut doc, &deltas, &mut deleted_copies);
     for (key, size, delta) in &deltas {
         if doc.version().includes(delta.to()) {
             merged.insert((*key).clone(), *size);
@@ -155,6 +158,7 @@ fn load_records(
         merged,
         damaged,
         has_erased,
+        deleted_copies,
         backups: Backups {
             keys: backups,
             are_needed: with_backups || lacks_tombstones,
@@ -163,7 +167,11 @@ fn load_records(
 }
 
 /// Merges deltas in causal order, with all of their tombstones. Returns whether a delta references tombstones that none provides.
-fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
+fn merge_all(
+    doc: &mut Doc,
+    deltas: &[(&Rc<str>, usize, Delta)],
+    deleted_copies: &mut DotSet,
+) -> bool {
     let mut ready: Vec<usize> = (0..deltas.len()).rev().collect();
     // `waiting` holds the deltas that depend on a change which is not merged yet, and `blocked` those that lack tombstones.
     let mut waiting: Vec<(ReplicaId, u64, usize)> = Vec::new();
@@ -187,7 +195,8 @@ fn merge_all(doc: &mut Doc, deltas: &[(&Rc<str>, usize, Delta)]) -> bool {
                 .to()
                 .iter()
                 .any(|(replica, _)| held.get(replica) > delta.from().get(replica));
-            let mut result = doc.merge(delta).map(drop);
+            let copies = doc.deleted_copies(delta);
+            let mut result = doc.merge(delta).map(|_| deleted_copies.extend(&copies));
             if overlaps {
                 result = result.and_then(|()| doc.restore_tombstones(delta).map(drop));
             }

@@ -13,18 +13,12 @@ use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::{plain, ChunkedVec, Position};
 
 impl TextBody {
-    /// Sets a mark on a range, or removes it if the value is [`Value::Null`]. A removal writes nothing if no
-    /// mark of that name touches the range. `places` must hold at least the marks called `name`, and is kept
-    /// up to date.
-    pub(crate) fn mark(
-        &mut self,
-        places: &mut MarkPositions,
-        range: (Extent, Extent),
-        name: &str,
-        (value, expand): (Value, Expand),
-        change: &mut Change,
-    ) {
-        let (start, end) = range;
+    /// Returns the anchors of a mark on a range.
+    pub(crate) fn anchors_of(
+        &self,
+        (start, end): (Extent, Extent),
+        expand: Expand,
+    ) -> (Anchor, Anchor) {
         let start = match expand {
             Expand::Before | Expand::Both => self.anchor_at(start.chars, Side::Left),
             Expand::None | Expand::After => self.anchor_at(start.chars, Side::Right),
@@ -33,6 +27,20 @@ impl TextBody {
             Expand::After | Expand::Both => self.anchor_at(end.chars, Side::Right),
             Expand::None | Expand::Before => self.anchor_at(end.chars, Side::Left),
         };
+        (start, end)
+    }
+
+    /// Sets a mark on a range, or removes it if the value is [`Value::Null`]. A removal writes nothing if no
+    /// mark of that name touches the range. `places` must hold at least the marks called `name`, and is kept
+    /// up to date.
+    pub(crate) fn mark(
+        &mut self,
+        places: &mut MarkPositions,
+        range: (Extent, Extent),
+        (start, end): (Anchor, Anchor),
+        (name, value): (&str, Value),
+        change: &mut Change,
+    ) {
         let mut level = 0;
         // Use a sorted set, so that the delta does not depend on the order in the `places` cache, which varies with
         // edit history.

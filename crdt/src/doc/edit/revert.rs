@@ -394,7 +394,8 @@ impl NodeEdit<'_> {
             for (start, end, value) in ranges {
                 let range = text.chars.resolve_range(Unit::Chars, start..end)?;
                 let expand = expands.get(&(start, end)).copied().unwrap_or(usual);
-                text.mark(&mut places, range, name, (value, expand), change);
+                let anchors = text.anchors_of(range, expand);
+                text.mark(&mut places, range, anchors, (name, value), change);
             }
             Ok((
                 (),

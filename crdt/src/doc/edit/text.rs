@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::NodeEdit;
 use crate::container::{Body, ChangeKind, Expand, LazyText, MarkPositions, TextBody, TextPatch};
 use crate::container::{EMBED, EMBED_CHAR};
-use crate::model::{DotSet, EditError, Marks, Value};
+use crate::model::{Anchor, DotSet, EditError, Marks, Value};
 use crate::sequence::{Extent, Unit};
 use crate::state::{check_key, LastTextEdit};
 
@@ -79,11 +79,7 @@ impl TextEdit<'_> {
         expand: Expand,
     ) -> Result<(), EditError> {
         let value = value.into();
-        value.check()?;
-        check_key(name)?;
-        if name == EMBED {
-            return Err(EditError::BadMark);
-        }
+        check_mark(name, &value)?;
         let (start, end) = text(&self.0).chars.resolve_range(unit, range)?;
         if start == end {
             return self.0.check_writable();
@@ -95,11 +91,23 @@ impl TextEdit<'_> {
         &mut self,
         range: (Extent, Extent),
         name: &str,
-        says: (Value, Expand),
+        (value, expand): (Value, Expand),
+    ) -> Result<(), EditError> {
+        let anchors = self.body().anchors_of(range, expand);
+        self.put_mark_between(range, anchors, name, value)
+    }
+
+    /// Writes a mark with these anchors, which must resolve to `range`.
+    pub(in crate::doc) fn put_mark_between(
+        &mut self,
+        range: (Extent, Extent),
+        anchors: (Anchor, Anchor),
+        name: &str,
+        value: Value,
     ) -> Result<(), EditError> {
         let mut places = self.places();
         self.0.write(|body, change| {
-            text_mut(body).mark(&mut places, range, name, says, change);
+            text_mut(body).mark(&mut places, range, anchors, (name, value), change);
             Ok(((), ChangeKind::Text(TextPatch::of_marks(range).into())))
         })?;
         self.0.state.mark_cache.put(self.0.at, places);
@@ -262,6 +270,15 @@ impl NodeEdit<'_> {
             .count(self.at, (replaced.made.len as usize, deleted), self.events);
         Some(Ok(()))
     }
+}
+
+pub(in crate::doc) fn check_mark(name: &str, value: &Value) -> Result<(), EditError> {
+    value.check()?;
+    check_key(name)?;
+    if name == EMBED {
+        return Err(EditError::BadMark);
+    }
+    Ok(())
 }
 
 pub(in crate::doc) fn text<'a>(node: &'a NodeEdit<'_>) -> &'a LazyText {

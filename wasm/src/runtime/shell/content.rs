@@ -7,7 +7,7 @@ use std::sync::Arc;
 use driftwood_client_core::attachments::Written;
 use driftwood_client_core::driver::io::{Content, Event as DriverEvent, MakeChange, Write};
 use driftwood_client_core::MergeRefusal;
-use driftwood_crdt::{Doc, Dot, Journal, ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, Dot, DotSet, Journal, ReplicaId, VersionVector};
 
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
@@ -120,6 +120,7 @@ impl Content<Client> for Document {
             merged: std::mem::take(&mut stored.records),
             damaged: std::mem::take(&mut stored.damaged),
             has_erased: stored.has_erased,
+            deleted_copies: DotSet::new(),
             backups: Backups {
                 keys: self.collector.backups.take(),
                 are_needed: false,
@@ -196,7 +197,10 @@ impl Content<Client> for Document {
 
     fn emit(&self, event: DriverEvent<Failure>) {
         self.tell(match event {
-            DriverEvent::Status => Event::Status,
+            DriverEvent::Status => {
+                self.follow_deletions_soon();
+                Event::Status
+            }
             DriverEvent::Storage(failure) => Event::Storage(failure),
             DriverEvent::StorageRecovered(was_in_memory) => {
                 let message = if was_in_memory {

@@ -6,7 +6,7 @@ use driftwood_crdt::{PathStep, Value, VersionChange, VersionOp};
 const DISPLAYED: [&str; 3] = ["type", "attrs", "in"];
 
 /// These marks only serve merging, or repeat a change of another mark.
-const HIDDEN_PREFIXES: [&str; 3] = ["block:deleted:", REGISTER, "block:mark:"];
+const HIDDEN_PREFIXES: [&str; 4] = ["block:copy", "block:deleted:", REGISTER, "block:mark:"];
 const REGISTER: &str = "block:~";
 
 /// Filters the changes of one diff, in order.

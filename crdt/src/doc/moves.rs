@@ -1,0 +1,206 @@
+//! What the page format needs from the engine to make edits follow a moved line.
+//!
+//! A move copies its line, so concurrent edits stay with the tombstones of the originals. The editor binding finds them
+//! through these calls. They are hidden because only the npm package uses them.
+
+use std::ops::Range;
+
+use super::edit::text::{check_mark, TextEdit};
+use super::read::TextRef;
+use super::Doc;
+use crate::container::{Body, BodyPayload, Changes, TableEntry};
+use crate::model::{Anchor, Dot, DotRun, DotSet, EditError, Side, Value, VersionVector};
+use crate::replica::Delta;
+use crate::sequence::Unit;
+use crate::state::ROOT;
+
+/// A character or tombstone, and the way to its Fugue ancestors.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Lineage {
+    /// Its offset in UTF-16 code units. For a tombstone, that of the gap which it has left.
+    pub offset: usize,
+    /// Whether it is a live character.
+    pub is_alive: bool,
+    /// The sequence number from which all dots before this one are tombstones, each the right child of the previous.
+    pub first: u64,
+    /// The parent of that first dot, and the side of the parent on which it lies.
+    pub parent: Option<(Dot, Side)>,
+}
+
+/// A mark that is anchored to a tombstone.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct GapMark<'a> {
+    /// Its name.
+    pub name: &'a str,
+    /// Its value.
+    pub value: &'a Value,
+    /// Its start and its end: a character, and the side of that character.
+    pub anchors: [(Dot, Side); 2],
+}
+
+impl<'a> TextRef<'a> {
+    /// Returns the dots of a range of UTF-16 code units, in order.
+    ///
+    /// # Errors
+    /// See [`Self::slice`].
+    #[doc(hidden)]
+    pub fn dot_runs(&self, range: Range<usize>) -> Result<Vec<DotRun>, EditError> {
+        let mut runs = Vec::new();
+        let Some(text) = self.text() else {
+            return Ok(runs);
+        };
+        let (start, end) = text.chars.resolve_range(Unit::Utf16, range)?;
+        let mut at = start.chars;
+        while at < end.chars {
+            let Some((run, _)) = text.chars.part_at(at, end.chars - at) else {
+                break;
+            };
+            runs.push(run);
+            at += run.len as usize;
+        }
+        Ok(runs)
+    }
+
+    /// Describes a character or tombstone. Returns `None` if the text has neither.
+    #[doc(hidden)]
+    pub fn lineage(&self, dot: Dot) -> Option<Lineage> {
+        let chars = &self.text()?.chars;
+        let (start, _) = chars.span_of(dot)?;
+        let link = chars.dead_ancestors(dot)?;
+        Some(Lineage {
+            offset: start.utf16,
+            is_alive: chars.is_alive(dot),
+            first: link.dots.start.seq,
+            parent: link.parent.map(|parent| (parent, link.side)),
+        })
+    }
+
+    /// Returns the marks that are anchored to a tombstone in or beside a range. Of overlapping marks, the last one wins.
+    ///
+    /// # Errors
+    /// See [`Self::slice`].
+    #[doc(hidden)]
+    pub fn gap_marks(&self, range: Range<usize>) -> Result<Vec<GapMark<'a>>, EditError> {
+        let Some(text) = self.text() else {
+            return Ok(Vec::new());
+        };
+        let start = text.chars.resolve(Unit::Utf16, range.start)?.chars;
+        let mut lefts = vec![text.anchor_at(start, Side::Left).at];
+        for run in self.dot_runs(range)? {
+            lefts.push(Some(run.start.plus(run.len - 1)));
+        }
+        let mut dots = DotSet::new();
+        for left in lefts {
+            dots.extend(&text.marks_beside(text.anchored_in_gap(left).into_iter()));
+        }
+        let (mut marks, mut ranks) = (Vec::new(), Vec::new());
+        for (span, sibling) in dots.dots().filter_map(|dot| text.marks.written(dot)) {
+            let (Some(start), Some(end)) = (span.start.at, span.end.at) else {
+                continue;
+            };
+            let rank = (span.level, sibling.rank());
+            let index = ranks.partition_point(|other| *other < rank);
+            ranks.insert(index, rank);
+            let mark = GapMark {
+                name: &span.name,
+                value: &sibling.value,
+                anchors: [(start, span.start.side), (end, span.end.side)],
+            };
+            marks.insert(index, mark);
+        }
+        Ok(marks)
+    }
+}
+
+impl TextEdit<'_> {
+    /// Sets a mark from an offset in UTF-16 code units up to and including `last`, which may be a tombstone. Writes nothing
+    /// if the text does not have `last`, or if the mark would cover no character.
+    ///
+    /// # Errors
+    /// See [`Self::mark`].
+    #[doc(hidden)]
+    pub fn mark_through(
+        &mut self,
+        start: usize,
+        last: Dot,
+        name: &str,
+        value: Value,
+    ) -> Result<(), EditError> {
+        check_mark(name, &value)?;
+        let body = self.body();
+        let start = body.chars.resolve(Unit::Utf16, start)?;
+        let (at, side) = (Some(last), Side::Right);
+        let anchors = (
+            body.anchor_at(start.chars, Side::Right),
+            Anchor { at, side },
+        );
+        match body.resolve(anchors.1) {
+            Some(end) if start.chars < end.chars => {
+                self.put_mark_between((start, end), anchors, name, value)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Doc {
+    /// Returns the characters that `delta` inserts as linked copies of characters which this replica has deleted. Call it
+    /// before merging the delta, and pass the result to [`Self::delete_characters`] afterwards.
+    #[doc(hidden)]
+    pub fn deleted_copies(&self, delta: &Delta) -> DotSet {
+        let (state, seen) = (self.inner.store(), self.version());
+        let (mut found, mut ids) = (DotSet::new(), Vec::new());
+        for (number, items) in &delta.items.bodies {
+            let BodyPayload::Text(items) = items else {
+                continue;
+            };
+            if !items.has_new_links(seen) {
+                continue;
+            }
+            if ids.is_empty() {
+                ids.push(Some(ROOT));
+                for TableEntry { parent, segment } in &delta.items.table {
+                    let parent = ids[*parent as usize];
+                    ids.push(parent.and_then(|parent| state.containers.child(parent, segment)));
+                }
+            }
+            if let Some(Body::Text(text)) = ids[*number as usize].map(|id| &state.get(id).body) {
+                text.find_deleted_copies(items, seen, &mut found);
+            }
+        }
+        found
+    }
+
+    /// Deletes the live characters among `dots`, in an edit that is left uncommitted. Returns the events.
+    #[doc(hidden)]
+    pub fn delete_characters(&mut self, dots: &DotSet, now_ms: u64) -> Changes {
+        let state = self.inner.store();
+        let mut parts = Vec::new();
+        for (run, id) in dots.runs().flat_map(|run| state.dot_index.of(run)) {
+            if let Body::Text(text) = &state.get(id).body {
+                for part in text.chars.alive_in(run) {
+                    parts.push((state.containers.path(id), part));
+                }
+            }
+        }
+        let mut edit = self.edit(now_ms).watch();
+        for (path, part) in parts {
+            let mut text = TextEdit::from(edit.at(&path));
+            if let Some(at) = text.body().chars.offset_of(part.start) {
+                // The range is in bounds, so this fails only in a deleted container, whose text nobody sees.
+                let _ = text.delete(at.chars..at.chars + part.len as usize);
+            }
+        }
+        edit.into_changes()
+    }
+
+    /// Returns each run of elements that an undo has restored after `since`, with the new dot of its first element.
+    #[doc(hidden)]
+    pub fn restored_since(&self, since: &VersionVector) -> Vec<(DotRun, Dot)> {
+        let mut restored = Vec::new();
+        self.for_each_restored(since, |old, new| restored.push((old, new)));
+        restored
+    }
+}
