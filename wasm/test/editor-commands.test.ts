@@ -87,7 +87,7 @@ test.each<[string, string, Edit, Edit, string[] | RegExp]>([
   ["two moves, and a deletion in the winner", THREE, drag("two"), all(dragToStart("two"), pasteOver("words", "things")), ["two things", "one", "three"]],
   ["an undone move, and a move of the block with much more text", THREE, all(drag("two"), (user) => press(user, "Mod-z")), all(typeAfter("words", " and a great many more"), dragToStart("two")), ["two words and a great many more", "one", "three"]],
   ["two moves, with typing at the start of the losing one", THREE, all(typeBefore("two", "just "), drag("two")), all(typeAfter("words", "!"), dragToStart("two")), ["just two words!", "one", "three"]],
-  ["two moves, with a word extended and the one before it deleted", THREE, all(typeAfter("words", "mith"), deleteWords("two "), drag("words")), dragToStart("two"), ["two wordsmith", "one", "three"]],
+  ["two moves, with a word extended and the one before it deleted", THREE, all(typeAfter("words", "mith"), deleteWords("two "), drag("words")), dragToStart("two"), ["wordsmith", "one", "three"]],
   ["two moves, with a word extended in the winner and typing after the loser", THREE, all(drag("two"), typeAfter("words", " here")), all(typeAfter("words", "mith"), dragToStart("two")), /^two words(mith here| heremith)\none\nthree$/],
   ["two moves of a list", "<p>top</p><ul><li>a</li><li>b</li></ul><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
   ["two moves of a table", "<p>top</p><table><tr><td>a</td><td>b</td></tr></table><p>end</p>", drag("a"), dragToStart("a"), ["a", "b", "top", "end"]],
@@ -173,7 +173,7 @@ test.each([["without", false], ["with", true]])("undoing a move takes along what
 
 test.each<[string, Edit, string[]]>([
   ["splits the block", pressBefore("words", "Enter"), ["one", "three", "two", "words"]],
-  ["joins the next block to it", all(typeAfter("words", " here"), pressBefore("one", "Backspace")), ["hereone", "three", "two", "words"]],
+  ["joins the next block to it", all(typeAfter("words", " here"), pressBefore("one", "Backspace")), ["here", "one", "three", "two", "words"]],
 ])("undoing a move loses no text while someone else %s", async (_, edit, words) => {
   const [ada, bob] = await tiptaps(THREE);
   dragToStart("two")(ada!);
@@ -512,7 +512,7 @@ describe("a selection", () => {
     expect([doc.textBetween(selection.from, selection.to), comment.map((cursor) => ada!.text.resolve(cursor))]).toEqual(["red", [2, 5]]);
   });
 
-  test("follows typing that is carried into a moved block", async () => {
+  test("follows typing into a moved block", async () => {
     const [ada, bob] = await tiptaps(THREE);
     drag("two")(ada!);
     typeAfter("two", " lo")(bob!);
@@ -618,7 +618,7 @@ describe("BlockNote", () => {
     expect(await merged(ada!, bob!)).toEqual(["east", "north#", "south", "west"]);
   });
 
-  test("displays what only the losing copy of a moved table has as whole words in a paragraph", async () => {
+  test("displays what only the losing copy of a moved table has in the winner's cell", async () => {
     const users = await blockNotes([compass[0]!, { type: "table", content: { type: "tableContent", rows: [{ cells: ["boat"] }] } }, ...compass.slice(1)]);
     const [ada, bob] = users;
     typeBefore("boat", "big banana")(ada!);
@@ -626,7 +626,7 @@ describe("BlockNote", () => {
     caretBefore("boat")(bob!);
     bob!.editor.moveBlocksUp();
     bob!.doc.import(ada!.doc.export());
-    expect(linesOf(bob!)).toEqual(["boat", "north", "east", "big banana", "south", "west"]);
+    expect(linesOf(bob!)).toEqual(["big bananaboat", "north", "east", "south", "west"]);
     expect(bob!.editor.document.filter((block) => block.type === "table")).toHaveLength(1);
     await merged(...users);
   });

@@ -10,7 +10,17 @@ import { Ledger, type Anomaly } from "./real-editors/ledger.js";
 import { blockNote, blockNotes, closeAll, sync, tiptap, tiptaps, uniqueIds, type User } from "./real-editors/node.js";
 import { seedRandomness } from "./seeded.js";
 
-const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 5));
+const RUNS = Number(process.env["EDITOR_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 500 : 15));
+/** The share of histories that may show each anomaly. */
+const CEILINGS: Record<Anomaly, number> = {
+  "deleted with its row or column": 0.06,
+  "missing from a restored row or column": 0.004,
+  "doubled by an undone deletion": 0.004,
+  "doubled by two rewrites": 0.004,
+  "back through another user's undo": 0.03,
+  "back with a block that was deleted while it moved": 0.12,
+  "back through a concurrent rewrite": 0.01,
+};
 const FIRST_SEED = Number(process.env["EDITOR_SEED"] ?? 1);
 const STEPS = 30;
 /** The single-user test runs this many commands for every five runs. */
@@ -52,14 +62,23 @@ async function runHistory({ actions, bound }: Kind, seed: number): Promise<{ pro
   const source = { random: dice(seed), word: words() };
   const users = await bound(source.word, 3);
   const [ledger, log] = [new Ledger(users[0]!), [] as string[]];
+  const closing = dice(seed + 0.5e6);
   for (let step = 0; step < STEPS; step += 1) {
     const [who, other] = [source.random(3), source.random(9)];
+    await users[who]!.reopen();
     log.push(`${who}: ${ledger.record(users[who]!, () => act(users[who]!, { ...actions, ...HISTORY }, source))}`);
     await Promise.resolve();
+    if (closing(5) === 0) {
+      log.push(`${who} closes the editor`);
+      users[who]!.close();
+    }
     if (other >= 3 || other === who) continue;
     log.push(`sync ${who} and ${other}`);
-    await ledger.recordSync(users[who]!, users[other]!, () => sync(users[who]!, users[other]!));
+    await sync(users[who]!, users[other]!);
+    ledger.recordSync(users[who]!, users[other]!);
   }
+  await sync(...users);
+  for (const user of users) await user.reopen();
   await sync(...users);
   const { doc } = users[0]!.view.state;
   const ids: unknown[] = [];
@@ -112,6 +131,7 @@ describe.each(KINDS)("%s", (name, kind) => {
     }
     console.info(`${name}: the seeds with a documented anomaly, of ${RUNS}: ${JSON.stringify(seeds)}`);
     expect(failures.join("\n\n")).toBe("");
+    for (const [anomaly, found] of Object.entries(seeds)) expect(found.length, anomaly).toBeLessThanOrEqual(Math.ceil(CEILINGS[anomaly as Anomaly] * RUNS));
   }, 30_000 * RUNS);
 
   test("one user gets the same page from every command with the binding as without it", async () => {

@@ -1,10 +1,6 @@
 // @vitest-environment happy-dom
 /** Pages and clients of earlier page formats. The released bindings are built from the repository's history. */
-import { execFileSync, spawnSync } from "node:child_process";
-import { mkdirSync } from "node:fs";
-import { join } from "node:path";
 import { EditorState } from "prosemirror-state";
-import { build } from "rolldown";
 import { beforeAll, describe, expect, test } from "vitest";
 
 import * as current from "driftwood-sync/prosemirror";
@@ -14,22 +10,8 @@ import { headlessView } from "./headless.js";
 import { ACTIONS, PAGE, act, node, p, schema } from "./intent/commands.js";
 import { violation } from "./intent/oracle.js";
 import { go, openPage, shown, write, type Editor } from "./pages.js";
+import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
 import { seedRandomness } from "./seeded.js";
-
-const RELEASES = { "format 1": "2cbfc452", "format 2": "6e1fd041" };
-const root = join(import.meta.dirname, "../..");
-const hasHistory = Object.values(RELEASES).every((commit) => spawnSync("git", ["cat-file", "-e", commit], { cwd: root }).status === 0);
-
-async function releasedBinding(commit: string): Promise<typeof current> {
-  const folder = join(root, "node_modules/.cache/driftwood-released", commit);
-  mkdirSync(folder, { recursive: true });
-  execFileSync("tar", ["x", "-C", folder], { input: execFileSync("git", ["archive", commit, "wasm/ts"], { cwd: root }) });
-  const file = join(folder, "binding.mjs");
-  // The old binding runs on today's documents, where this internal method has another name.
-  const plugins = [{ name: "internals", transform: (code: string) => code.replace("TextNode).observe(", "TextNode).watchPatches(") }];
-  await build({ input: join(folder, "wasm/ts/prosemirror.ts"), external: /^prosemirror-/, plugins, output: { file } });
-  return (await import(file)) as typeof current;
-}
 
 async function editor(binding: typeof current): Promise<Editor> {
   const doc = await openPage();

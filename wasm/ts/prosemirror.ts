@@ -6,11 +6,11 @@ import type { Transform } from "prosemirror-transform";
 import type { EditorOptions } from "./editors/options.js";
 import { binding } from "./prosemirror/binding.js";
 import { sharedCursors } from "./prosemirror/cursors.js";
-import { applyTransform, update } from "./prosemirror/headless.js";
+import { applyTransform, cursorIn, map, resolveIn, update } from "./prosemirror/headless.js";
 import { read } from "./prosemirror/readings.js";
 import { seed } from "./prosemirror/seed.js";
 import { sharedUndo } from "./prosemirror/undo.js";
-import type { Doc, DocText } from "./types.js";
+import type { Doc, DocText, Side } from "./types.js";
 
 export { isFromText, trackPosition } from "./prosemirror/binding.js";
 export { pictureRef, pictureSource } from "./prosemirror/picture-source.js";
@@ -53,15 +53,45 @@ export function nodeOf(schema: Schema, text: DocText): Node {
  *
  * If the page has changed since the transform began, its steps are rebased. Throws `EDIT_CONFLICT` if a step no longer applies or
  * replaces text that has changed, and `INVALID_ARGUMENT`, `INVALID_VALUE` or a `LIMIT_*` error if the result cannot be stored.
- * Nothing is written then.
+ * Nothing is written then. {@link mapPosition} finds the positions of `transform.doc` in the stored page.
  */
 export function applyToPage(doc: Doc<any, any>, text: DocText, transform: Transform): Node {
   return applyTransform(doc, text, transform);
 }
 
 /**
- * Makes a page equal to a ProseMirror document or its JSON, and returns the page. It writes only the words and blocks that differ, so
- * concurrent edits elsewhere are kept. It needs no editor view and no DOM.
+ * Finds a position of an earlier document in the current page. `from` is a node that {@link nodeOf}, {@link applyToPage} or
+ * {@link updatePage} returned, or the `doc` of a transform that `applyToPage` has stored.
+ *
+ * ```js
+ * const edit = new Transform(page).insert(at, schema.text(words));
+ * page = applyToPage(doc, text, edit);
+ * at = mapPosition(text, edit.doc, at + words.length);
+ * ```
+ *
+ * The position stays beside the content on its `side`. If the content on both sides was deleted, it goes to the end of what precedes it.
+ * Throws `OUT_OF_RANGE` for a position outside `from`.
+ */
+export function mapPosition(text: DocText, from: Node, position: number, side: Side = "left"): number {
+  return map(text, from, position, side);
+}
+
+/**
+ * Returns a text cursor for a position of the current page. It needs no editor view. The cursor stays beside the character on its `side`,
+ * or at the start of a block beside the first one. Throws `OUT_OF_RANGE` for a position outside the page.
+ */
+export function cursorAt(schema: Schema, text: DocText, position: number, side: Side = "left"): string {
+  return cursorIn(schema, text, position, side);
+}
+
+/** Returns the position of a text cursor in the current page. Unlike `text.resolve`, it follows a moved block. It needs no editor view. */
+export function positionAt(schema: Schema, text: DocText, cursor: string): number {
+  return resolveIn(schema, text, cursor);
+}
+
+/**
+ * Makes a page equal to a ProseMirror document or its JSON, and returns the page. It matches blocks by their `id` attributes, and writes only
+ * the words and blocks that differ, so concurrent edits elsewhere are kept. It needs no editor view and no DOM.
  *
  * Edits that arrived after `content` was derived from the page are reverted; use {@link applyToPage} for slow work.
  * Throws `INVALID_ARGUMENT` if the content does not fit the schema.

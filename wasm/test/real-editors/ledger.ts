@@ -1,15 +1,24 @@
-/** Follows the words through a history of several editors, and says which are lost or doubled at its end. */
+/** Follows the words through a history of several editors, and says which are lost, doubled or back at its end. */
 import type { Node } from "prosemirror-model";
 
 import { WORD } from "./actions.js";
 import type { User } from "./node.js";
 
-/** The anomalies of docs/editors/page-model.md that lose or double a word. */
-export type Anomaly = "typed in a deleted row or column" | "moved by two users, and split or joined" | "restored after a concurrent deletion or move";
+/** The anomalies of docs/editors/page-model.md that lose, double or bring back a word. */
+export type Anomaly =
+  | "deleted with its row or column"
+  | "missing from a restored row or column"
+  | "doubled by an undone deletion"
+  | "doubled by two rewrites"
+  | "back through another user's undo"
+  | "back with a block that was deleted while it moved"
+  | "back through a concurrent rewrite";
 
-/** A step that deleted a word or stored it again. */
+/** A step that deleted a word or stored it again. A rewrite is a copy without a link. */
 interface Change {
-  readonly kind: "deletion" | "undone deletion" | "move" | "undone move";
+  readonly kind: "deletion" | "block deletion" | "undone deletion" | "move" | "undone move" | "rewrite";
+  /** Whether it stored the word again without a link. */
+  readonly isUnlinked: boolean;
   /** The users who have received it. */
   readonly knownTo: Set<User>;
   /** The earlier changes that its author had not received. */
@@ -25,19 +34,24 @@ interface History {
   /** The keys of the rows and columns that have held it. */
   readonly slots: Set<string>;
   readonly changes: Change[];
-  /** Whether any user has split or joined a block while the word was in it. */
-  wasRegrouped: boolean;
   /** A paste into several cells puts its word into each. */
   readonly written: number;
+}
+
+interface Stored {
+  readonly copies: Map<string, { readonly identity: string; readonly isLinked: boolean; readonly block: string; readonly slots: readonly string[] }[]>;
+  /** The keys of all rows and columns. */
+  readonly slots: Set<string>;
 }
 
 type Descriptor = { ids?: string[]; more?: { slot?: string[] }[] } | undefined;
 
 const wordsOf = (doc: Node): string[] => doc.textBetween(0, doc.content.size, " ").match(WORD) ?? [];
+const countOf = (words: readonly string[], word: string): number => words.filter((other) => other === word).length;
 
-/** The stored copies of each word, and the keys of all rows and columns. */
-function stored({ text }: User): { copies: Map<string, { identity: string; block: string; slots: string[] }[]>; slots: Set<string> } {
-  const result: ReturnType<typeof stored> = { copies: new Map(), slots: new Set() };
+function stored({ text }: User): Stored {
+  const result: Stored = { copies: new Map(), slots: new Set() };
+  const linked: boolean[] = [];
   let [line, start] = ["", 0];
   const endLine = (descriptor: Descriptor): void => {
     // A moved row or column is known by its first key, so that its move does not count as a deletion.
@@ -46,13 +60,15 @@ function stored({ text }: User): { copies: Map<string, { identity: string; block
     for (const { 0: word, index } of line.matchAll(WORD)) {
       // A cursor is a flag byte, eight bytes of replica ID, and the sequence number as a varint.
       const bytes = atob(text.cursor(start + index, "right"));
-      const copy = { identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11), block: descriptor?.ids?.at(-1) ?? "", slots };
+      const copy = { identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11), isLinked: linked[start + index]!, block: descriptor?.ids?.at(-1) ?? "", slots };
       result.copies.set(word, [...(result.copies.get(word) ?? []), copy]);
     }
     [line, start] = ["", start + line.length];
   };
   for (const { insert, attributes } of text.toDelta()) {
     line += typeof insert === "string" ? insert : "\ufffc";
+    const link = attributes?.["block:copy"] as string[] | undefined;
+    while (linked.length < start + line.length) linked.push(link !== undefined);
     if (attributes?.["block"]) endLine(attributes["block"] as Descriptor);
   }
   endLine(undefined);
@@ -61,7 +77,8 @@ function stored({ text }: User): { copies: Map<string, { identity: string; block
 
 export class Ledger {
   private readonly words = new Map<string, History>();
-  private readonly deletedSlots = new Set<string>();
+  /** For each row or column that was ever deleted, the users who have deleted it and have not undone that. */
+  private readonly slotDeleters = new Map<string, Set<User>>();
 
   /** `author` wrote the words that the page starts with. */
   constructor(author: User) {
@@ -74,66 +91,69 @@ export class Ledger {
     const description = step();
     const [after, now] = [wordsOf(user.view.state.doc), stored(user)];
     const isUndo = /^(undo|redo)/.test(description);
-    for (const slot of old.slots) if (!now.slots.has(slot)) this.deletedSlots.add(slot);
+    for (const slot of old.slots) if (!now.slots.has(slot)) this.slotDeleters.set(slot, (this.slotDeleters.get(slot) ?? new Set<User>()).add(user));
+    for (const slot of now.slots) if (isUndo && !old.slots.has(slot)) this.slotDeleters.get(slot)?.delete(user);
     for (const word of after) {
       if (this.words.has(word)) continue;
-      const written = description.startsWith("paste") ? after.filter((other) => other === word).length : 1;
-      this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), changes: [], wasRegrouped: false, written });
+      const written = description.startsWith("paste") ? countOf(after, word) : 1;
+      this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), changes: [], written });
     }
-    /** The block of a word, and the words in it that the step neither wrote nor deleted. */
-    const groupOf = ({ copies }: typeof old, word: string): string => {
-      const block = copies.get(word)?.[0]!.block;
-      return [block, ...before.filter((other) => after.includes(other) && copies.get(other)?.[0]!.block === block)].join();
-    };
-    for (const [word, history] of this.words) {
-      const { author, deleters, formerDeleters, slots, changes } = history;
+    const blocks = new Set([...now.copies.values()].flat().map(({ block }) => block));
+    for (const [word, { author, deleters, formerDeleters, slots, changes }] of this.words) {
       const [was, is] = [old.copies.get(word) ?? [], now.copies.get(word) ?? []];
-      const growth = after.filter((other) => other === word).length - before.filter((other) => other === word).length;
+      const growth = countOf(after, word) - countOf(before, word);
       // An undo must not remove the words of other users.
       if (growth < 0 && (!isUndo || author === user || formerDeleters.has(user))) for (const users of [deleters, formerDeleters]) users.add(user);
       if (growth > 0) deleters.delete(user);
       for (const copy of [...was, ...is]) for (const slot of copy.slots) slots.add(slot);
-      const isCopied = is.some(({ identity }) => !was.some((other) => other.identity === identity));
-      const add = (kind: Change["kind"]): unknown => changes.push({ kind, knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
-      if (growth < 0) add("deletion");
-      else if (isCopied && isUndo) add(growth > 0 && formerDeleters.has(user) ? "undone deletion" : "undone move");
-      else if (isCopied && was.length > 0) add("move");
-      history.wasRegrouped ||= was.length > 0 && is.length > 0 && groupOf(old, word) !== groupOf(now, word);
+      const copy = is.find(({ identity }) => !was.some((other) => other.identity === identity));
+      const add = (kind: Change["kind"]): unknown =>
+        changes.push({ kind, isUnlinked: copy?.isLinked === false, knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
+      if (growth < 0) add(was.some(({ block }) => blocks.has(block)) ? "deletion" : "block deletion");
+      else if (copy && isUndo) add(growth > 0 && formerDeleters.has(user) ? "undone deletion" : "undone move");
+      else if (copy && was.length > 0) add(copy.isLinked ? "move" : "rewrite");
     }
     return description;
   }
 
-  /** Lets two users exchange their changes. A word that its author's editor then carries into a moved block counts as moved. */
-  async recordSync(a: User, b: User, sync: () => Promise<void>): Promise<void> {
-    const old = new Map([a, b].map((user) => [user, stored(user).copies]));
-    await sync();
-    const now = stored(a).copies;
-    for (const [word, { author, changes }] of this.words) {
-      for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
-      const [own, known] = [old.get(author)?.get(word) ?? [], [...old.values()].flatMap((copies) => copies.get(word) ?? [])];
-      const isCarried = now.get(word)?.some(({ identity, block }) => own.some((copy) => copy.block === block) && !known.some((copy) => copy.identity === identity));
-      if (isCarried) changes.push({ kind: "move", knownTo: new Set([a, b]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(a)) });
-    }
+  /** Notes that two users have exchanged their changes. */
+  recordSync(a: User, b: User): void {
+    for (const { changes } of this.words.values()) for (const { knownTo } of changes) if (knownTo.has(a) || knownTo.has(b)) knownTo.add(a).add(b);
   }
 
   /** The words that a page has too seldom or too often, each with the anomaly that explains it, if one does. */
   deviations(doc: Node): { problem: string; anomaly: Anomaly | undefined }[] {
     const shown = wordsOf(doc);
-    return [...this.words].flatMap(([word, history]) => {
-      const count = shown.filter((other) => other === word).length;
-      if (count > history.written) return { problem: `${word} is doubled`, anomaly: causeOfDouble(history) };
-      if (count > 0 || history.deleters.size > 0) return [];
-      const isInDeletedCell = [...history.slots].some((slot) => this.deletedSlots.has(slot));
-      return { problem: `${word} is lost`, anomaly: isInDeletedCell ? ("typed in a deleted row or column" as const) : undefined };
+    return [...this.words].flatMap(([word, { written, deleters, slots, changes }]) => {
+      const count = countOf(shown, word);
+      const story = `(${changes.map(({ kind, isUnlinked, concurrent }) => `${kind}${isUnlinked ? " without a link" : ""}, concurrent with ${concurrent.length}`).join("; ")})`;
+      if (count > written) return { problem: `${word} is doubled ${story}`, anomaly: causeOfDouble(changes) };
+      if (deleters.size > 0) return count < written ? [] : { problem: `${word} is back ${story}`, anomaly: causeOfReturn(changes) };
+      return count > 0 ? [] : { problem: `${word} is lost ${story}`, anomaly: this.causeOfLoss([...slots]) };
     });
+  }
+
+  private causeOfLoss(slots: readonly string[]): Anomaly | undefined {
+    const deleters = slots.flatMap((slot) => this.slotDeleters.get(slot) ?? []);
+    if (deleters.length === 0) return undefined;
+    return deleters.some(({ size }) => size > 0) ? "deleted with its row or column" : "missing from a restored row or column";
   }
 }
 
-function causeOfDouble({ changes, wasRegrouped }: History): Anomaly | undefined {
-  const races = changes.flatMap((change) => change.concurrent.map((other) => [change.kind, other.kind]));
-  const count = (wanted: Change["kind"]): number => changes.filter(({ kind }) => kind === wanted).length;
-  const hasTwoMoves = races.some((kinds) => kinds.every((kind) => kind.endsWith("move")));
-  if (hasTwoMoves && wasRegrouped) return "moved by two users, and split or joined";
-  const isRestored = count("undone deletion") > 0 && races.some((kinds) => kinds.some((kind) => kind.endsWith("deletion")));
-  return isRestored || (hasTwoMoves && count("undone move") > 1) ? "restored after a concurrent deletion or move" : undefined;
+/** Whether two concurrent changes pass the two tests. */
+const races = (changes: readonly Change[], first: (change: Change) => boolean, second: (change: Change) => boolean): boolean =>
+  changes.some((a) => a.concurrent.some((b) => (first(a) && second(b)) || (first(b) && second(a))));
+
+const isDeletion = ({ kind }: Change): boolean => kind === "deletion" || kind === "block deletion";
+const isRewrite = ({ kind }: Change): boolean => kind === "rewrite";
+
+function causeOfDouble(changes: readonly Change[]): Anomaly | undefined {
+  if (changes.some(({ kind }) => kind === "undone deletion") && races(changes, isDeletion, () => true)) return "doubled by an undone deletion";
+  return races(changes, isRewrite, (other) => !isDeletion(other)) ? "doubled by two rewrites" : undefined;
+}
+
+function causeOfReturn(changes: readonly Change[]): Anomaly | undefined {
+  if (races(changes, ({ kind }) => kind === "block deletion", ({ kind }) => kind.endsWith("move"))) return "back with a block that was deleted while it moved";
+  if (races(changes, isDeletion, isRewrite)) return "back through a concurrent rewrite";
+  return changes.some(({ kind }) => kind.startsWith("undone")) ? "back through another user's undo" : undefined;
 }

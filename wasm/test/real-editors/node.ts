@@ -17,6 +17,10 @@ export interface User {
   readonly text: DocText;
   readonly view: EditorView;
   readonly errors: string[];
+  /** Destroys the editor's view, and with it the binding. The document stays open. */
+  close(): void;
+  /** Creates a view again, unless there is one. */
+  reopen(): Promise<void>;
 }
 export type TiptapUser = User & { readonly editor: Editor };
 export type BlockNoteUser = User & { readonly editor: BlockNoteEditor };
@@ -30,12 +34,35 @@ export async function closeAll(): Promise<void> {
 }
 afterEach(closeAll);
 
-async function replica(): Promise<Omit<User, "view">> {
+async function replica(): Promise<Pick<User, "doc" | "text" | "errors">> {
   const doc = await open(`real-${count++}`);
   const errors: string[] = [];
   doc.on("error", ({ code, message }) => errors.push(`${code}: ${message}`));
   closers.push(() => doc.close());
   return { doc, text: doc.text("page"), errors };
+}
+
+/** A user whose editor is mounted in `element`. */
+function userOf<E extends Editor | BlockNoteEditor>(own: Pick<User, "doc" | "text" | "errors">, editor: E, element: HTMLElement): User & { editor: E } {
+  const viewOf = (): EditorView => (editor instanceof Editor ? editor.view : editor.prosemirrorView);
+  let isOpen = true;
+  const user = {
+    ...own, editor, view: viewOf(),
+    close(): void {
+      if (isOpen) editor.unmount();
+      isOpen = false;
+      // BlockNote clears only its last timer, and the others dispatch in the destroyed view.
+      user.view.dispatch = (): void => undefined;
+    },
+    async reopen(): Promise<void> {
+      if (isOpen) return;
+      editor.mount(element);
+      [isOpen, user.view] = [true, viewOf()];
+      await Promise.resolve();
+    },
+  };
+  closers.push(() => user.close());
+  return user;
 }
 
 export const uniqueIds = (): AnyExtension => UniqueID.configure({ types: ["paragraph", "heading", "listItem", "taskItem"], filterTransaction: (transaction) => !isFromText(transaction) });
@@ -45,10 +72,11 @@ export async function tiptap({ extensions = [] as AnyExtension[], trailingNode =
   const own = await replica();
   const sync = Extension.create({ name: "driftwood", addProseMirrorPlugins: () => (bound ? driftwood(own.doc, own.text, { cursors: false }) : []) });
   const kit = StarterKit.configure({ undoRedo: false, trailingNode: trailingNode && {} });
-  const editor = new Editor({ element: document.createElement("div"), injectCSS: false, extensions: [kit, TaskList, TaskItem.configure({ nested: true }), TableKit, ...extensions, sync] });
+  const element = document.createElement("div");
+  const editor = new Editor({ element, injectCSS: false, extensions: [kit, TaskList, TaskItem.configure({ nested: true }), TableKit, ...extensions, sync] });
   closers.push(() => editor.destroy());
   await new Promise((created) => editor.on("create", created));
-  return { ...own, editor, view: editor.view };
+  return userOf(own, editor, element);
 }
 
 export async function blockNote({ bound = true } = {}): Promise<BlockNoteUser> {
@@ -61,9 +89,9 @@ export async function blockNote({ bound = true } = {}): Promise<BlockNoteUser> {
   const editor = BlockNoteEditor.create({ extensions: bound ? [sync(), positions()] : [], disableExtensions: ["history"] });
   const element = document.body.appendChild(document.createElement("div"));
   editor.mount(element);
-  closers.push(() => element.remove(), () => editor.unmount());
+  closers.push(() => element.remove());
   await Promise.resolve();
-  return { ...own, editor, view: editor.prosemirrorView };
+  return userOf(own, editor, element);
 }
 
 /** Syncs until no editor writes any more. */

@@ -7,8 +7,9 @@ import { Decoration, DecorationSet, type EditorView, type NodeView } from "prose
 
 import { DriftwoodError } from "../error.js";
 import { bisect, type Block, pathOf } from "../prosemirror/blocks.js";
-import { BLOCK, DELETED, parseRegisterName, START, VERBATIM } from "../prosemirror/format.js";
+import { BLOCK, COPY, DELETED, parseRegisterName, START, VERBATIM } from "../prosemirror/format.js";
 import { startOf } from "../prosemirror/lines.js";
+import { within } from "../prosemirror/pairing.js";
 import { Page, positionIn } from "../prosemirror/page.js";
 import { pictureRef } from "../prosemirror/picture-source.js";
 import type { DocText } from "../types.js";
@@ -42,6 +43,11 @@ class LineIndex {
       }
       const last = line.extent?.end;
       if (last) this.#spans.push({ start: last.at + last.length - 1, end: last.at + last.length, line, inLine, isTerminator: true });
+    }
+    const stored = page.arrangement?.pairs;
+    const shown = stored ? this.#spans.splice(0) : [];
+    for (const span of shown) {
+      for (const { a, b, length } of within(stored!, span.start, span.end)) this.#spans.push({ ...span, start: b, end: b + length, inLine: span.inLine + a - span.start });
     }
     this.#spans.sort((a, b) => a.start - b.start);
   }
@@ -113,7 +119,7 @@ export function decoratePage(page: Page, changes: readonly TextVersionChange[], 
 
 /** Whether a changed mark changes the display. Splits and joins change descriptors too, and an older relay reports every structural mark. */
 function isVisibleFormat(name: string, line: Block, old: Page | undefined): boolean {
-  if (name === START || name === VERBATIM || name.startsWith(DELETED)) return false;
+  if (name === START || name === COPY || name === VERBATIM || name.startsWith(DELETED)) return false;
   if (name !== BLOCK && !parseRegisterName(name)) return true;
   const before = old?.byId.get(line.id);
   if (before === undefined) return false;

@@ -107,12 +107,6 @@ export function addedRanges(a: string, b: string): [from: number, to: number][] 
   });
 }
 
-/** The offset in `b` that corresponds to an offset in `a`. It stays before text that is inserted at it. */
-export function mapOffset(a: string, b: string, offset: number): number {
-  const hunk = wholeWords(a, b, diffText(a, b)).filter(({ fromA }) => fromA < offset).at(-1);
-  return hunk ? hunk.toB + Math.max(0, offset - hunk.toA) : offset;
-}
-
 function attrsKey(attrs: Node["attrs"]): string {
   try {
     return keyOf(asValue(attrs));

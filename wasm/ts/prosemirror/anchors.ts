@@ -1,9 +1,6 @@
 /** Positions in a page that keep their meaning while the page changes. */
-import type { Node } from "prosemirror-model";
-
 import type { Side } from "../types.js";
-import { mapOffset } from "./align.js";
-import { tokenOf } from "./follow-moves.js";
+import { tokenOf } from "./blocks.js";
 import type { Page } from "./page.js";
 
 /** A text cursor, and the block that held it. The cursor finds a deleted character again once any replica undoes the deletion. */
@@ -12,8 +9,7 @@ export interface Anchor {
   readonly side: Side;
   readonly id: string;
   readonly token: string | undefined;
-  readonly node: Node;
-  /** The position in `node`. */
+  /** The position in the block. */
   readonly offset: number;
 }
 
@@ -25,10 +21,10 @@ export function anchorAt(page: Page, position: number, side: Side): Anchor | und
   const offset = position - line.pos - 1;
   if (node.resolve(offset).depth > 0) return undefined;
   const own = offset === node.content.size ? "left" : side;
-  return { cursor: page.text.cursor(page.offsetAt(position), own), side: own, id, token: tokenOf(line), node, offset };
+  return { cursor: page.text.cursor(page.offsetAt(position, own), own), side: own, id, token: tokenOf(line), offset };
 }
 
-/** Whether an anchor's block was moved. Its characters are then copies, which the cursor does not find. */
+/** Whether an anchor's block was moved. Its cursor then depends on a link, and should be renewed. */
 export function wasMoved(page: Page, { id, token }: Anchor): boolean {
   const line = page.byId.get(id);
   return line !== undefined && tokenOf(line) !== token;
@@ -36,12 +32,10 @@ export function wasMoved(page: Page, { id, token }: Anchor): boolean {
 
 export function positionOf(page: Page, anchor: Anchor): number {
   const line = page.byId.get(anchor.id);
-  if (line?.node.inlineContent) {
-    if (wasMoved(page, anchor)) return line.pos + 1 + mapOffset(spelled(anchor.node), spelled(line.node), anchor.offset);
-    // The character before a line belongs to the previous one, and new lines may come between them.
-    if (anchor.offset === 0 && anchor.side === "left") return line.pos + 1;
-  }
-  return page.positionAt(page.text.resolve(anchor.cursor));
+  if (!line?.node.inlineContent) return page.resolve(anchor.cursor);
+  // The character before a line belongs to the previous one, and new lines may come between them.
+  if (anchor.offset === 0 && anchor.side === "left") return line.pos + 1;
+  // An older client moves a block without a link, which leaves the cursor behind.
+  const isLeftBehind = wasMoved(page, anchor) && page.isLeftBehind(anchor.cursor);
+  return isLeftBehind ? line.pos + 1 + Math.min(anchor.offset, line.node.content.size) : page.resolve(anchor.cursor);
 }
-
-const spelled = ({ children }: Node): string => children.map(({ text, nodeSize }) => text ?? "\ufffc".repeat(nodeSize)).join("");

@@ -6,7 +6,7 @@
  * edits made then are rebased.
  */
 import type { Node, ResolvedPos } from "prosemirror-model";
-import { Plugin, PluginKey, TextSelection } from "prosemirror-state";
+import { NodeSelection, Plugin, PluginKey, TextSelection } from "prosemirror-state";
 import type { EditorState, PluginView, Selection, Transaction } from "prosemirror-state";
 import type { Mapping, Transform } from "prosemirror-transform";
 import type { EditorView } from "prosemirror-view";
@@ -18,11 +18,12 @@ import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
 import { mapBetween } from "./align.js";
 import { anchorAt, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
-import { followMoves } from "./follow-moves.js";
 import { Page } from "./page.js";
+import { traceRestored } from "./restored.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
 import { keepSurvivors, traceLines } from "./survivors.js";
+import { tidy } from "./tidy.js";
 import { renewRepeatedIds } from "./unique-ids.js";
 
 /** The local transactions that changed the document since the last view update. */
@@ -114,8 +115,8 @@ class Binding implements PluginView {
   private checked = 0;
   /** The document that a transaction in progress is about to display. */
   private incoming: Node | undefined;
-  /** The selection, and the anchors of its start and its end. */
-  private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[] } | undefined;
+  /** The selection, and the anchors of its start and its end, or the ID of the block that it selects. */
+  private tracked: { selection: Selection; readonly ends: readonly (Anchor | undefined)[]; readonly id?: string | undefined } | undefined;
   private responses = 0;
   private timer: ReturnType<typeof setTimeout> | undefined;
 
@@ -176,7 +177,12 @@ class Binding implements PluginView {
     this.isReverting = true;
     try {
       return this.doc.transact(() => {
-        const former = traceLines(this.current(), revert);
+        const former = traceLines(this.current(), () => {
+          const [isDone, link] = traceRestored(this.page, revert);
+          this.doc.transact(link, { undo: false });
+          tidy(this.current());
+          return isDone;
+        });
         this.doc.transact(() => keepSurvivors(this.current(), former), { undo: false });
         return former.isDone;
       });
@@ -276,11 +282,6 @@ class Binding implements PluginView {
     clearTimeout(this.timer);
     const { view, page } = this;
     if (this.responses > RESPONSES_MAX) return;
-    const { leftBehind } = this.current();
-    if (leftBehind && this.hasRemote && this.mayRepair) {
-      page.leftBehind = undefined;
-      this.writing(() => this.doc.transact(() => followMoves(page, leftBehind, this.doc.replica), { undo: false }));
-    }
     const { state } = view;
     const transaction = showIn(state.tr, this.current().doc);
     page.adopt(transaction.doc);
@@ -319,7 +320,12 @@ class Binding implements PluginView {
   private trackSelection(): void {
     const { selection, doc } = this.view.state;
     this.tracked = undefined;
-    if (!(selection instanceof TextSelection) || !this.matches(doc)) return;
+    if (!(selection instanceof TextSelection || selection instanceof NodeSelection) || !this.matches(doc)) return;
+    if (selection instanceof NodeSelection) {
+      const id = selection.node.isBlock ? this.page.blocks.all.find(({ pos }) => pos === selection.from)?.id : undefined;
+      this.tracked = { selection, id, ends: [selection.node.isBlock ? undefined : anchorAt(this.page, selection.from, "right")] };
+      return;
+    }
     const anchor = (pos: number): Anchor | undefined => anchorAt(this.page, pos, pos < selection.to ? "right" : "left");
     const to = anchor(selection.to);
     this.tracked = { selection, ends: [selection.empty ? to : anchor(selection.from), to] };
@@ -329,6 +335,7 @@ class Binding implements PluginView {
   private keepSelection(transaction: Transaction): readonly (Anchor | undefined)[] | undefined {
     const { page, tracked } = this;
     const { selection } = this.view.state;
+    if (selection instanceof NodeSelection && tracked?.selection.eq(selection)) keepNodeSelection(transaction, page, selection.node, tracked.id, tracked.ends[0]);
     if (!(selection instanceof TextSelection)) return undefined;
     const ends = tracked?.selection.eq(selection) ? tracked.ends : undefined;
     const place = ({ pos, parent, doc }: ResolvedPos, end: Anchor | undefined): number => {
@@ -344,6 +351,16 @@ class Binding implements PluginView {
     transaction.setSelection(TextSelection.between($anchor!, $head!));
     return ends;
   }
+}
+
+/** Selects a node again by its block ID, or an inline node by its anchor. A diff may pair it with another node, which Backspace would then delete. */
+function keepNodeSelection(transaction: Transaction, page: Page, selected: Node, id: string | undefined, anchor: Anchor | undefined): void {
+  if (!id && !anchor) return;
+  const { doc, selection } = transaction;
+  const pos = anchor ? positionOf(page, anchor) : page.byId.get(id!)?.pos;
+  const node = pos === undefined ? null : doc.nodeAt(pos);
+  if (node && NodeSelection.isSelectable(node) && (!anchor || node.type === selected.type)) transaction.setSelection(NodeSelection.create(doc, pos!));
+  else if (selection instanceof NodeSelection) transaction.setSelection(TextSelection.between(selection.$from, selection.$from));
 }
 
 /** Whether the textblock around a position is drawn by the same DOM element after a change: it is unchanged, and so is its nesting. */

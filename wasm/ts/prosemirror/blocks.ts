@@ -2,7 +2,7 @@
 import type { Node } from "prosemirror-model";
 
 import { isLine } from "./codec.js";
-import { ROOT } from "./format.js";
+import { ROOT, moveOf } from "./format.js";
 import type { Extent } from "./leaves.js";
 import { startOf } from "./lines.js";
 import type { TreeNode } from "./tree.js";
@@ -77,6 +77,9 @@ export function reindex(root: Block): Blocks {
 export function isSimple({ extent, source, node }: Block): boolean {
   return extent?.segments.length === 1 && extent.end?.segments.length === 1 && extent.segments[0] === extent.end.segments[0] && source?.stored?.type === node.type;
 }
+
+/** What identifies the move that put a block where it is. */
+export const tokenOf = ({ source }: Block): string | undefined => source && moveOf(source.props)?.[1];
 
 /** A block's ancestors without the root, outermost first, and then the block. */
 export const pathOf = (block: Block): Block[] => (block.parent ? [...pathOf(block.parent), block] : []);

@@ -1,12 +1,12 @@
 /**
- * Reads the copies of a block that several users moved at once.
+ * Reads the copies of a block that several users moved at once, if an older client wrote one of them without a link.
  *
  * A move deletes a block's lines and writes them elsewhere under the same IDs, with a {@link Move} among their properties. Of the lines
  * that share an ID, the latest move is displayed. Another copy is hidden, except for the words that only it contains.
  */
 import type { Value } from "../types.js";
 import { addedRanges } from "./align.js";
-import { MOVE, moveOf } from "./format.js";
+import { COPY, MOVE, moveOf } from "./format.js";
 import type { Move } from "./format.js";
 import type { Extent, Leaf } from "./leaves.js";
 import { sliceSegment } from "./lines.js";
@@ -16,14 +16,16 @@ import { digest } from "./values.js";
 
 const moveOfLeaf = ({ descriptor }: Leaf): Move | undefined => moveOf(descriptor.path.at(-1)!.props);
 
+export const isLinked = ({ segments, end }: Extent): boolean => Boolean(end?.terminator![COPY]) || segments.some(({ pieces }) => pieces.some(({ attributes }) => attributes?.[COPY]));
+
 /** The stored text of a block, with U+FFFC for an inline node. */
 export const storedText = ({ segments }: Pick<Extent, "segments">): string =>
   segments.map(({ pieces }) => pieces.map(({ insert }) => (typeof insert === "string" ? insert : "\ufffc")).join("")).join("");
 
-/** Of two leaves with one ID in text order, the one to display and then the other. Returns `undefined` unless a move made the copy. */
+/** Of two leaves with one ID in text order, the one to display and then the other. Returns `undefined` unless a move without a link made a copy. */
 export function rankCopies(first: Leaf, second: Leaf): [winner: Leaf, loser: Leaf] | undefined {
   const [a, b] = [moveOfLeaf(first), moveOfLeaf(second)];
-  if (a?.[1] === b?.[1]) return undefined;
+  if (a?.[1] === b?.[1] || (isLinked(first) && isLinked(second))) return undefined;
   return (b?.[0] ?? 0) > (a?.[0] ?? 0) ? [second, first] : [first, second];
 }
 
@@ -94,7 +96,7 @@ export function leftoverOf(loser: Leaf, extra: readonly Segment[], id: string): 
   // The type of a cell's line may require a table around it.
   const hasLeftTable = descriptor.path.some(slotOf) && !ancestors.some(slotOf);
   const props: Record<string, Value> = hasLeftTable ? {} : Object.fromEntries(Object.entries(descriptor.path.at(-1)!.props).filter(([name]) => name !== MOVE));
-  // The winner has the block's `id` attribute. An editor would renew a repeated one, and so store the words before their author can carry them over.
+  // The winner has the block's `id` attribute. An editor would renew a repeated one, and so store the words before an older client can carry them over.
   if (typeof props["@id"] === "string") props["@id"] = id;
   return { ...loser, segments: extra, descriptor: { ...descriptor, path: [...ancestors, { id, props }] }, isLeftover: true };
 }

@@ -4,16 +4,39 @@ import type { Schema } from "prosemirror-model";
 
 import type { Attributes, DeltaInsert, DocText, Value } from "../types.js";
 import { decodeMarks } from "./codec.js";
-import { BLOCK, DELETED, START, VERBATIM, isStructural } from "./format.js";
+import { deleteLines } from "./deletions.js";
+import { runsIn } from "./dots.js";
+import { BLOCK, START, VERBATIM, isStructural } from "./format.js";
 import type { Deletion } from "./format.js";
 import { lengthOf } from "./lines.js";
+import { ancestryIn, joinAncestries, writeLink } from "./links.js";
 import { changedKeys, isSame } from "./values.js";
 
-/** How many deletions are remembered at one place. A character shows a limited number of marks. */
-const DELETIONS_MAX = 8;
+/** The stored characters that an insertion copies. The edit must delete them. */
+export interface Copied {
+  readonly from: number;
+  /** The least clock of the link. */
+  readonly clock?: number;
+  /** For a terminator: the line's ID, or "" unless the whole line is copied. */
+  readonly line?: string;
+}
+
+interface Piece {
+  insert: DeltaInsert["insert"];
+  readonly attributes: Attributes;
+  readonly copied: Copied | undefined;
+}
+
+/** Consecutive pieces that get one link. `offset` counts from the start of their splice. */
+interface NewLink {
+  readonly offset: number;
+  length: number;
+  readonly sources: [from: number, to: number][];
+  last: Copied;
+}
 
 interface Splice {
-  readonly pieces: { insert: DeltaInsert["insert"]; readonly attributes: Attributes }[];
+  readonly pieces: Piece[];
   deleted: number;
   deletion?: Deletion | undefined;
   gap?: Deletion;
@@ -42,11 +65,11 @@ export class Edits {
   }
 
   /** Insertions at one offset keep their order. */
-  insert(at: number, insert: DeltaInsert["insert"], attributes: Attributes): void {
+  insert(at: number, insert: DeltaInsert["insert"], attributes: Attributes, copied?: Copied): void {
     const { pieces } = this.spliceAt(at);
     const last = pieces.at(-1);
-    if (last?.attributes === attributes && typeof last.insert === "string" && typeof insert === "string") last.insert += insert;
-    else pieces.push({ insert, attributes });
+    if (last?.attributes === attributes && !copied && !last.copied && typeof last.insert === "string" && typeof insert === "string") last.insert += insert;
+    else pieces.push({ insert, attributes, copied });
   }
 
   /** Must follow all insertions. `deletion` describes whole lines. */
@@ -72,13 +95,22 @@ export class Edits {
   apply(): void {
     const { text } = this;
     for (const [name, ranges] of this.marks) for (const { from, to, value } of ranges) text.mark(from, to, name, value);
+    // The originals must be read before they are deleted.
+    const splices = [...this.splices].sort(([a], [b]) => a - b).map(([offset, splice]) => {
+      const links = linksFor(splice.pieces).map((link) => ({ ...link, ancestry: joinAncestries(link.sources.map((range) => ancestryIn(text, ...range))) }));
+      return [offset, splice, links] as const;
+    });
     let growth = 0;
-    for (const [offset, { pieces, deleted, deletion, gap }] of [...this.splices].sort(([a], [b]) => a - b)) {
+    for (const [offset, { pieces, deleted, deletion, gap }, links] of splices) {
       const [only] = pieces;
-      if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK]) this.type(offset + growth, only!.insert, only!.attributes);
+      if (pieces.length === 1 && typeof only!.insert === "string" && !only!.attributes[BLOCK] && !only!.copied) this.type(offset + growth, only!.insert, only!.attributes);
       else if (only) text.applyDelta([{ retain: offset + growth }, ...pieces]);
+      for (const { offset: inner, length, ancestry, last: { line, clock = 0 } } of links) {
+        const range = [offset + growth + inner, offset + growth + inner + length] as const;
+        writeLink(text, [range], runsIn(text, ...range), { ...ancestry, clock: Math.max(clock, ancestry.clock) }, line);
+      }
       for (const piece of pieces) growth += lengthOf(piece);
-      if (deletion) this.deleteLines(offset + growth, deleted, deletion, gap);
+      if (deletion) deleteLines(text, offset + growth, deleted, [deletion, gap], this.random);
       else if (deleted > 0) text.delete(offset + growth, deleted);
       growth -= deleted;
     }
@@ -94,29 +126,23 @@ export class Edits {
       if (isStructural(name) ? [BLOCK, START, VERBATIM].includes(name) : !looksRight) text.mark(at, at + typed.length, name, wanted[name] ?? null);
     }
   }
+}
 
-  /**
-   * Deletes lines under a mark that tells readers which concurrent text was typed in them. The engine drops a mark that covers nothing,
-   * so this one includes live characters: the two before it, as a concurrent join deletes the first of them, or else the one after it.
-   */
-  private deleteLines(at: number, length: number, deletion: Deletion, gap: Deletion | undefined): void {
-    const { text } = this;
-    const marksOn = (from: number, to: number): string[] => text.toDelta(from, to).flatMap(({ attributes = {} }) => Object.keys(attributes));
-    // An earlier mark is about to lose its live characters. A placeholder lands behind its range and extends the new mark over it.
-    if (marksOn(at, at + length).some((name) => name.startsWith(DELETED))) text.insert(at + length++, " ");
-    const [from, to] = at > 0 ? [this.boundary(Math.max(0, at - 2), -1), at + length] : [0, this.boundary(Math.min(length + 1, text.length), 1)];
-    const used = marksOn(from, to);
-    const names = Array.from({ length: DELETIONS_MAX }, (_, i) => DELETED + i);
-    const free = names.filter((name) => !used.includes(name));
-    // A random name makes it unlikely that a concurrent deletion hides this one.
-    const [name = names[0]!] = free.splice(Math.floor(this.random() * free.length), 1);
-    text.mark(from, to, name, deletion);
-    if (gap && free[0]) text.mark(from, this.boundary(at + 1, 1), free[0], gap);
-    text.delete(at, length);
+/** A link ends with its line. */
+function linksFor(pieces: readonly Piece[]): NewLink[] {
+  const links: NewLink[] = [];
+  let [offset, open]: [number, NewLink | undefined] = [0, undefined];
+  for (const piece of pieces) {
+    const [{ copied }, length] = [piece, lengthOf(piece)];
+    if (copied) {
+      if (!open) links.push((open = { offset, length: 0, sources: [], last: copied }));
+      const source = open.sources.at(-1);
+      if (source?.[1] === copied.from) source[1] += length;
+      else open.sources.push([copied.from, copied.from + length]);
+      [open.length, open.last] = [open.length + length, copied];
+    }
+    if (!copied || copied.line !== undefined) open = undefined;
+    offset += length;
   }
-
-  /** Moves an offset out of a surrogate pair. */
-  private boundary(offset: number, direction: 1 | -1): number {
-    return (this.text.toString().charCodeAt(offset) & 0xfc00) === 0xdc00 ? offset + direction : offset;
-  }
+  return links;
 }

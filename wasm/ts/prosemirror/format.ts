@@ -14,6 +14,10 @@ export const BLOCK = "block";
 export const START = "block:start";
 /** Prefix of the marks that cover deleted lines, each with a {@link Deletion}. */
 export const DELETED = "block:deleted:";
+/** How many IDs one deletion mark lists. */
+export const DELETED_IDS_MAX = 256;
+/** On copied characters: their link. See links.ts. */
+export const COPY = "block:copy";
 /** On text in which "\n" does not end the line, such as code. */
 export const VERBATIM = "verbatim";
 const REGISTER = "block:~";
@@ -57,8 +61,12 @@ export type Deletion = {
   readonly after?: string;
   /** Whether the blocks were written anew elsewhere. */
   readonly isMove?: boolean;
-  /** Whether this was leftover text that its author carried into a moved block. */
+  /** Whether this was leftover text that a client of format 3 carried into a moved block. */
   readonly isCarried?: boolean;
+  /** Set if links may name the deleted characters. It lists the live characters that the mark covers only in order to exist. */
+  readonly keeps?: string;
+  /** The links that the deleted characters had. */
+  readonly links?: readonly Value[];
 };
 
 /** How often a node has been moved, a random name for the last move, and the digest of the text that it copied. */
@@ -82,6 +90,14 @@ export const isRegister = (value: unknown): value is Register => Array.isArray(v
 export const isDeletion = (value: unknown): value is Deletion => isObject(value) && isStrings(value["ids"]) && typeof value["parent"] === "string";
 /** An ID becomes part of a mark's name. */
 export const isId = (value: unknown): value is string => typeof value === "string" && /^[^:]{1,200}$/.test(value);
+
+export const deletionsIn = (attributes: Attributes = {}): Deletion[] =>
+  Object.entries(attributes).flatMap(([name, value]) => (name.startsWith(DELETED) && isDeletion(value) ? value : []));
+
+/** The ID in a character's start marker, if it has one. */
+export function markerIdOf({ [START]: marker }: Attributes): string | undefined {
+  return isObject(marker) ? idOf(decodeDescriptor(marker)) || undefined : isId(marker) ? marker : undefined;
+}
 
 /** Whether a mark belongs to the page format rather than to the schema. */
 export const isStructural = (name: string): boolean => name === BLOCK || name === VERBATIM || /^block:[a-z~]/.test(name);

@@ -3,10 +3,15 @@ import type { Node, Schema } from "prosemirror-model";
 import { StepMap } from "prosemirror-transform";
 import type { Transform } from "prosemirror-transform";
 
+import { checkedCount } from "../check.js";
+import { isRight } from "../cursor.js";
 import { DriftwoodError } from "../error.js";
 import type { TextNode } from "../text.js";
-import type { Doc, DocText, Unsubscribe } from "../types.js";
+import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
+import { mapBetween } from "./align.js";
 import { Page } from "./page.js";
+import { compose, find, keptBy, within } from "./pairing.js";
+import type { Pairing } from "./pairing.js";
 import { pairWithPage, remember } from "./readings.js";
 import { relocate } from "./relocate.js";
 import { parsePage } from "./seed.js";
@@ -14,6 +19,9 @@ import { store } from "./store.js";
 
 /** The page of each text that was edited this way. It follows its text, so that the next edit need not read all of it. */
 const pages = new WeakMap<DocText, { readonly page: Page; readonly stop: Unsubscribe }>();
+
+/** For the result of each rebased transform: the page that was stored instead, and how their tokens correspond. */
+const rebased = new WeakMap<Node, readonly [page: Node, pairs: Pairing]>();
 
 function pageOf(schema: Schema, text: DocText): Page {
   const known = pages.get(text);
@@ -49,8 +57,12 @@ export function applyTransform(doc: Doc, text: DocText, transform: Transform): N
   }
   const page = pageOf(transform.doc.type.schema, text);
   if (page.doc.eq(transform.before)) page.adopt(transform.before);
-  const edit = page.doc === transform.before ? transform : relocate(transform, page.doc, pairWithPage(transform.before, page));
-  return commit(doc, page, edit.doc, edit.mapping.maps);
+  const [edit, pairs] = page.doc === transform.before ? [transform] : relocate(transform, page.doc, pairWithPage(transform.before, page));
+  const stored = commit(doc, page, edit.doc, edit.mapping.maps);
+  // Storing may complete the result, for example with the missing cells of a table.
+  const completed = stored === edit.doc ? undefined : keptBy(mapBetween(edit.doc, stored));
+  if (transform.docChanged && (pairs || completed)) rebased.set(transform.doc, [stored, pairs && completed ? compose(pairs, completed) : (pairs ?? completed)!]);
+  return stored;
 }
 
 /** Implements `updatePage`. */
@@ -58,3 +70,33 @@ export function update(doc: Doc, text: DocText, schema: Schema, content: Node | 
   const [edited, page] = [parsePage(schema, content, "content"), pageOf(schema, text)];
   return commit(doc, page, edited, [new StepMap([0, page.doc.content.size, edited.content.size])]);
 }
+
+function checkedPosition(doc: Node, position: number): number {
+  if (checkedCount(position, "a position") > doc.content.size) throw new DriftwoodError("OUT_OF_RANGE", `position ${position} is outside the page, whose size is ${doc.content.size}`);
+  return position;
+}
+
+/** Implements `mapPosition`. */
+export function map(text: DocText, from: Node, position: number, side: Side): number {
+  const [prefersRight, page] = [isRight(side), pageOf(from.type.schema, text)];
+  checkedPosition(from, position);
+  const [stored, rebasing] = rebased.get(from) ?? [from];
+  const traced = page.doc === stored ? keptBy(StepMap.empty) : pairWithPage(stored, page);
+  const pairs = rebasing ? compose(rebasing, traced) : traced;
+  const [previous, right] = [find(pairs, position - 1), find(pairs, position)];
+  const left = previous === undefined ? undefined : previous + 1;
+  const nearest = within(pairs, 0, position).at(-1);
+  return (prefersRight ? (right ?? left) : (left ?? right)) ?? (nearest ? nearest.b + nearest.length : 0);
+}
+
+/** Implements `cursorAt`. */
+export function cursorIn(schema: Schema, text: DocText, position: number, side: Side): string {
+  const page = pageOf(schema, text);
+  const { parent, parentOffset } = page.doc.resolve(checkedPosition(page.doc, position));
+  // A cursor must hold on to a character of its own block, which a move takes along.
+  const own = isRight(side) || parentOffset === 0 || !parent.inlineContent ? "right" : "left";
+  return text.cursor(page.offsetAt(position, own), own);
+}
+
+/** Implements `positionAt`. */
+export const resolveIn = (schema: Schema, text: DocText, cursor: string): number => pageOf(schema, text).resolve(cursor);

@@ -8,12 +8,12 @@
  */
 import type { Schema } from "prosemirror-model";
 
-import type { DeltaInsert, DocText } from "../types.js";
+import type { DeltaInsert } from "../types.js";
 import { divideCopy, leftoverOf, rankCopies } from "./copies.js";
-import { BLOCK, DELETED, ROOT, idOf, isDeletion, isId, moveOf } from "./format.js";
+import { BLOCK, ROOT, deletionsIn, idOf, isId, moveOf } from "./format.js";
 import type { Deletion, Descriptor } from "./format.js";
 import { inContainerOf, withIds } from "./legacy.js";
-import { characterId, sliceSegment, startOf } from "./lines.js";
+import { sliceSegment, startOf } from "./lines.js";
 import type { Segment, StoredLine } from "./lines.js";
 import { firstKey, hasDeletedSlot, slotOf } from "./tables.js";
 
@@ -30,8 +30,6 @@ export interface Leaf extends Extent {
   readonly parent?: string | undefined;
   /** Whether it is an orphan, or the rest of a copy that lost to another move. */
   readonly isLeftover?: boolean;
-  /** For the rest of a copy, the parts that are hidden because the winner displays them. */
-  readonly repeated?: readonly Segment[];
 }
 
 export interface Hidden extends Extent {
@@ -45,30 +43,34 @@ export interface Leaves {
   readonly hidden: Hidden[];
   /** The lines that lost to another copy of their block. */
   readonly losers: ReadonlySet<StoredLine | undefined>;
+  /** The copies that have won. */
+  readonly winners: ReadonlySet<Leaf>;
   readonly deleted: ReadonlyMap<string, Deletion>;
 }
 
-export function resolveLeaves(schema: Schema, text: DocText, lines: readonly StoredLine[]): Leaves {
+/** `characterId` derives an ID from the character at an offset. */
+export function resolveLeaves(schema: Schema, lines: readonly StoredLine[], characterId: (offset: number) => string): Leaves {
   const deleted = new Map<string, Deletion>();
   for (const { deletions } of lines) for (const deletion of deletions) for (const id of deletion.ids) deleted.set(firstKey(id), deletion);
   const [leaves, hidden]: [Leaf[], Hidden[]] = [[], []];
-  const losers = new Set<StoredLine | undefined>();
+  const [losers, winners] = [new Set<StoredLine | undefined>(), new Set<Leaf>()];
   const used = new Map<string, Leaf>();
   const unique = (id: string): string => (used.has(id) ? unique(`${id}'${used.size}`) : id);
   const ownId = (line: StoredLine): string => {
     if (!line.descriptor.isLegacy) return idOf(line.descriptor);
-    return (line.derivedId ??= characterId(text, line.terminator ? line.at + line.length - 1 : line.at));
+    return (line.derivedId ??= characterId(line.terminator ? line.at + line.length - 1 : line.at));
   };
   const addCopy = (leaf: Leaf, [winner, loser]: readonly [Leaf, Leaf]): void => {
     const id = idOf(leaf.descriptor);
     const { repeated, extra } = divideCopy(winner, loser, id);
-    const rest = extra.length > 0 ? [{ ...leftoverOf(loser, extra, unique(characterId(text, startOf(extra[0]!)))), repeated }] : [];
+    const rest = extra.length > 0 ? [leftoverOf(loser, extra, unique(characterId(startOf(extra[0]!))))] : [];
     if (loser === leaf) leaves.push(...rest);
     else leaves.splice(leaves.indexOf(loser), 1, ...rest);
     if (winner === leaf) leaves.push(leaf);
     for (const shown of [winner, ...rest]) used.set(idOf(shown.descriptor), shown);
     hidden.push(rest[0] ? { segments: repeated, end: undefined } : { segments: repeated, end: loser.end, deletion: { ids: [id], parent: ROOT, isMove: true } });
     losers.add(loser.end);
+    winners.add(winner);
   };
   const add = (leaf: Leaf, index = leaves.length): void => {
     const { descriptor, segments } = leaf;
@@ -125,7 +127,7 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
       } else if (deletion || (!descriptor && isInForeignCell(segment))) {
         const previous = leaves.at(-1);
         const after = isId(deletion?.after) ? deletion.after : previous && idOf(previous.descriptor);
-        const plain = { path: [{ id: characterId(text, startOf(segment)), props: {} }], shared: 0, after };
+        const plain = { path: [{ id: characterId(startOf(segment)), props: {} }], shared: 0, after };
         add({ segments: [segment], end: undefined, descriptor: descriptor ?? plain, parent: descriptor ? undefined : deletion?.parent, isLeftover: true });
         // The terminator stays with its deleted cell.
         if (isTerminated) segments.push(sliceSegment(segment, segment.length, segment.length));
@@ -148,7 +150,7 @@ export function resolveLeaves(schema: Schema, text: DocText, lines: readonly Sto
     }
     add({ segments, end: line.terminator && line, descriptor }, index);
   }
-  return { leaves, hidden, losers, deleted };
+  return { leaves, hidden, losers, winners, deleted };
 }
 
 /** The IDs of the blocks that are stored more than once because of a move. */
@@ -180,8 +182,7 @@ function deletionBeside({ id, pieces }: Segment, deletion: Deletion, tableParts:
   return others.find(({ ids }) => ids.length > 0) ?? (id === undefined ? others[0] : undefined);
 }
 
-const deletionsOn = (piece: DeltaInsert | undefined): Deletion[] =>
-  Object.entries(piece?.attributes ?? {}).flatMap(([name, value]) => (name.startsWith(DELETED) && isDeletion(value) ? value : []));
+const deletionsOn = (piece: DeltaInsert | undefined): Deletion[] => deletionsIn(piece?.attributes);
 
 const tablesAndRows = (lines: readonly StoredLine[]): Set<string> =>
   new Set(lines.flatMap(({ descriptor: { path } }) => path.flatMap(({ id }, depth) => (slotOf(path[depth + 1]) ? id : []))));

@@ -1,6 +1,6 @@
 /** Reading, step 1: splits a text into lines at its terminators, and each line into segments at its start markers. */
-import type { Attributes, DeltaInsert, DocText } from "../types.js";
-import { BLOCK, DELETED, START, VERBATIM, decodeDescriptor, idOf, isDeletion, isId, isRegister, parseRegisterName } from "./format.js";
+import type { Attributes, DeltaInsert, DocText, Value } from "../types.js";
+import { BLOCK, COPY, DELETED, START, VERBATIM, decodeDescriptor, idOf, isDeletion, isId, isRegister, parseRegisterName } from "./format.js";
 import type { Deletion, Descriptor, Register } from "./format.js";
 import { isObject, isSame, keyOf } from "./values.js";
 
@@ -17,6 +17,8 @@ export interface StoredLine {
   /** The line's register and deletion marks, by name. */
   readonly registers: Record<string, Register>;
   readonly deletions: Deletion[];
+  /** The values of its link marks, if it has any. */
+  links?: Value[] | undefined;
   /** See {@link characterId}. */
   derivedId?: string;
 }
@@ -36,6 +38,13 @@ const PLAIN = decodeDescriptor(undefined);
 
 export const lengthOf = ({ insert }: DeltaInsert): number => (typeof insert === "string" ? insert.length : 1);
 export const startOf = ({ line, from }: Segment): number => line.at + from;
+
+/** Whether a line touches the deletion mark of a move that has links. */
+export const hasMoveMark = ({ deletions }: StoredLine): boolean => deletions.some(({ keeps }) => keeps !== undefined);
+
+/** The delta of a line, with its terminator. */
+export const piecesOf = ({ segments, terminator }: StoredLine): DeltaInsert[] =>
+  [...segments.flatMap(({ pieces }) => pieces), ...(terminator ? [{ insert: "\n", attributes: terminator }] : [])];
 
 /** The part of a delta between two offsets. */
 export function slicePieces(pieces: readonly DeltaInsert[], from: number, to: number): DeltaInsert[] {
@@ -71,6 +80,7 @@ export function parseLines(delta: readonly DeltaInsert[], at: number): StoredLin
       const value = attributes[name];
       if (isRegister(value) && parseRegisterName(name)) line.registers[name] = newer(line.registers[name], value);
       else if (name.startsWith(DELETED) && isDeletion(value)) line.deletions.push(value);
+      else if (name === COPY) (line.links ??= []).push(value!);
     }
     const piece = { insert, attributes };
     line.length += lengthOf(piece);

@@ -57,11 +57,14 @@ export function match(before: Blocks, after: Blocks, hunks: readonly Change[], d
 
   const { sources, users } = contributions(edited);
   for (const line of users.keys()) taken.add(line);
+  const written = new Map([...sources].flatMap(([{ node }, from]) => (from.length === 0 && node.childCount > 0 ? [[node.textContent, node] as const] : [])));
+  // An editor may leave an empty paragraph in the place of a block that it moves. The block keeps its identity, and that paragraph is new.
+  const unlessMoved = (line: Block, other: Block | undefined): Block | undefined => (line.node.childCount === 0 && other && written.get(other.node.textContent)?.eq(other.node) ? undefined : other);
   for (const [line, from] of sources) {
     const [first, last] = [from[0], from.at(-1)];
     if (first && users.get(first)![0] === line) old.set(line, first);
     if (last && users.get(last)!.at(-1) === line) terminators.set(line, last);
-    if (!first && !keep(line, opened(line))) keep(line, closed(line));
+    if (!first && !keep(line, unlessMoved(line, opened(line)))) keep(line, unlessMoved(line, closed(line)));
   }
   matchContainers(after, old, opened);
   matching.merged = mergedCells(after, old);
@@ -96,7 +99,7 @@ function releaseScattered(before: Blocks, edited: Matching["edited"]): void {
   for (const [line, [first]] of restructured) {
     for (const run of edited.get(line)!) {
       const { kept } = run;
-      if (kept && (stretches.get(kept.source.line) !== stretches.get(first!) || kept.at < startOffset(kept.source.line.extent!))) run.kept = undefined;
+      if (kept && (stretches.get(kept.source.line) !== stretches.get(first!) || kept.at < startOffset(kept.source.line.extent!))) [run.kept, run.copied] = [undefined, kept];
     }
   }
 }

@@ -2,18 +2,22 @@
 import type { Node, Schema } from "prosemirror-model";
 
 import { covering } from "../covering.js";
-import type { DeltaInsert, DocText, TextPatch } from "../types.js";
+import { isMarks } from "../delta.js";
+import type { DeltaInsert, DocText, Side, TextPatch } from "../types.js";
+import { arrange } from "./arrangement.js";
+import type { Arrangement } from "./arrangement.js";
+import { Atoms, linksOf } from "./atoms.js";
 import { bisect, endOffset, indexBlocks, isSimple } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { decodeBlock, fitInline } from "./codec.js";
-import { formerBlock, formerRegisters, tokenOf } from "./follow-moves.js";
-import type { FormerBlock, LeftBehind } from "./follow-moves.js";
-import { ROOT, moveOf, withPrefix } from "./format.js";
-import type { Register } from "./format.js";
+import { edgeOfCursor, lineageOf } from "./dots.js";
+import { ROOT, withPrefix } from "./format.js";
 import { resolveLeaves } from "./leaves.js";
-import type { Hidden } from "./leaves.js";
-import { joinPieces, parseLines, slicePieces, startOf } from "./lines.js";
+import type { Hidden, Leaf } from "./leaves.js";
+import { characterId, hasMoveMark, joinPieces, parseLines, slicePieces, startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
+import { linkKey } from "./links.js";
+import type { Links } from "./links.js";
 import { Renderer, inlineOf } from "./render.js";
 import { Splicer } from "./splice.js";
 import { applyRegisters, buildTree, mergeRegisters } from "./tree.js";
@@ -35,14 +39,17 @@ export class Page {
   byId = new Map<string, Block>();
   /** Whether the text holds a block that lost to a concurrent move. */
   hasCopies = false;
+  /** The copies that such blocks have lost to. */
+  winners!: ReadonlySet<Leaf | undefined>;
   /** Whether every block has a terminator and nothing is hidden. */
   isTidy = true;
   /** Counts the refreshes that changed more than inline content. */
   revision = 0;
-  /** Set if the last refresh read a move that may have left edits behind. */
-  leftBehind: LeftBehind | undefined;
-  /** The registers that were written through this page, by name. */
-  readonly ownRegisters = new Map<string, Register>();
+  /** Set while edits that met a move are displayed elsewhere than they are stored. The offsets of all blocks are then those of this arrangement. */
+  arrangement: Arrangement | undefined;
+  /** The lines of the text itself. */
+  storedLines: StoredLine[] = [];
+  private links: Links | undefined;
   /** Picks the names of deletion marks. A writer that must be deterministic replaces it. */
   random = (): number => Math.random();
   /** The changes to the text since the last {@link refresh}, or `undefined` if they are unknown. */
@@ -90,10 +97,10 @@ export class Page {
 
   /** Catches up with the text. */
   refresh(): void {
-    const { pending, lines, text } = this;
-    if (pending?.length === 0) return;
+    if (this.pending?.length === 0) return;
+    const { storedLines: lines, text } = this;
+    const pending = this.arrangement ? undefined : this.pending;
     this.pending = [];
-    this.leftBehind = undefined;
     const { length } = text;
     const growth = length - (lines.at(-1)?.at ?? 0) - (lines.at(-1)?.length ?? 0);
     const { start, end } = pending ? covering(pending) : { start: 0, end: length };
@@ -106,17 +113,19 @@ export class Page {
     const shift = (): void => {
       for (let i = next; i < lines.length; i += 1) lines[i]!.at += growth;
     };
-    if (fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return shift();
+    const [old, all] = [lines.slice(first, next), (): StoredLine[] => lines.slice(0, first).concat(fresh, lines.slice(next))];
+    const isChecked = !pending || this.mayNeedArranging(lines[first - 1], old, fresh, pending);
+    if (isChecked) this.readLinks(all());
+    const isIncremental = pending && !this.arrangement;
+    if (isIncremental && fresh.length === 1 && next === first + 1 && this.updateLine(lines[first], fresh[0]!)) return shift();
     this.revision += 1;
-    const former = pending && this.movedBlocks(fresh);
-    const splicer = pending && !this.hasCopies && !former?.length ? this.splicer?.() : undefined;
+    const splicer = isIncremental && !this.hasCopies ? this.splicer?.() : undefined;
     shift();
-    this.lines = lines.slice(0, first).concat(fresh, lines.slice(next));
-    if (splicer?.splice({ previous: lines[first - 1], old: lines.slice(first, next), fresh, next: lines[next] }, this.lines)) return;
-    const registers = former?.length ? formerRegisters(this) : [];
+    this.storedLines = this.lines = all();
+    if (splicer?.splice({ previous: lines[first - 1], old, fresh, next: lines[next] }, this.lines)) return;
+    if (!isChecked) this.readLinks(this.lines);
+    if (this.arrangement) this.lines = parseLines(this.arrangement.delta, 0);
     this.rebuild();
-    if (!pending || !former?.length) return;
-    if (registers.length > 0 || this.blocks.lines.some(({ source }) => source?.leaf?.isLeftover)) this.leftBehind = { former, registers, patches: pending };
   }
 
   /** The delta of a long line in which only `start..end` has changed. */
@@ -127,15 +136,19 @@ export class Page {
     return [...joinPieces(head, this.text.toDelta(start, end), tail), { insert: "\n", attributes: line.terminator }];
   }
 
-  /** The displayed blocks of which the `fresh` lines hold another copy. */
-  private movedBlocks(fresh: readonly StoredLine[]): FormerBlock[] {
-    const blocks = new Set<Block>();
-    for (const { descriptor } of fresh) {
-      const { id, props } = descriptor.path.at(-1)!;
-      const block = this.byId.get(id);
-      if (block?.extent && tokenOf(block) !== moveOf(props)?.[1]) blocks.add(block);
-    }
-    return [...blocks].map((block) => formerBlock(block, block.extent!));
+  /** Whether the replacement of some lines may have stranded text or marks, or repeated a copy. */
+  private mayNeedArranging(previous: StoredLine | undefined, old: readonly StoredLine[], fresh: readonly StoredLine[], patches: readonly TextPatch[]): boolean {
+    if (old.some(hasMoveMark) || fresh.some(hasMoveMark) || (previous && hasMoveMark(previous) && patches.some(isMarks))) return true;
+    if (!fresh.some(({ links }) => links)) return false;
+    const known = new Set(linksOf(old).map(linkKey));
+    return linksOf(fresh).some((link) => !known.has(linkKey(link)));
+  }
+
+  /** Reads the links of all lines, and arranges the text by them. */
+  private readLinks(lines: readonly StoredLine[]): void {
+    const atoms = lines.some((line) => line.links) ? new Atoms(this.text, lines) : undefined;
+    this.links = atoms?.links;
+    this.arrangement = atoms && arrange(this.text, lines, atoms);
   }
 
   /** The fast path for typing. Returns `false` if more than a block's inline content may have changed. */
@@ -145,7 +158,7 @@ export class Page {
     const content = fitInline(block.node.type, inlineOf(this.schema, fresh));
     if (!block.node.type.validContent(content)) return false;
     Object.assign(line.segments[0]!, fresh.segments[0], { line });
-    [line.length, line.terminator] = [fresh.length, fresh.terminator];
+    [line.length, line.terminator, line.links] = [fresh.length, fresh.terminator, fresh.links];
     const growth = content.size - block.node.content.size;
     const { all } = this.blocks;
     for (let i = all.length - 1; all[i] !== block; i -= 1) all[i]!.pos += growth;
@@ -158,10 +171,10 @@ export class Page {
 
   private rebuild(): void {
     const { schema, lines } = this;
-    const leaves = resolveLeaves(schema, this.text, lines);
+    const leaves = resolveLeaves(schema, lines, (offset) => characterId(this.text, this.arrangement?.toStored(offset, "right") ?? offset));
     this.hasCopies = leaves.losers.size > 0;
     this.registers = mergeRegisters(this.hasCopies ? lines.filter((line) => !leaves.losers.has(line)) : lines);
-    this.hidden = leaves.hidden;
+    [this.hidden, this.winners] = [leaves.hidden, leaves.winners];
     const renderer = new Renderer(schema, leaves, ({ leaf, props }: TreeNode) => {
       const block = leaf!.segments.length === 1 ? this.simple.get(leaf!.end) : undefined;
       return block && isSame(block.source!.props, props) && !Object.keys(props).some((name) => name[0] === "#") ? block.node : undefined;
@@ -194,8 +207,13 @@ export class Page {
     return lines[bisect(lines, ({ pos, node }) => pos + node.nodeSize > position)];
   }
 
-  /** The text offset of a document position. */
-  offsetAt(position: number): number {
+  /** The text offset of a document position. `side` matters only where the text is displayed in another order than it is stored. */
+  offsetAt(position: number, side: Side = "left"): number {
+    const offset = this.shownOffsetAt(position);
+    return this.arrangement?.toStored(offset, side) ?? offset;
+  }
+
+  private shownOffsetAt(position: number): number {
     const line = this.lineAt(position);
     if (!line?.extent) {
       const before = this.blocks.lines.filter(({ pos, extent }) => extent && pos < position).at(-1);
@@ -213,8 +231,22 @@ export class Page {
     return endOffset(line.extent) - 1;
   }
 
+  /** The document position of a text cursor, which follows its character through moves. */
+  resolve(cursor: string): number {
+    const offset = this.text.resolve(cursor);
+    if (!this.links) return this.positionAt(offset);
+    return this.positionAt(this.links.follow(this.text, cursor) ?? offset, edgeOfCursor(cursor)?.isRight ? "left" : "right");
+  }
+
+  /** Whether the character of a cursor is deleted, and no link tells where it went. */
+  isLeftBehind(cursor: string): boolean {
+    const edge = edgeOfCursor(cursor);
+    return edge !== undefined && !lineageOf(this.text, edge.dot)?.isAlive && this.links?.follow(this.text, cursor) === undefined;
+  }
+
   /** The document position of a text offset. */
-  positionAt(offset: number): number {
+  positionAt(storedOffset: number, side: Side = "left"): number {
+    const offset = this.arrangement?.toShown(storedOffset, side) ?? storedOffset;
     const stored = this.lines[bisect(this.lines, ({ at, length }) => at + length > offset)];
     const simple = this.simple.get(stored);
     if (simple) return positionIn(simple, offset - stored!.at);

@@ -11,11 +11,11 @@ import { diffText } from "../text-diff.js";
 import type { TextNode } from "../text.js";
 import type { DocText } from "../types.js";
 import { spell } from "./align.js";
+import { tokenOf } from "./blocks.js";
 import type { Block } from "./blocks.js";
-import { tokenOf } from "./follow-moves.js";
 import { startOf } from "./lines.js";
 import { Page } from "./page.js";
-import { END, compose, invert, keptBy, pairing, within } from "./pairing.js";
+import { END, compose, find, invert, keptBy, pairing, within } from "./pairing.js";
 import type { Pair, Pairing } from "./pairing.js";
 
 /** How many changes to a text are kept. An older reading is compared with the page block by block. */
@@ -64,11 +64,13 @@ function historyOf(text: DocText): History {
 /** A block that only the schema requires has no ID until it is stored, and then gets this one. */
 const idOf = ({ id, parent, index }: Block): string => id || (parent ? `${idOf(parent)}.${index}` : id);
 
-function blocksOf({ blocks: { root, all } }: Page): ReadBlock[] {
+function blocksOf({ blocks: { root, all }, arrangement }: Page): ReadBlock[] {
+  const stored = arrangement?.pairs;
   return [root, ...all].map((block) => {
     const { pos, node, extent } = block;
     let end = pos + 1;
-    const characters = extent?.segments.map((segment) => ({ a: (end += segment.length) - segment.length, b: startOf(segment), length: segment.length }));
+    const shown = extent?.segments.map((segment) => ({ a: (end += segment.length) - segment.length, b: startOf(segment), length: segment.length }));
+    const characters = shown && stored ? compose(shown, stored) : shown;
     return { id: idOf(block), token: tokenOf(block), pos, node, characters: end === pos + 1 + node.content.size ? characters : undefined };
   });
 }
@@ -102,8 +104,16 @@ export function pairWithPage(doc: Node, page: Page): Pairing {
     if (!node.isLeaf) pairs.push({ a: pos + node.nodeSize - 1, b: now.pos + now.node.nodeSize - 1, length: 1 });
     // A move copies the characters, so they cannot be traced.
     const isUntraceable = !isTraced || token !== now.token || !characters || !now.characters;
-    if (!isUntraceable || !node.inlineContent || !now.node.inlineContent || within(traced, pos + 1, pos + node.nodeSize).length > 0) continue;
-    for (const { a, b, length } of pairWords(node, now.node)) pairs.push({ a: pos + 1 + a, b: now.pos + 1 + b, length });
+    if (!isUntraceable || !node.inlineContent || !now.node.inlineContent) continue;
+    const words = pairing(pairWords(node, now.node).map(({ a, b, length }) => ({ a: pos + 1 + a, b: now.pos + 1 + b, length })));
+    // Text that has followed the move is traced. The comparison counts only if it agrees.
+    const known = within(traced, pos + 1, pos + node.nodeSize);
+    if (!known.every(({ a, b, length }) => find(words, a, length) === b)) continue;
+    let from = pos;
+    for (const { a, length } of [...known, { a: END, length: 0 }]) {
+      for (const pair of within(words, from, a)) pairs.push(pair);
+      from = a + length;
+    }
   }
   return pairing(pairs);
 }

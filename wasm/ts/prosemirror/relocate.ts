@@ -1,6 +1,6 @@
 /** Applies the steps of an outdated transform to the same content in the current page. It refuses a step rather than guess its place. */
 import type { Node, ResolvedPos } from "prosemirror-model";
-import { Step, Transform } from "prosemirror-transform";
+import { Step, StepMap, Transform } from "prosemirror-transform";
 
 import { DriftwoodError } from "../error.js";
 import { spell } from "./align.js";
@@ -25,10 +25,13 @@ function conflict(cause?: unknown): never {
   throw new DriftwoodError("EDIT_CONFLICT", "the edit was not stored because the content it applied to has changed; read the page again and repeat the edit", cause ? { cause } : undefined);
 }
 
-/** `pairs` relates the document from which the transform began to `doc`. Throws `EDIT_CONFLICT` if a step has no certain place. */
-export function relocate({ steps, docs, doc: result }: Transform, doc: Node, pairs: Pairing): Transform {
+/**
+ * `pairs` relates the document from which the transform began to `doc`. Also returns the pairing of the two results.
+ * Throws `EDIT_CONFLICT` if a step has no certain place.
+ */
+export function relocate({ steps, docs, doc: result }: Transform, doc: Node, pairs: Pairing): [Transform, Pairing] {
   const relocated = new Transform(doc);
-  if (result.eq(doc)) return relocated;
+  if (result.eq(doc)) return [relocated, keptBy(StepMap.empty)];
   steps.forEach((step, i) => {
     const json = step.toJSON() as Positions & { stepType: string };
     const moved = Step.fromJSON(doc.type.schema, { ...json, ...new Locator(docs[i]!, relocated.doc, pairs).positions(json) });
@@ -44,7 +47,7 @@ export function relocate({ steps, docs, doc: result }: Transform, doc: Node, pai
     const kept = compose(compose(invert(keptBy(step.getMap())), pairs), keptBy(moved.getMap()));
     pairs = pairing([...kept, ...inserted.map(([a, end], n): Pair => ({ a, b: copies[n]![0], length: end - a }))]);
   });
-  return relocated;
+  return [relocated, pairs];
 }
 
 function insertedBy(step: Step): Range[] {

@@ -139,7 +139,7 @@ export class Renderer {
 
   private wrap(child: Node, match: ContentMatch): Node | undefined {
     const source = this.origins.get(child)?.source;
-    // An editor would assign a missing ID, and so store leftover text as a block before its author can carry it over.
+    // An editor would assign a missing ID, and so store leftover text as a block before an older client can carry it over.
     const attrsOf = (type: NodeType): Node["attrs"] | null => (source?.leaf?.isLeftover && hasId(type) ? { id: `${source.id}-${type.name}` } : null);
     return match.findWrapping(child.type)?.reduceRight((inner, type) => type.create(attrsOf(type), this.fit(type, [inner])), child);
   }

@@ -27,6 +27,8 @@ export interface Run {
   text: string;
   /** The stored characters that it keeps: those of `source` from the text offset `at`. */
   kept: { readonly source: StoredRun; readonly at: number } | undefined;
+  /** If it keeps none, the stored characters that it replaces as their copy. */
+  copied?: Run["kept"];
 }
 
 /** A run's length in the text. */

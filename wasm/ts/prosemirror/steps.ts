@@ -9,6 +9,7 @@ import type { StepMap } from "prosemirror-transform";
 
 import type { Hunk } from "../text-diff.js";
 import { narrow, spell } from "./align.js";
+import { narrowByBlocks } from "./block-matches.js";
 import { bisect } from "./blocks.js";
 import { reorderings } from "./table-moves.js";
 import { roleOf } from "./tables.js";
@@ -25,7 +26,7 @@ export function changesOf(before: Node, after: Node, replaced: readonly Replaced
   const mayReorder = replaced.some(({ fromA, toA }) => fromA < toA) && replaced.some(({ fromB, toB }) => fromB < toB);
   const reordered = mayReorder && reorderings(before, after, { ...replaced[0]!, toA: replaced.at(-1)!.toA, toB: replaced.at(-1)!.toB });
   if (reordered) return reordered;
-  const hunks = replaced.flatMap((hunk) => (isLiteral(before, after, hunk) ? hunk : narrow(before, after, [hunk])));
+  const hunks = replaced.flatMap((hunk) => (isLiteral(before, after, hunk) ? hunk : narrowByBlocks(before, after, hunk)));
   return hunks.length > 1 ? adjacentGroups(before, after, hunks).flatMap((group) => keepRelocated(before, after, group)) : hunks;
 }
 

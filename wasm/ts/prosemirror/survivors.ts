@@ -1,9 +1,9 @@
 import type { TextNode } from "../text.js";
-import type { TextPatch, Value } from "../types.js";
+import type { TextPatch } from "../types.js";
+import { tokenOf } from "./blocks.js";
 import type { Block } from "./blocks.js";
 import { Edits } from "./edits.js";
-import { tokenOf } from "./follow-moves.js";
-import { BLOCK, MOVE, decodeDescriptor, encodeDescriptor } from "./format.js";
+import { BLOCK } from "./format.js";
 import { startOf } from "./lines.js";
 import type { Page } from "./page.js";
 
@@ -15,13 +15,14 @@ export interface FormerLines {
 }
 
 /** Runs an undo or a redo, and remembers the lines that the page had before it. */
-export function traceLines({ blocks: { lines }, text }: Page, revert: () => boolean): FormerLines & { isDone: boolean } {
+export function traceLines({ blocks: { lines }, text, arrangement }: Page, revert: () => boolean): FormerLines & { isDone: boolean } {
   const ranges = lines.flatMap((line) => line.extent?.segments.map((segment) => ({ line, at: startOf(segment), length: segment.length })) ?? []);
   let patches: TextPatch[] | undefined = [];
   const stop = (text as TextNode).watchPatches((more) => void (patches = more && patches?.concat(more)));
   const lineAt = (offset: number): Block | undefined => {
     const old = patches?.reduceRight((index, { at, deleted, inserted }) => (index < at ? index : index < at + inserted.length ? -1 : index - inserted.length + deleted), offset) ?? -1;
-    return ranges.find(({ at, length }) => at <= old && old < at + length)?.line;
+    const shown = old < 0 ? old : (arrangement?.toShown(old, "right") ?? old);
+    return ranges.find(({ at, length }) => at <= shown && shown < at + length)?.line;
   };
   try {
     return { lines, lineAt, isDone: revert() };
@@ -46,17 +47,9 @@ export function keepSurvivors(page: Page, { lines: before, lineAt }: FormerLines
       const old = traced ?? before[indices.get(segment.id!) ?? (next ? (indices.get(next.id!) ?? 0) : before.length) - 1];
       const descriptor = old?.extent?.end?.terminator?.[BLOCK];
       if (!descriptor || (next && !indices.has(next.id!))) return;
-      const [present, token] = [page.byId.get(old.id), tokenOf(old)];
-      const isMoved = present !== undefined && tokenOf(present) !== token;
-      if (!present || isMoved) edits.insert(startOf(segment) + segment.length, "\n", { [BLOCK]: isMoved ? asLosingCopy(descriptor, token) : descriptor });
+      const present = page.byId.get(old.id);
+      if (!present || tokenOf(present) !== tokenOf(old)) edits.insert(startOf(segment) + segment.length, "\n", { [BLOCK]: descriptor });
     });
   }
   edits.apply();
-}
-
-/** After a move is undone, the block is back at its old place. The text in its copy must lose to it, so that its author carries it over. */
-function asLosingCopy(stored: Value, token = ""): Value {
-  const descriptor = decodeDescriptor(stored);
-  const { id, props } = descriptor.path.at(-1)!;
-  return encodeDescriptor({ ...descriptor, path: [...descriptor.path.slice(0, -1), { id, props: { ...props, [MOVE]: [-1, token, 0] } }] });
 }

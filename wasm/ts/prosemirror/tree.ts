@@ -92,7 +92,7 @@ function mergeNodes(schema: Schema, leaves: readonly Leaf[], registers: Register
 export type Interruption = readonly [first: Leaf, resumed: Leaf];
 
 /** Returns the page's top-level nodes, and adds the content of deleted cells to `hidden`. */
-export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers">, registers: Registers, onInterruption: (lines: Interruption) => void): TreeNode[] {
+export function buildTree(schema: Schema, { leaves, hidden, deleted }: Omit<Leaves, "losers" | "winners">, registers: Registers, onInterruption: (lines: Interruption) => void): TreeNode[] {
   const nodes = mergeNodes(schema, leaves, registers);
   const builder = new TreeBuilder(onInterruption);
   for (const leaf of leaves) {

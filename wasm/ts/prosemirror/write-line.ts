@@ -4,7 +4,7 @@ import type { Node } from "prosemirror-model";
 import type { Attributes, Value } from "../types.js";
 import type { Block } from "./blocks.js";
 import { encodeEmbed, encodeMarks, inlineChanges } from "./codec.js";
-import type { Edits } from "./edits.js";
+import type { Copied, Edits } from "./edits.js";
 import { BLOCK, ROOT, START, VERBATIM, parseRegisterName } from "./format.js";
 import { startOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
@@ -23,6 +23,8 @@ export interface LineContent {
   readonly marker: Value;
   /** The new descriptor and registers, if the line's structure changes. */
   readonly structure?: { readonly descriptor: Value; readonly registers: Attributes } | undefined;
+  /** The terminator that a new one replaces as its copy. */
+  readonly copied?: Copied | undefined;
   /** Marks for inserted characters only. */
   readonly inherited?: Attributes;
 }
@@ -39,8 +41,8 @@ function withFirstCharacterApart(runs: readonly Run[]): readonly Run[] {
   const [first, ...others] = runs;
   const [head = ""] = first?.text ?? "";
   if (!first || head === first.text) return runs;
-  const { text, kept } = first;
-  return [{ ...first, text: head }, { ...first, text: text.slice(head.length), kept: kept && { ...kept, at: kept.at + head.length } }, ...others];
+  const { text, kept, copied } = first;
+  return [{ ...first, text: head }, { ...first, text: text.slice(head.length), kept: kept && { ...kept, at: kept.at + head.length }, copied: copied && { ...copied, at: copied.at + head.length } }, ...others];
 }
 
 /** The marker that a run needs because it resumes its block in another stored line than that of the `previous` kept run. */
@@ -52,7 +54,7 @@ function resumingMarker({ source, at }: NonNullable<Run["kept"]>, previous: Run[
 }
 
 /** Returns the offset after the line. The caller deletes the characters that are not kept. */
-export function writeLine(edits: Edits, { node, runs, start, end, marker, structure, inherited }: LineContent): number {
+export function writeLine(edits: Edits, { node, runs, start, end, marker, structure, copied, inherited }: LineContent): number {
   const isVerbatim = node.type.whitespace === "pre" || node.textContent.includes("\n");
   /** The structural marks that a kept character must change. */
   const restructure = (stored: Attributes, own: Attributes): Attributes => {
@@ -68,7 +70,7 @@ export function writeLine(edits: Edits, { node, runs, start, end, marker, struct
     const { node: inline, text, kept } = run;
     if (!kept) {
       const own = { ...encodeMarks(inline.marks), ...(i === 0 && marker !== null && { [START]: marker }), ...(isVerbatim && { [VERBATIM]: true }) };
-      return edits.insert(at, text || encodeEmbed(inline), fresh(own));
+      return edits.insert(at, text || encodeEmbed(inline), fresh(own), run.copied && { from: run.copied.at });
     }
     const { node: old, attributes } = kept.source;
     const own = { [START]: i === 0 ? marker : resumingMarker(kept, previous), ...(structure && { [VERBATIM]: isVerbatim || null }) };
@@ -79,6 +81,6 @@ export function writeLine(edits: Edits, { node, runs, start, end, marker, struct
 
   const own = { [START]: runs.length === 0 ? marker : null, ...(structure && { [BLOCK]: structure.descriptor }) };
   if (end) edits.mark(end.at + end.length - 1, 1, restructure(end.terminator!, own));
-  else edits.insert(at, "\n", fresh(own));
+  else edits.insert(at, "\n", fresh(own), copied);
   return end ? end.at + end.length : at;
 }

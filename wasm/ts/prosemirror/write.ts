@@ -3,17 +3,20 @@ import type { Node } from "prosemirror-model";
 
 import { DriftwoodError } from "../error.js";
 import type { Hunk } from "../text-diff.js";
+import type { TextNode } from "../text.js";
 import type { Attributes, Value } from "../types.js";
 import { changedRange, narrow } from "./align.js";
 import { endOffset, pathOf, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
 import { encodeBlock } from "./codec.js";
-import { storedText } from "./copies.js";
+import { findCopiedText } from "./copied-text.js";
+import { isLinked, storedText } from "./copies.js";
 import { Edits } from "./edits.js";
-import { MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
+import { DELETED_IDS_MAX, MOVE, ROOT, decodeDescriptor, encodeDescriptor, idOf, moveOf, parseRegisterName, registerName } from "./format.js";
 import type { Deletion, NodeRecord, Register } from "./format.js";
 import type { Extent } from "./leaves.js";
 import { startOf } from "./lines.js";
+import { Links } from "./links.js";
 import { match } from "./match.js";
 import type { Matching } from "./match.js";
 import type { Page } from "./page.js";
@@ -22,12 +25,10 @@ import type { Run } from "./runs.js";
 import { scopeOf, wholePage } from "./scope.js";
 import type { Scope } from "./scope.js";
 import { assignSlots, firstKey, roleOf, slotOf } from "./tables.js";
+import { tidy } from "./tidy.js";
 import { unknownContainers } from "./unknown-containers.js";
 import { asValue, changedKeys, checkSize, digest, isSame } from "./values.js";
 import { markerOf, writeLine } from "./write-line.js";
-
-/** How many IDs one deletion mark lists. */
-const DELETED_IDS_MAX = 256;
 
 /** Makes the ID of a new block. Without a block, it makes a token or a table key. */
 type NewId = (block?: Block) => string;
@@ -36,6 +37,10 @@ const randomId: NewId = () => Math.random().toString(36).slice(2, 11).padEnd(9, 
 
 /** Stores `doc`, which differs from the page in the ranges `hunks`, and in marks and attributes anywhere. The page must observe its text. */
 export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = randomId): void {
+  const shown = page.doc;
+  tidy(page);
+  if (page.hasCopies) linkWinners(page, newId);
+  if (page.doc !== shown) hunks = narrow(page.doc, doc, [changedRange(page.doc, doc)]);
   // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
   if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, newId);
   page.refresh();
@@ -43,12 +48,28 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = ran
   // Such lines are then stored as displayed: first around the difference, and if that is not enough, in the whole page.
   for (const margin of [1, Infinity]) {
     if (hasSameBlocks(page.doc, doc)) return;
+    tidy(page);
     const range = changedRange(page.doc, doc);
     const [first, last] = [doc.resolve(range.fromB).index(0) - margin, doc.resolve(range.toB).index(0) + margin];
     new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), newId, [first, doc.childCount - last]).write();
     page.refresh();
   }
   if (page.doc.textContent !== doc.textContent) throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
+}
+
+/**
+ * Deletes the copies that have lost to a move without a link, and writes the winners anew. An older client may be undoing its move, and
+ * would then discard the restored line in favour of a copy that is deleted here.
+ */
+function linkWinners(page: Page, newId: NewId): void {
+  const { doc, winners } = page;
+  const canMove = (line: Block): boolean => line.node.content.size > 0 && !pathOf(line).some(({ node }) => roleOf(node.type));
+  const lines = page.blocks.lines.filter((line) => winners.has(line.source?.leaf) && !isLinked(line.extent!) && canMove(line));
+  if (lines.length === 0) return;
+  (page.text as TextNode).session.transact(() => new Writer(page, wholePage(page, doc), [], newId, undefined, lines).write(), false);
+  page.refresh();
+  tidy(page);
+  if (page.doc.eq(doc)) page.adopt(doc);
 }
 
 export function writeBlocks(page: Page, doc: Node, hunks: readonly Hunk[], newId = randomId): void {
@@ -105,9 +126,12 @@ class Writer {
     private readonly newId: NewId,
     /** Stores all top-level blocks as displayed, but for so many at the start and at the end. */
     private readonly normalize: readonly [start: number, end: number] = [Infinity, 0],
+    /** Lines to write anew. */
+    renewed: readonly Block[] = [],
   ) {
     this.blocks = scope.after;
-    this.matching = match(scope.before, this.blocks, hunks, this.misplacedLines());
+    this.matching = match(scope.before, this.blocks, hunks, new Set([...renewed, ...this.misplacedLines()]));
+    findCopiedText(this.matching);
     this.unknown = unknownContainers(scope.before, this.blocks, this.matching);
     this.edits = new Edits(page.schema, page.text, page.random);
   }
@@ -185,7 +209,6 @@ class Writer {
   private register(id: string, prop: string, value: Value | undefined): [name: string, register: Value] {
     const clock = (this.page.registers.get(id)?.get(prop)?.[0] ?? 0) + 1;
     const register: Register = value === undefined ? [clock] : [clock, value];
-    this.page.ownRegisters.set(registerName(id, prop), register);
     return [registerName(id, prop), register as Value];
   }
 
@@ -208,7 +231,8 @@ class Writer {
     if (slot && slotOf(stored) && !isSame(slot, slotOf(stored))) edited.push("slot");
     if (this.matching.moved.has(block)) {
       const text = before!.extent ? storedText(before!.extent) : "";
-      props[MOVE] = [(moveOf(props)?.[0] ?? 0) + 1, (this.moveToken ??= this.newId()), digest(text)];
+      const links = new Links(before!.extent?.segments.flatMap(({ line }) => line.links ?? []) ?? []);
+      props[MOVE] = [links.all.reduce((most, { clock }) => Math.max(most, clock), moveOf(props)?.[0] ?? 0) + 1, (this.moveToken ??= this.newId()), digest(text)];
     }
 
     const path = this.ancestors(block);
@@ -226,7 +250,7 @@ class Writer {
   }
 
   private writeLines(inherited: Attributes): void {
-    const { old, terminators, edited, replaced } = this.matching;
+    const { old, terminators, moved, edited, replaced } = this.matching;
     const { lines } = this.blocks;
     const starts = lines.map((line) => startOfLine(old.get(line)?.extent, edited.get(line) ?? []));
     const afterChange = new Set(this.scope.before.lines.filter((_, i, all) => replaced.has(all[i - 1]!)));
@@ -248,12 +272,14 @@ class Writer {
         for (next = i; starts[next] === Infinity; ) next += 1;
         if (next < lines.length && lines[next]!.shared >= line.shared) offset = Math.min(offset, starts[next]!);
       }
-      const runs = edited.get(line) ?? unchangedRuns(before!);
+      const original = moved.get(line)?.node.content.eq(line.node.content) ? moved.get(line) : undefined;
+      const runs = original ? unchangedRuns(original).map((run) => ({ ...run, kept: undefined, copied: run.kept })) : (edited.get(line) ?? unchangedRuns(before!));
+      const copied = original?.extent?.end && { from: endOffset(original.extent) - 1, line: line.id, clock: moveOf(this.record(line).props)![0] };
       const structure = line.parent && (isChanged || !end) ? this.structure(line, lines[i - 1]) : undefined;
       const oldMarker = before?.id ? markerOf(before) : line.id || null;
       const isRewritten = (ending && ending !== before) || typeof oldMarker === "object";
       const marker = structure && isRewritten ? structure.descriptor : oldMarker;
-      offset = writeLine(this.edits, { node: line.node, runs, start: starts[i] === Infinity ? offset : starts[i]!, end, marker, structure, inherited });
+      offset = writeLine(this.edits, { node: line.node, runs, start: starts[i] === Infinity ? offset : starts[i]!, end, marker, structure, copied, inherited });
     });
   }
 

@@ -3,6 +3,7 @@ import type { Schema } from "prosemirror-model";
 
 import { DriftwoodError } from "../error.js";
 import { Page } from "../prosemirror/page.js";
+import { tidy } from "../prosemirror/tidy.js";
 import type { TextNode } from "../text.js";
 import type { DocText } from "../types.js";
 import { locateOriginals } from "./copies.js";
@@ -21,6 +22,7 @@ export { exportPage } from "./pages/export.js";
 export function mergePage(run: Run, fragment: Shared, text: DocText, schema: PageSchema, path: YjsPath): void {
   const page = new Page(schema as Schema, text);
   (text as TextNode).watchPatches((patches) => page.invalidate(patches));
+  tidy(page);
   const outline = readOutline(run, page);
   locateOriginals(run, outline.glyphs);
   new PageMerger(run, outline).mergeFragment(fragment, path);

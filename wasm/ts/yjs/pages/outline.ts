@@ -1,9 +1,8 @@
 /** Importing a page, step 1: reads the current page as a mutable tree, in which blocks and characters carry their Yjs IDs. */
 import type { Node } from "prosemirror-model";
 
-import type { Block } from "../../prosemirror/blocks.js";
+import { tokenOf, type Block } from "../../prosemirror/blocks.js";
 import { encodeMarks } from "../../prosemirror/codec.js";
-import { tokenOf } from "../../prosemirror/follow-moves.js";
 import type { Page } from "../../prosemirror/page.js";
 import { storedRuns } from "../../prosemirror/runs.js";
 import { clockOf, type Id } from "../ids.js";

@@ -1,0 +1,106 @@
+/** Seeded histories that are dense in moves, also with the bindings of earlier formats. `DRIFTWOOD_FULL_SCALE=1` runs 300 of each kind. */
+import type { Node } from "prosemirror-model";
+import { expect, test, vi } from "vitest";
+
+import * as current from "driftwood-sync/prosemirror";
+import { dice } from "./dice.js";
+import { p, schema } from "./intent/commands.js";
+import { editors, join, linesOf, move, redo, remove, removeBlock, split, sync, typeAfter, typeBefore, undo, type Editor } from "./page-moves/editor.js";
+import { openPage } from "./pages.js";
+import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
+import { seedRandomness } from "./seeded.js";
+
+const RUNS = Number(process.env["MOVE_RUNS"] ?? (process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 300 : 10));
+const FIRST_SEED = Number(process.env["MOVE_SEED"] ?? 1);
+const STEPS = 30;
+const MONTH_MS = 31 * 86_400_000;
+
+const wordsOf = (doc: Node): string[] => linesOf(doc).match(/w\d+x /g) ?? [];
+
+/** Makes a random edit, and describes it. */
+function act(user: Editor, random: (n: number) => number, fresh: () => string): string {
+  const { doc } = user.view.state;
+  const words = wordsOf(doc);
+  const [word, target, choice] = [words[random(Math.max(1, words.length))], random(doc.childCount + 1), random(16)];
+  if (word === undefined) return "nothing";
+  const startsBlock = doc.children.findIndex(({ textContent }) => textContent.includes(word)) > 0 && doc.children.find(({ textContent }) => textContent.includes(word))!.textContent.startsWith(word);
+  const [name, edit] =
+    choice < 5 ? [`move to ${target}`, move(word, target)]
+    : choice < 7 ? ["type after", typeAfter(word, fresh())]
+    : choice < 9 ? ["type before", typeBefore(word, fresh())]
+    : choice < 10 ? ["delete", remove(word)]
+    : choice < 12 ? (startsBlock ? ["join", join(word)] : ["split", split(word)])
+    : choice < 14 ? ["undo", undo]
+    : choice < 15 || doc.childCount < 4 ? ["redo", redo]
+    : ["delete the block", removeBlock(word)];
+  edit(user);
+  return `${name} ${word}`;
+}
+
+/** The page of a new replica that has collected all the tombstones that it can. */
+async function collected({ doc: source }: Editor): Promise<Node> {
+  const doc = await openPage();
+  for (let month = 0; month < 3; month += 1) {
+    vi.spyOn(Date, "now").mockReturnValue(Date.now() + MONTH_MS);
+    doc.import(source.export({ since: doc.version() }));
+    await Promise.resolve();
+  }
+  const page = current.nodeOf(schema, doc.text("page"));
+  await doc.close();
+  return page;
+}
+
+/** Returns what is wrong at the end of a history, and its steps. */
+async function runHistory(third: typeof current, seed: number): Promise<[problems: string[], log: string[]]> {
+  seedRandomness(seed);
+  let count = 0;
+  const [random, fresh] = [dice(seed), (): string => `w${count++}x `];
+  const users = await editors([1, 2, 3, 4].map(() => p(fresh() + fresh())), [current, current, third]);
+  const [written, deleted, restored, log] = [new Map<string, Editor | undefined>(), new Set<string>(), new Set<string>(), [] as string[]];
+  for (const word of wordsOf(users[0].view.state.doc)) written.set(word, undefined);
+  for (let step = 0; step < STEPS; step += 1) {
+    const [who, other] = [random(3), random(9)];
+    const user = users[who]!;
+    const before = wordsOf(user.view.state.doc);
+    const action = act(user, random, fresh);
+    const after = wordsOf(user.view.state.doc);
+    // An undo must not remove the words of other users.
+    for (const word of before) if (!after.includes(word) && (action.startsWith("delete") || written.get(word) === user || user.binding !== current)) deleted.add(word);
+    for (const word of after.filter((one) => !before.includes(one))) {
+      if (written.has(word)) restored.add(word);
+      else written.set(word, user);
+    }
+    log.push(`${who}: ${action}-> ${linesOf(user.view.state.doc)}`);
+    await Promise.resolve();
+    if (other >= 3 || other === who) continue;
+    await sync(user, users[other]!);
+    log.push(`sync ${who} and ${other} -> ${linesOf(user.view.state.doc)}`);
+  }
+  await sync(...users);
+  const page = current.nodeOf(schema, users[0].text);
+  // An older client can carry a word to the other side of its space.
+  const shown = third === current ? wordsOf(page) : (linesOf(page).match(/w\d+x/g) ?? []).map((word) => `${word} `);
+  const problems = [
+    ...users.slice(0, 2).flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
+    ...[...written.keys()].flatMap((word) => (shown.includes(word) || deleted.has(word) ? [] : `${word}is lost`)),
+    // An undone deletion of words has no link.
+    ...shown.flatMap((word, i) => (third === current && shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [])),
+    ...((await collected(users[0])).eq(page) ? [] : ["collecting tombstones changes the page"]),
+  ];
+  return [problems, [...log, linesOf(page)]];
+}
+
+async function expectNoProblems(third: typeof current): Promise<void> {
+  const failures: string[] = [];
+  for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed += 1) {
+    const [problems, log] = await runHistory(third, seed).catch((error: Error): [string[], string[]] => [[error.stack!], []]);
+    if (problems.length > 0) failures.push(`seed ${seed}: ${problems.join(", ")}\n${log.join("\n")}`);
+  }
+  expect(failures.join("\n\n")).toBe("");
+}
+
+test("current clients lose and double no word, and collecting tombstones changes nothing", () => expectNoProblems(current), 20_000 * RUNS);
+
+test.skipIf(!hasHistory).each(Object.entries(RELEASES))("a client of %s among them loses no word (needs the git history)", async (_, commit) => {
+  await expectNoProblems(await releasedBinding(commit));
+}, 20_000 * RUNS);

@@ -1,0 +1,338 @@
+/** Edits that meet a move: one example for each rule of docs/editors/page-model.md. */
+import { once } from "node:events";
+import { createServer, type AddressInfo } from "node:net";
+import { Schema, type Node } from "prosemirror-model";
+import { NodeSelection } from "prosemirror-state";
+import { Transform } from "prosemirror-transform";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
+import { WebSocket } from "ws";
+
+import { open, type Doc } from "driftwood-sync";
+import { fileStorage } from "driftwood-sync/node";
+import * as current from "driftwood-sync/prosemirror";
+import { applyToPage, cursorAt, mapPosition, nodeOf, positionAt, trackPosition, updatePage } from "driftwood-sync/prosemirror";
+import { dice } from "./dice.js";
+import { meet } from "./editors.js";
+import { temporaryFolder } from "./folders.js";
+import { node, p, schema } from "./intent/commands.js";
+import { all, edit, editor, editors, format, join, linesOf, move, positionOf, redo, remove, removeBlock, replace, split, sync, tick, typeAfter, typeBefore, undo } from "./page-moves/editor.js";
+import type { Edit, Editor } from "./page-moves/editor.js";
+import { openPage } from "./pages.js";
+import { RELEASES, hasHistory, releasedBinding } from "./released-bindings.js";
+import { seedRandomness } from "./seeded.js";
+
+const THREE = [p("top"), p("pay 10 euros"), p("end")];
+/** Replica IDs order concurrent insertions, and these seeds give both orders. */
+const SEEDS = [1, 2, 3];
+const MOVES = process.env["DRIFTWOOD_FULL_SCALE"] === "1" ? 1_000 : 100;
+const list = (...items: string[]): Node => node("list", ...items.map((text) => node("item", p(text))));
+const drag = (words: string, target: string): Edit => edit(words, (tr, from, to) => tr.delete(from, to).insertText(words, positionOf(tr.doc, target) + target.length));
+const read = ({ doc }: { readonly doc: Doc }): Node => nodeOf(schema, doc.text("page"));
+
+/** Syncs, and checks that all editors display the stored page, also after each of them has tidied it. */
+async function merged(...users: Editor[]): Promise<Node> {
+  await sync(...users);
+  const page = read(users[0]!);
+  for (const { view } of users) expect(view.state.doc.toJSON()).toEqual(page.toJSON());
+  for (const user of users) all(typeAfter("top", "!"), remove("!"))(user);
+  await sync(...users);
+  for (const { view, errors } of users) expect([errors, view.state.doc.toJSON()]).toEqual([[], page.toJSON()]);
+  typeAfter("top", "!")(users[0]!);
+  expect(users[0]!.text.toString().replace("!", "").split("\n").filter(Boolean)).toEqual(linesOf(page).split("|").filter(Boolean));
+  return page;
+}
+
+test.each<[string, Edit, Edit, string]>([
+  ["a correction", move("pay"), replace("10", "25"), "top|end|pay 25 euros"],
+  ["a correction of the first word", move("pay", 0), replace("pay", "owe"), "owe 10 euros|top|end"],
+  ["the deletion of all text", move("pay"), remove("pay 10 euros"), "top|end|"],
+  ["typing and a deletion among surrogate pairs", all(typeAfter("10", "😀😀"), move("pay")), all(typeAfter("euros", "🙂!?"), remove("!"), remove("pay ")), "top|end|10😀😀 euros🙂?"],
+  ["a correction, after three moves", all(move("pay"), move("pay", 0), move("pay")), replace("10", "25"), "top|end|pay 25 euros"],
+  ["a correction, after the block above was moved too", all(move("pay"), move("top")), replace("10", "25"), "end|pay 25 euros|top"],
+  ["a correction, after an undo", all(move("pay"), undo), replace("10", "25"), "top|pay 25 euros|end"],
+  ["a correction, after an undo and a redo", all(move("pay"), undo, redo), replace("10", "25"), "top|end|pay 25 euros"],
+  ["typing at both ends, after an undo and another move", all(move("pay"), undo, move("pay", 0)), all(typeBefore("pay", "do "), typeAfter("euros", " now")), "do pay 10 euros now|top|end"],
+  ["typing, after the block was deleted and restored", all(removeBlock("pay"), undo), typeAfter("10", "0"), "top|pay 100 euros|end"],
+  ["a deletion and an undo of the same block", all(removeBlock("pay"), undo), all(removeBlock("pay"), undo), "top|pay 10 euros|end"],
+  ["a split", move("pay"), all(split("euros"), typeBefore("euros", "in ")), "top|end|pay 10 |in euros"],
+  ["a split in a copy that loses", move("pay", 0), all(move("pay"), split("euros")), "pay 10 |euros|top|end"],
+  ["a join of a copy that loses", all(move("pay"), move("pay", 0)), all(move("pay"), join("pay")), "pay 10 euros|top|end"],
+  ["a drag of the same words into another block", drag("euros", "top"), drag("euros", "top"), "topeuros|pay 10 |end"],
+  ["a word that the mover has deleted and typed again", all(remove("10"), typeAfter("pay ", "10"), move("pay")), remove("10"), "top|end|pay 10 euros"],
+  ["a deletion that was undone", move("pay"), all(remove("10"), undo), "top|end|pay 10 euros"],
+  ["the deletion of the whole block, which survives", move("pay"), removeBlock("pay"), "top|end|pay 10 euros"],
+  ["new lines beside the block, which stay", move("pay"), all(typeAfter("top", "A"), split("A"), typeBefore("end", "B")), "top|A|Bend|pay 10 euros"],
+])("a move merges with %s", async (_, first, second, lines) => {
+  for (const seed of SEEDS) {
+    seedRandomness(seed);
+    const [ada, bob] = await editors(THREE);
+    first(ada);
+    second(bob);
+    expect(linesOf(await merged(ada, bob)), `seed ${seed}`).toBe(lines);
+  }
+});
+
+test("a new last item follows its moved list", async () => {
+  const [ada, bob] = await editors([p("top"), list("tea", "milk"), p("end")]);
+  move("tea", 0)(ada);
+  edit("milk", (tr, from) => tr.insert(tr.doc.resolve(from).after(-1), node("item", p("rum"))))(bob);
+  expect((await merged(ada, bob)).toString()).toBe(node("doc", list("tea", "milk", "rum"), p("top"), p("end")).toString());
+});
+
+test("typing keeps the formatting around it, and formatting that has followed a move can be removed", async () => {
+  const [ada, bob] = await editors(THREE);
+  format("10 euros")(ada);
+  await sync(ada, bob);
+  move("pay")(ada);
+  all(typeAfter("10", " more"), format("pay"))(bob);
+  expect((await merged(ada, bob)).lastChild!.toString()).toBe('paragraph(style("pay"), " ", style("10 more euros"))');
+  edit("pay", (tr, from, to) => tr.removeMark(from, to))(ada);
+  expect(read(ada).lastChild!.toString()).toBe('paragraph("pay ", style("10 more euros"))');
+});
+
+test("the typist can undo typing and a deletion that have followed a move", async () => {
+  const [ada, bob] = await editors(THREE);
+  move("pay")(ada);
+  replace("10", "25")(bob);
+  await sync(ada, bob);
+  undo(bob);
+  expect(linesOf(await merged(ada, bob))).toBe("top|end|pay 10 euros");
+});
+
+test("a word that an undo restores is not deleted again by a replica that has seen only its deletion", async () => {
+  const [ada, bob] = await editors(THREE);
+  remove("10 ")(ada);
+  await sync(ada, bob);
+  // This deletion of the block joins the undo step of the word.
+  ada.view.dispatch(ada.view.state.tr.delete(5, 16));
+  all(undo, move("pay"))(ada);
+  expect(linesOf(await merged(ada, bob))).toBe("top|end|pay 10 euros");
+});
+
+describe("edits made offline follow a move that arrives after a reload", () => {
+  const moved = node("doc", p("top"), p("end"), node("list", schema.node("item", { done: true }, p("buy oat ", schema.text("milk", [schema.mark("style")]), " eggs"))));
+
+  test.each([["while no editor is open", false], ["and are still there after another reload", true]])("%s", async (_, reloads) => {
+    const storage = fileStorage(temporaryFolder());
+    const [ada] = await editors([p("top"), list("buy milk and eggs"), p("end")]);
+    const bob = await editor(current, await open("offline", { storage }));
+    await sync(ada, bob);
+    all(typeBefore("milk", "oat "), remove("and "), format("milk"), tick("milk"))(bob);
+    bob.view.destroy();
+    await bob.doc.close();
+    move("buy")(ada);
+
+    let doc = await open("offline", { storage });
+    doc.import(ada.doc.export());
+    if (reloads) doc = await doc.close().then(() => open("offline", { storage }));
+    await sync(ada, { doc });
+    for (const page of [read({ doc }), ada.view.state.doc]) expect(page.toJSON()).toEqual(moved.toJSON());
+    await doc.close();
+  });
+});
+
+test("a client without write access displays the typing, and writes nothing", async () => {
+  const [ada, bob] = await editors(THREE);
+  // A server that never answers grants no access.
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  vi.stubGlobal("WebSocket", WebSocket);
+  const reader = await editor(current, await open("reader", { relay: `ws://127.0.0.1:${(server.address() as AddressInfo).port}` }));
+  move("pay")(ada);
+  all(typeAfter("euros", " now"), remove("10 "))(bob);
+  for (const { doc } of [bob, ada]) reader.doc.import(doc.export());
+  await Promise.resolve();
+  expect(linesOf(reader.view.state.doc)).toBe("top|end|pay 10 euros now");
+  const merger = await openPage();
+  for (const { doc } of [ada, bob]) merger.import(doc.export());
+  expect(reader.doc.version()).toEqual(merger.version());
+  await merger.close();
+});
+
+test("erased text does not return through a move, or through the undo of one", async () => {
+  const [ada, bob] = await editors([p("top"), p("the secret word"), p("end")]);
+  move("secret")(ada);
+  bob.text.erase("top\nthe ".length, "secret ".length);
+  await sync(ada, bob);
+  expect(linesOf(read(ada))).toBe("top|end|the word");
+  undo(ada);
+  expect(linesOf(await merged(ada, bob))).toBe("top|the word|end");
+});
+
+test(`a link stays below 300 bytes after ${MOVES} moves`, async () => {
+  const [ada] = await editors(THREE);
+  for (let count = 0; count < MOVES; count += 1) move("pay", count % 2 === 0 ? 3 : 0)(ada);
+  const links = ada.text.toDelta().flatMap(({ attributes }) => (attributes?.["block:copy"] ? JSON.stringify(attributes["block:copy"]).length : []));
+  expect(links).not.toEqual([]);
+  expect(Math.max(...links)).toBeLessThan(300);
+});
+
+test("a page stays editable whatever its links say", async () => {
+  for (let seed = 1; seed <= 20; seed += 1) {
+    seedRandomness(seed);
+    const [random, [ada, bob]] = [dice(seed), await editors(THREE)];
+    const run = (count: number): string => `${ada.doc.replica}:${1 + random(40)}+${count}`;
+    for (let step = 0; step < 6; step += 1) {
+      const [count, from] = [1 + random(12), random(ada.text.length)];
+      const link = [run(count), run(count + Number(random(8) === 0)), random(3), "", ...[[], [""], ["x"], ["x", 0]][random(4)]!];
+      if (random(3) === 0) ada.text.mark(from, ada.text.length, "block:deleted:0", { ids: [], parent: "", keeps: run(2), links: [link, 7] });
+      else ada.text.mark(from, ada.text.length, "block:copy", link);
+      if (random(2) === 0) ada.text.delete(random(ada.text.length), 1);
+    }
+    await sync(ada, bob);
+    bob.view.dispatch(bob.view.state.tr.insertText("+", 1));
+    expect([bob.errors, read(bob).textContent], `seed ${seed}`).toEqual([[], bob.view.state.doc.textContent]);
+    expect(read(bob).textContent).toContain("+");
+  }
+});
+
+describe("a position", () => {
+  test("follows its word through a split and two moves", async () => {
+    const [ada, bob] = await editors(THREE);
+    const tracked = trackPosition(ada.view, positionOf(ada.view.state.doc, "ros"));
+    const cursor = cursorAt(schema, ada.text, positionOf(ada.view.state.doc, "euros"), "right");
+    for (const step of [split("euros"), move("euros"), move("euros", 0), undo]) {
+      step(bob);
+      await sync(ada, bob);
+      expect([tracked(), positionAt(schema, ada.text, cursor)]).toEqual(["ros", "euros"].map((words) => positionOf(ada.view.state.doc, words)));
+    }
+  });
+
+  test("outside the page is refused", async () => {
+    const [{ text, view }] = await editors(THREE);
+    for (const call of [() => cursorAt(schema, text, 99), () => mapPosition(text, view.state.doc, 99)]) expect(call).toThrow(expect.objectContaining({ code: "OUT_OF_RANGE" }));
+    expect(() => positionAt(schema, text, "?")).toThrow(expect.objectContaining({ code: "INVALID_ARGUMENT" }));
+  });
+});
+
+test.each([["moved", all(move("one"), move("end", 0)), "a"], ["deleted", removeBlock("one"), undefined]])("the selection of a picture that is %s goes to no other picture", async (_, change, src) => {
+  const picture = (name: string): Node => schema.node("picture", { src: name });
+  const [ada, bob] = await editors([p("top"), node("quote", p("one"), picture("a")), node("quote", p("two"), picture("b")), p("end")]);
+  ada.view.dispatch(ada.view.state.tr.setSelection(NodeSelection.create(ada.view.state.doc, positionOf(ada.view.state.doc, "one") + 4)));
+  change(bob);
+  await sync(ada, bob);
+  expect((ada.view.state.selection as Partial<NodeSelection>).node?.attrs["src"]).toBe(src);
+});
+
+describe("a script streams words into a block while a user edits and moves it", () => {
+  const WORDS = ["a ", "b ", "c ", "d "];
+
+  async function stream(edits: readonly Edit[], begin: (bot: Pick<Editor, "doc" | "text">) => (words: string) => void): Promise<string> {
+    const [ada] = await editors(THREE);
+    const doc = await openPage();
+    meet(ada, { doc });
+    const write = begin({ doc, text: doc.text("page") });
+    for (const [i, words] of WORDS.entries()) {
+      edits[i]!(ada);
+      if (i % 2 === 0) await sync(ada, { doc });
+      write(words);
+      await sync(ada, { doc });
+    }
+    await doc.close();
+    return linesOf(ada.view.state.doc);
+  }
+
+  test("with a cursor", async () => {
+    const lines = await stream([typeBefore("pay", "do "), move("pay"), split("10"), move("euros", 0)], ({ doc, text }) => {
+      let cursor = cursorAt(schema, text, positionOf(nodeOf(schema, text), "euros"));
+      return (words) => {
+        const at = positionAt(schema, text, cursor);
+        applyToPage(doc, text, new Transform(nodeOf(schema, text)).insert(at, schema.text(words)));
+        cursor = cursorAt(schema, text, at + words.length);
+      };
+    });
+    expect(lines).toBe("10 a b c d euros|top|end|do pay ");
+  });
+
+  test("with mapped positions", async () => {
+    const lines = await stream([typeBefore("pay", "do "), move("pay"), typeAfter("10", "0"), move("euros", 0)], ({ doc, text }) => {
+      let page = nodeOf(schema, text);
+      let at = positionOf(page, "euros");
+      return (words) => {
+        const transform = new Transform(page).insert(at, schema.text(words));
+        page = applyToPage(doc, text, transform);
+        at = mapPosition(text, transform.doc, at + words.length);
+      };
+    });
+    expect(lines).toBe("do pay 100 a b c d euros|top|end");
+  });
+});
+
+describe.each([["IDs", true], ["unique texts", false]])("updatePage matches tasks by their %s", (_, hasIds) => {
+  const tasks = new Schema({ nodes: { doc: { content: "task+" }, task: { content: "paragraph", attrs: { id: { default: null }, done: { default: false } } }, paragraph: { content: "text*" }, text: {} } });
+  const pageOf = (names: readonly string[], changed = ""): Node =>
+    tasks.node("doc", null, names.map((name) => tasks.node("task", { id: hasIds ? name : null }, tasks.node("paragraph", null, tasks.text(`Call ${name} ${name === changed ? "soon" : "today"}`)))));
+
+  test("so a concurrent tick and typing stay with their task in any new order", async () => {
+    const NAMES = ["Zoe", "Max", "Ann", "Eve", "Tom"];
+    for (let seed = 1; seed <= 30; seed += 1) {
+      seedRandomness(seed);
+      const random = dice(seed);
+      const [server, user] = [await openPage(), await openPage()];
+      updatePage(server, server.text("page"), tasks, pageOf(NAMES));
+      await sync({ doc: server }, { doc: user });
+      const order = NAMES.map((name) => [random(100), name] as const).sort(([a], [b]) => a - b).map(([, name]) => name);
+      const [chosen, changed] = [NAMES[random(5)]!, hasIds ? NAMES[random(5)]! : ""];
+      const kept = hasIds ? order.filter((name) => name === chosen || random(4) > 0) : order;
+      updatePage(server, server.text("page"), tasks, pageOf(kept, changed));
+      const page = nodeOf(tasks, user.text("page"));
+      const at = positionOf(page, `Call ${chosen}`);
+      applyToPage(user, user.text("page"), new Transform(page).setNodeAttribute(at - 2, "done", true).insert(at + 4, tasks.text(" up")));
+      await sync({ doc: server }, { doc: user });
+      const expected = pageOf(kept, changed).children.map(({ textContent }, i) => (kept[i] === chosen ? [true, textContent.replace("Call", "Call up")] : [false, textContent]));
+      expect(nodeOf(tasks, server.text("page")).children.map(({ attrs, textContent }) => [attrs["done"] as boolean, textContent]), `seed ${seed}`).toEqual(expected);
+      for (const doc of [server, user]) await doc.close();
+    }
+  });
+});
+
+describe.skipIf(!hasHistory)("with the released binding of format 3 (needs the git history)", () => {
+  test.each(["pay", "euros"])("both halves remain if it splits a block and moves the half with %s, while the whole block is moved", async (half) => {
+    const released = await releasedBinding(RELEASES["format 3"]);
+    for (const [seed, mine, theirs] of SEEDS.flatMap((one) => [[one, 0, 9], [one, 9, 0]] as const)) {
+      seedRandomness(seed);
+      const [ada, old, cy] = await editors(THREE, [current, released, current]);
+      move("pay", mine)(ada);
+      all(split("euros"), move(half, theirs))(old);
+      await sync(old, cy!);
+      await sync(ada, old, cy!);
+      for (const user of [ada, old]) typeAfter("top", "!")(user);
+      await sync(ada, old, cy!);
+      for (const { view } of [ada, old]) for (const words of ["pay 10", "euros"]) expect(linesOf(view.state.doc), `seed ${seed}`).toContain(words);
+    }
+  });
+
+  test("edits without a move or a restored line are stored in the same bytes", async () => {
+    const saved: Uint8Array[] = [];
+    for (const binding of [current, await releasedBinding(RELEASES["format 3"])]) {
+      seedRandomness(1);
+      const [ada] = await editors([...THREE, list("tea", "milk")], [binding]);
+      all(replace("10", "25"), undo, split("euros"), join("euros"), undo, format("pay"), tick("tea"), removeBlock("end"), removeBlock("top"), typeAfter("milk", "!"))(ada);
+      saved.push(ada.doc.export());
+      ada.view.destroy();
+      await ada.doc.close();
+    }
+    expect(saved[0]).toEqual(saved[1]);
+  });
+});
+
+test("stranded text keeps its place when tombstones are collected", async () => {
+  const [ada, bob] = await editors(THREE);
+  all(replace("10", "15"), move("pay"), move("pay", 0))(ada);
+  all(typeAfter("pay", " out"), remove(" out"), typeAfter("pay", " in"), typeAfter("euros", " now"), format("euros"))(bob);
+  await sync(ada, bob);
+  const doc = await openPage();
+  const { length } = ada.doc.export();
+  doc.import(ada.doc.export());
+  for (let month = 1; month <= 3; month += 1) {
+    await Promise.resolve();
+    vi.spyOn(Date, "now").mockReturnValue(Date.now() + 31 * 86_400_000);
+    doc.import(ada.doc.export({ since: doc.version() }));
+  }
+  await Promise.resolve();
+  expect(doc.export().length).toBeLessThan(length);
+  expect(read({ doc }).toJSON()).toEqual(read(ada).toJSON());
+  expect(linesOf(read(ada))).toBe("pay in 15 euros now|top|end");
+  await doc.close();
+});
