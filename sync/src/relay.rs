@@ -15,6 +15,7 @@ pub(crate) mod loans;
 pub(crate) mod notice;
 pub(crate) mod ownership;
 pub(crate) mod purge;
+mod push_pace;
 pub(crate) mod reconcile;
 pub(crate) mod recovery;
 pub(crate) mod revocations;

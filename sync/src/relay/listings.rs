@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
 use driftwood_crdt::ordered::{BTreeMap, BTreeSet};
 use driftwood_crdt::{Delta, VersionVector};
@@ -20,19 +19,15 @@ use crate::base::hash::HashKey;
 use crate::base::ids::{DocumentName, LinkId};
 use crate::base::rights::{Right, Scope};
 use crate::base::shares::Shares;
-use crate::base::time::Time;
 use crate::protocol::event::Event;
 use crate::protocol::workspace::{
     DocumentLog, ListingStatus, Summary, WorkspaceMessage, FETCHES_MAX, FETCH_BYTES,
     FETCH_DELTAS_MAX, PAGE_DOCUMENTS_MAX, WORKSPACES_MAX,
 };
 use crate::relay::purge::Purges;
+use crate::relay::push_pace::{Pace, RecentChanges};
 use crate::state::context::Context;
 
-/// The minimum interval between two listing updates on one link.
-const PUSH_INTERVAL: Duration = Duration::from_millis(250);
-/// The pause between two `Listing` messages, in which the I/O layer can report congestion and serve other links.
-const PAGE_INTERVAL: Duration = Duration::from_millis(1);
 /// The most bytes of document names in one `Listing` message, so that a slow link delivers it before the heartbeat
 /// times out.
 const PAGE_NAME_BYTES: usize = 32 << 10;
@@ -92,7 +87,7 @@ struct Subscriber {
     subscriptions: BTreeMap<Arc<str>, Subscription>,
     /// The subscription whose documents the I/O layer is reading. A link has one read at a time.
     reading: Option<u64>,
-    next_push: Time,
+    pace: Pace,
 }
 
 /// All workspace subscriptions on a relay.
@@ -104,6 +99,7 @@ pub(crate) struct Listings {
     waiting: BTreeSet<LinkId>,
     /// For each link, the memory in bytes that document changes and new shares have added to its subscriptions.
     growth: Vec<(LinkId, u64)>,
+    recent: RecentChanges,
 }
 
 impl Subscriber {
@@ -146,7 +142,7 @@ impl Listings {
                     send_status(cx, link, request, status);
                 }
                 self.waiting.extend(subscription.is_waiting.then_some(link));
-                subscriber.next_push = cx.now;
+                subscriber.pace.next = cx.now;
             }
             WorkspaceMessage::Unsubscribe { request } => {
                 if let Some(prefix) = subscriber.find(request).map(|(prefix, _)| prefix.clone()) {
@@ -272,7 +268,7 @@ impl Listings {
         if self.by_prefix.is_empty() {
             return;
         }
-        let text = name.as_str();
+        let (text, was_quiet) = (name.as_str(), self.recent.note(cx.now, name));
         for prefix in (0..=text.len()).filter_map(|end| text.get(..end)) {
             for &link in self.by_prefix.get(prefix).into_iter().flatten() {
                 let Some(subscriber) = self.subscribers.get_mut(&link) else {
@@ -284,8 +280,11 @@ impl Listings {
                     continue;
                 };
                 if backlog.names.insert(name.clone()) {
+                    if was_quiet {
+                        subscriber.pace.on_quiet_change(cx.now);
+                    }
                     cx.timers
-                        .set(Alarm::Listing(link), Some(subscriber.next_push.max(cx.now)));
+                        .set(Alarm::Listing(link), Some(subscriber.pace.next.max(cx.now)));
                     if backlog.names.len() % GROWTH_STEP_NAMES == 0 {
                         let bytes = GROWTH_STEP_NAMES * BACKLOG_NAME_BYTES;
                         self.growth.push((link, bytes as u64));
@@ -309,7 +308,7 @@ impl Listings {
             }
             has_more |= subscription.has_page();
         }
-        if has_more && cx.now >= subscriber.next_push {
+        if has_more && cx.now >= subscriber.pace.next {
             let all = &mut subscriber.subscriptions;
             // Serve the subscription with the most unsent entries first, so that a frequently changing document
             // cannot starve a long listing.
@@ -319,16 +318,11 @@ impl Listings {
                 next.send_page(cx, purges, link);
             }
             has_more = all.values().any(Subscription::has_page);
-            subscriber.next_push = cx.now
-                + if has_more {
-                    PAGE_INTERVAL
-                } else {
-                    PUSH_INTERVAL
-                };
+            subscriber.pace.on_push(cx.now, has_more);
         }
         cx.timers.set(
             Alarm::Listing(link),
-            has_more.then_some(subscriber.next_push),
+            has_more.then_some(subscriber.pace.next),
         );
     }
 
