@@ -5,6 +5,7 @@ import { copyFile, readdir, readFile, rm, stat, writeFile } from "node:fs/promis
 import { fileURLToPath } from "node:url";
 import { gzipSync } from "node:zlib";
 import { build } from "rolldown";
+import { decodeShortStrings } from "./decode-short-strings.mjs";
 import { guardGlue } from "./guard-glue.mjs";
 
 const at = (path) => new URL(`../${path}`, import.meta.url);
@@ -16,7 +17,7 @@ await copyFile(module, at("dist/core.wasm"));
 const glue = await Promise.all(["driftwood_wasm.js", "driftwood_wasm_bg.wasm.d.ts"].map((name) => readFile(at(`pkg/${name}`), "utf8")));
 // The package makes no deprecated calls, and only a panic's message formats a JavaScript value.
 const trimmed = guardGlue(...glue).replaceAll(/console\.warn\('using deprecated.*/g, "").replaceAll("= debugString(arg1);", "= String(arg1);");
-await writeFile(at("dist/core.js"), trimmed);
+await writeFile(at("dist/core.js"), decodeShortStrings(trimmed));
 for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${types}`), at(`dist/${types}`));
 
 // Editors and frameworks are those of the app.

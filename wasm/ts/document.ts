@@ -94,7 +94,7 @@ export class DocumentFace implements Doc {
       this.#events.error.call(error);
     });
     // Nobody can be listening yet: what happened while opening is told when the opener has had the chance.
-    setTimeout(() => { for (const item of news) this.hear(...item); });
+    if (news.length > 0) setTimeout(() => { for (const item of news) this.hear(...item); });
   }
 
   #touched(origin: Origin): void {

@@ -104,8 +104,9 @@ pub(crate) fn microtask(callback: &Closure<dyn FnMut()>) {
 
 /// A timer with one callback, which can be set again and again. Dropping it cancels it.
 pub(crate) struct Timer {
-    /// It is `None` only while the timer is dropped.
-    callback: Option<Closure<dyn FnMut()>>,
+    /// The callback, until the first [`Self::set`] wraps it. Most timers of a briefly opened document are never set.
+    unwrapped: Cell<Option<Box<dyn FnMut()>>>,
+    callback: RefCell<Option<Closure<dyn FnMut()>>>,
     handle: RefCell<Option<JsValue>>,
 }
 
@@ -113,7 +114,8 @@ impl Timer {
     /// Creates a timer. It does not run until [`Self::set`] is called.
     pub(crate) fn new(callback: impl FnMut() + 'static) -> Self {
         Self {
-            callback: Some(Closure::wrap(Box::new(callback))),
+            unwrapped: Cell::new(Some(Box::new(callback))),
+            callback: RefCell::new(None),
             handle: RefCell::new(None),
         }
     }
@@ -121,9 +123,13 @@ impl Timer {
     /// Schedules the callback in `ms` milliseconds, replacing any earlier schedule.
     pub(crate) fn set(&self, ms: f64) {
         self.cancel();
+        if let Some(callback) = self.unwrapped.take() {
+            self.callback.replace(Some(Closure::wrap(callback)));
+        }
         // `setTimeout` fires at once for delays above 2^31 ms, so the delay is capped.
         let set = |it: &Closure<_>| set_timeout(it.as_ref().unchecked_ref(), ms.clamp(0.0, 2e9));
-        self.handle.replace(self.callback.as_ref().map(set));
+        self.handle
+            .replace(self.callback.borrow().as_ref().map(set));
     }
 
     pub(crate) fn cancel(&self) {

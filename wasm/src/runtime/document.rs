@@ -191,7 +191,9 @@ impl Document {
             backups,
             deleted_copies,
         } = decoded.loaded;
-        let collect = || timer(|it| it.collect_garbage_if_due());
+        let collect = sink
+            .as_ref()
+            .map(|_| timer(|it| it.collect_garbage_if_due()));
         let collector = Collector::new(backups, doc.version().is_empty(), collect);
         if let Some(verified_ms) = decoded.verified_ms {
             collector.verified_ms.set(verified_ms);

@@ -7,24 +7,26 @@ use driftwood_sync::DocumentName;
 use js_sys::{Function, Promise, Uint8Array};
 use wasm_bindgen::{JsCast, JsValue};
 use wasm_bindgen_futures::JsFuture;
-use web_sys::IdbKeyRange;
 
 use crate::platform::error::Failure;
 use crate::platform::host;
+use crate::setup::Owner;
 use crate::storage::database::Rows;
-use crate::storage::layout::{self, part, USERS};
+use crate::storage::layout::{self, part, StoredCopy, USERS};
 use crate::storage::store::Store;
 
 /// The most documents in one transaction. They are all decoded in the task in which it completes.
-const DOCUMENTS_MAX: usize = 16;
+const DOCUMENTS_MAX: usize = 32;
 /// Once a group has delivered this many bytes, each of its other documents is read again alone, and so decoded in its own task.
 const TASK_BYTES_MAX: u32 = 128 << 10;
 /// The most transactions at a time. With two, the database reads one group while the page decodes the other.
 const TRANSACTIONS_MAX: u32 = 2;
+/// Reading this many unwanted rows costs as much as the requests for one document's outbox entries.
+const ROWS_PER_REQUEST: usize = 8;
 
 struct Request {
     name: DocumentName,
-    ranges: Vec<IdbKeyRange>,
+    owner: Owner,
     result: Rc<Cell<Result<Rows, Failure>>>,
     resolve: Function,
     is_alone: bool,
@@ -35,19 +37,21 @@ struct Request {
 pub(super) struct CopyReads {
     waiting: RefCell<Vec<Request>>,
     running: Cell<u32>,
+    /// The unwanted rows that reads of a whole span of the outbox have returned, less those that later groups have made up for.
+    wasted_rows: Cell<usize>,
 }
 
-/// Reads key ranges of one document, after its queued writes. The rows of [`layout::users_range`] are added.
+/// Reads an owner's copy after its queued writes. The content of the guest copy and the rows of [`layout::users_range`] are added.
 pub(crate) async fn read(
     store: &Rc<Store>,
     name: &DocumentName,
-    mut ranges: Vec<IdbKeyRange>,
+    owner: Owner,
 ) -> Result<Rows, Failure> {
     let (reads, result) = (&store.copy_reads, Rc::new(Cell::new(Ok(Rows::new()))));
     let done = Promise::new(&mut |resolve, _| {
         reads.waiting.borrow_mut().push(Request {
             name: name.clone(),
-            ranges: std::mem::take(&mut ranges),
+            owner: owner.clone(),
             result: result.clone(),
             resolve,
             is_alone: false,
@@ -69,7 +73,10 @@ async fn serve(store: Rc<Store>) {
         let mut group: Vec<Request> = Vec::new();
         for request in reads.waiting.take() {
             // Rows are assigned to requests by name, so a name occurs only once in a group.
-            let fits = |it: &Request| !(it.is_alone || request.is_alone || it.name == request.name);
+            let fits = |it: &Request| {
+                !(it.is_alone || request.is_alone || it.name == request.name)
+                    && it.owner == request.owner
+            };
             if group.len() < DOCUMENTS_MAX && group.iter().all(fits) {
                 group.push(request);
             } else {
@@ -99,21 +106,45 @@ async fn serve(store: Rc<Store>) {
 
 /// Returns the rows of each request.
 async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, Failure> {
+    let (owner, wasted) = (group[0].owner.as_deref(), &store.copy_reads.wasted_rows);
+    // The outbox is usually almost empty, so one range for the whole group is cheaper than one for each document.
+    let reads_span = wasted.get() == 0;
     let mut ranges = vec![layout::users_range()?];
-    for request in group {
-        ranges.extend_from_slice(&request.ranges);
+    let (mut first, mut last) = (&group[0].name, &group[0].name);
+    // IndexedDB orders names by their UTF-16 code units.
+    let precedes = |a: &DocumentName, b: &DocumentName| {
+        a.as_str().encode_utf16().lt(b.as_str().encode_utf16())
+    };
+    for Request { name, .. } in group {
+        ranges.append(&mut StoredCopy::ranges_without_outbox(owner, name)?);
+        if owner.is_some() {
+            ranges.append(&mut StoredCopy::content_ranges(None, name)?);
+        }
+        if !reads_span {
+            ranges.push(layout::outbox_range(owner, name, name)?);
+        } else if precedes(name, first) {
+            first = name;
+        } else if precedes(last, name) {
+            last = name;
+        }
+    }
+    if reads_span {
+        ranges.push(layout::outbox_range(owner, first, last)?);
     }
     if group.iter().any(|it| store.has_queued(&it.name)) {
         store.commit_before_reading();
     }
-    let mut rows = vec![Rows::new(); group.len()];
+    let (mut rows, mut unwanted) = (vec![Rows::new(); group.len()], 0);
     for row in store.read_rows(ranges).await? {
         let (is_common, name) = (part(&row.0, 0) == USERS, part(&row.0, 1));
-        for (request, rows) in group.iter().zip(&mut rows) {
-            if is_common || request.name.as_str() == name {
-                rows.push(row.clone());
-            }
+        if is_common {
+            rows.iter_mut().for_each(|it| it.push(row.clone()));
+        } else if let Some(index) = group.iter().position(|it| it.name.as_str() == name) {
+            rows[index].push(row);
+        } else {
+            unwanted += 1;
         }
     }
+    wasted.set((wasted.get() + unwanted).saturating_sub(ROWS_PER_REQUEST * group.len()));
     Ok(rows)
 }

@@ -143,8 +143,9 @@ pub(super) fn section(kind: &str, owner: Option<&str>) -> String {
     owner.map_or_else(|| kind.to_owned(), |owner| format!("{kind}@{owner}"))
 }
 
-pub(super) fn part(key: &JsValue, index: u32) -> String {
-    Array::from(key).get(index).as_string().unwrap_or_default()
+pub(crate) fn part(key: &JsValue, index: u32) -> String {
+    let parts = key.unchecked_ref::<Array>();
+    parts.get(index).as_string().unwrap_or_default()
 }
 
 /// Reads all rows of one kind that belong to an owner.
@@ -209,6 +210,14 @@ impl StoredCopy {
         )
     }
 
+    /// As [`Self::ranges`], without the outbox entries.
+    pub(crate) fn ranges_without_outbox(
+        owner: Option<&str>,
+        name: &DocumentName,
+    ) -> Result<Vec<IdbKeyRange>, Failure> {
+        ranges(&[DOCUMENTS, RECORDS, REVISIONS, ORIGINS], owner, name)
+    }
+
     /// The part of [`Self::ranges`] that has the metadata and the records.
     pub(crate) fn content_ranges(
         owner: Option<&str>,
@@ -251,6 +260,20 @@ impl StoredCopy {
     pub(crate) fn exists(&self) -> bool {
         self.metadata.is_some() || !self.records.is_empty()
     }
+}
+
+/// The key range of the outbox entries of all documents from `first` to `last`.
+pub(crate) fn outbox_range(
+    owner: Option<&str>,
+    first: &DocumentName,
+    last: &DocumentName,
+) -> Result<IdbKeyRange, Failure> {
+    let section = section(OUTBOX, owner).into();
+    let lower = Array::of2(&section, &first.as_str().into());
+    between(
+        &lower,
+        &Array::of3(&section, &last.as_str().into(), &Array::new()),
+    )
 }
 
 /// The key ranges of a document's journal and then of its records, for [`journal_and_records`].

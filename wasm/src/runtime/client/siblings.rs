@@ -36,9 +36,6 @@ pub(super) fn join(client: &Client) {
             }
         },
     );
-    for document in client.documents() {
-        document.declare_owner();
-    }
 }
 
 /// Sends the pending notices, closes the guards and leaves the channel.
@@ -90,7 +87,12 @@ pub(super) fn announce_written(client: &Client) {
 
 fn tab_event(client: &Client, event: tabs::Event) {
     match event {
-        tabs::Event::Joined(tab) => connections::connected(client, Endpoint::Tab(tab)),
+        tabs::Event::Joined(tab) => {
+            for document in client.documents() {
+                document.declare_owner();
+            }
+            connections::connected(client, Endpoint::Tab(tab));
+        }
         tabs::Event::Left(tab) => {
             let endpoint = Endpoint::Tab(tab);
             connections::drop_links(client, &|other| *other == endpoint);

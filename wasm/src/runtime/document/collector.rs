@@ -30,9 +30,9 @@ pub(crate) struct Collector {
 }
 
 impl Collector {
-    /// The timer must start a collection if one is due.
-    pub(super) fn new(backups: Backups, is_new: bool, timer: impl FnOnce() -> Timer) -> Self {
-        let start = (!is_new).then(timer).inspect(|it| it.set(START_DELAY_MS));
+    /// The timer must start a collection if one is due. A background document closes too soon to need one.
+    pub(super) fn new(backups: Backups, is_new: bool, timer: Option<Timer>) -> Self {
+        let start = (timer.filter(|_| !is_new)).inspect(|it| it.set(START_DELAY_MS));
         Self {
             due_ms: Cell::new(0),
             verified_ms: Cell::new(if backups.are_needed {

@@ -221,7 +221,7 @@ impl Content<Client> for Document {
     /// from storage, this asks the other tabs for its owner instead.
     fn declare_owner(&self) {
         let setup = self.client.setup.borrow();
-        let tabs = self.client.tabs();
+        let tabs = self.client.tabs().filter(|it| it.has_links());
         let Some(tabs) = tabs.filter(|_| setup.namespace.is_none() && setup.user().is_none())
         else {
             return;

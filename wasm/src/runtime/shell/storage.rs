@@ -141,11 +141,7 @@ impl Storage for Client {
     }
 
     async fn find(&self, name: &DocumentName, owner: Owner) -> Result<Found<Records>, Failure> {
-        let mut ranges = StoredCopy::ranges(owner.as_deref(), name)?;
-        if owner.is_some() {
-            ranges.extend(StoredCopy::content_ranges(None, name)?);
-        }
-        let rows = copy_reads::read(&self.connected_store()?, name, ranges).await?;
+        let rows = copy_reads::read(&self.connected_store()?, name, owner.clone()).await?;
         Ok(Found {
             has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
             last_user: layout::last_user(&rows, &self.setup.borrow().relays),
