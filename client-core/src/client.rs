@@ -83,9 +83,7 @@ impl Core {
                 Command::Notify(Notice::Event(Event::RelayEpoch { link, epoch })) => {
                     if self.comparison.replaces_epoch(&self.session, epoch) {
                         // These downloads would be stored as acknowledged, and too late for the comparison.
-                        while let Some(document) = self.workspaces.fetched.pop_front() {
-                            self.refresh(document.name);
-                        }
+                        self.workspaces.refresh_fetched();
                     }
                     self.comparison.on_epoch(link, epoch);
                 }
@@ -106,7 +104,7 @@ impl Core {
                     return Some(command);
                 }
                 Command::Notify(Notice::Event(Event::Fetched { documents })) => {
-                    self.workspaces.fetched.extend(documents);
+                    self.workspaces.on_fetched(&self.session, documents);
                     return Some(Command::Notify(Notice::Workspace));
                 }
                 Command::Notify(Notice::Event(Event::Workspace { .. })) => {
@@ -392,6 +390,22 @@ impl Core {
         self.scheduler.continue_upload(&self.session, name)
     }
 
+    /// Reports that a bulk edit has begun or ended. Meanwhile its uploaded documents stay open, so that storing their
+    /// acknowledgements does not hold up the remaining edits.
+    pub(crate) fn count_bulk_edit(&mut self, has_begun: bool) {
+        let count = &mut self.scheduler.bulk.running;
+        *count = if has_begun { *count + 1 } else { *count - 1 };
+    }
+
+    pub(crate) fn has_bulk_edit(&self) -> bool {
+        self.scheduler.bulk.running > 0
+    }
+
+    /// Returns whether a document will close soon, together with others of its bulk edit.
+    pub(crate) fn closes_in_bulk(&self, name: &DocumentName) -> bool {
+        self.scheduler.bulk.uploaded.contains(name)
+    }
+
     /// Keeps a document in sync from now on, with all changes confirmed at `level`.
     pub fn follow(&mut self, name: &DocumentName, level: Level, copy: &LocalCopy) {
         self.scheduler.follow(&mut self.session, name, level, copy);
@@ -488,17 +502,15 @@ impl Core {
 
     /// Returns the documents under a prefix that have unsent changes. O(documents).
     pub fn unsent(&self, prefix: &str) -> Vec<DocumentName> {
-        let statuses = self.scheduler.statuses(&self.session, prefix);
-        let tracked = statuses
-            .filter(|(.., status)| status.unsent > 0)
-            .map(|(name, ..)| name);
+        let mut names = self.scheduler.unsent(&self.session, prefix);
         let closed = self
             .scheduler
             .outbox
             .closed
             .keys()
             .filter(|name| name.as_str().starts_with(prefix));
-        tracked.chain(closed).cloned().collect()
+        names.extend(closed.cloned());
+        names
     }
 }
 
@@ -611,7 +623,22 @@ impl Core {
 
     /// Downloads a document from [`Self::take_fetched`] again, by opening it.
     pub fn refresh(&mut self, name: DocumentName) {
-        self.workspaces.to_refresh.push(name);
+        self.workspaces.refresh(name);
+    }
+
+    /// Sets whether the shell merges fetched documents into closed copies. Call it after each [`Self::open_workspace`].
+    pub(crate) fn set_takes_updates(&mut self, prefix: &str, takes: bool) {
+        (self.workspaces).set_takes_updates(&mut self.session, prefix, takes);
+    }
+
+    /// Returns up to `max` fetched documents under a prefix whose copies the shell must read for [`Self::take_update`].
+    pub(crate) fn start_updates(&mut self, prefix: &str, max: usize) -> Vec<DocumentName> {
+        self.workspaces.updates.start(prefix, max)
+    }
+
+    /// Takes such a document, unless it has been handed to an ordinary exchange meanwhile.
+    pub(crate) fn take_update(&mut self, name: &DocumentName) -> Option<FetchedDocument> {
+        self.workspaces.updates.take(name)
     }
 
     /// Tells the workspaces the stored version of a document, which is empty if there is no copy. An open document is ignored.

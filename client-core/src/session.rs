@@ -35,6 +35,7 @@ pub(crate) enum Call {
     ReceiveEarly(LinkId, DocumentName, Arc<[u8]>),
     RequestAck(DocumentName),
     OpenWorkspace(Arc<str>, Keep, Vec<WorkspaceEntry>),
+    FetchUpdates(Arc<str>, bool),
     CloseWorkspace(Arc<str>),
     WorkspaceStored(DocumentName, VersionVector),
     JobDone(DocumentName, bool),
@@ -157,6 +158,9 @@ impl Session {
             Call::RequestAck(name) => keep(&mut node.request_ack(now, &name)),
             Call::OpenWorkspace(prefix, kept, entries) => {
                 keep(&mut node.open_workspace(now, &prefix, kept, entries));
+            }
+            Call::FetchUpdates(prefix, fetches) => {
+                keep(&mut node.fetch_workspace_updates(now, &prefix, fetches));
             }
             Call::CloseWorkspace(prefix) => keep(&mut node.close_workspace(now, &prefix)),
             Call::WorkspaceStored(name, version) => {

@@ -3,6 +3,7 @@
 mod deletion;
 mod knowledge;
 mod outcome;
+mod updates;
 
 use std::collections::VecDeque;
 use std::mem::take;
@@ -13,6 +14,7 @@ use driftwood_sync::{DocumentName, DocumentState, FetchedDocument, Keep, Workspa
 pub use self::deletion::{Action, Deletion, Readiness};
 pub use self::knowledge::{Knowledge, Purpose};
 pub use self::outcome::Outcome;
+use self::updates::Updates;
 use crate::scheduler::Scheduler;
 use crate::session::{Call, Session};
 
@@ -21,6 +23,8 @@ struct Workspace {
     prefix: Arc<str>,
     /// Whether this client downloads. Of several tabs on one database, only one does.
     is_leading: bool,
+    /// Whether the shell merges fetched documents into closed copies.
+    takes_updates: bool,
 }
 
 impl Workspace {
@@ -39,7 +43,8 @@ pub(crate) struct Workspaces {
     /// The documents that the node wants synced, and that have not been passed to the scheduler.
     pub(crate) to_refresh: Vec<DocumentName>,
     /// The documents that arrived whole, until the shell takes them.
-    pub(crate) fetched: VecDeque<FetchedDocument>,
+    fetched: VecDeque<FetchedDocument>,
+    pub(crate) updates: Updates,
     /// Whether the relay may have started or stopped serving a workspace.
     pub(crate) has_changed: bool,
 }
@@ -56,8 +61,47 @@ impl Workspaces {
         let prefix = Arc::<str>::from(prefix);
         self.open.retain(|it| it.prefix != prefix);
         session.call(Call::OpenWorkspace(Arc::clone(&prefix), keep, entries));
-        self.open.push(Workspace { prefix, is_leading });
+        self.open.push(Workspace {
+            prefix,
+            is_leading,
+            takes_updates: false,
+        });
         self.has_changed = true;
+    }
+
+    pub(crate) fn set_takes_updates(&mut self, session: &mut Session, prefix: &str, takes: bool) {
+        for workspace in self.open.iter_mut().filter(|it| &*it.prefix == prefix) {
+            workspace.takes_updates = takes;
+            session.call(Call::FetchUpdates(Arc::clone(&workspace.prefix), takes));
+        }
+    }
+
+    pub(crate) fn on_fetched(&mut self, session: &Session, documents: Vec<FetchedDocument>) {
+        for document in documents {
+            let has_copy = |it: &Workspace| {
+                let entry = it.entry(session, &document.name);
+                it.takes_updates && entry.is_some_and(WorkspaceEntry::is_stored)
+            };
+            if self.open.iter().any(has_copy) {
+                self.updates.add(document);
+            } else {
+                self.fetched.push_back(document);
+            }
+        }
+    }
+
+    /// Gives a document an ordinary exchange, in place of its fetched state.
+    pub(crate) fn refresh(&mut self, name: DocumentName) {
+        self.updates.take(&name);
+        self.to_refresh.push(name);
+    }
+
+    /// Does that for all fetched documents.
+    pub(crate) fn refresh_fetched(&mut self) {
+        while let Some(document) = self.fetched.pop_front() {
+            self.to_refresh.push(document.name);
+        }
+        self.to_refresh.append(&mut self.updates.remove(&|_| true));
     }
 
     pub(crate) fn close(&mut self, session: &mut Session, scheduler: &mut Scheduler, prefix: &str) {
@@ -65,6 +109,7 @@ impl Workspaces {
         session.call(Call::CloseWorkspace(prefix.into()));
         let is_wanted = |name: &DocumentName| self.open.iter().any(|it| it.covers(name));
         self.fetched.retain(|document| is_wanted(&document.name));
+        self.updates.remove(&|name| !is_wanted(name));
         scheduler.cancel_refreshes(session, &is_wanted);
         self.has_changed = true;
     }

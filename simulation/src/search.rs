@@ -45,6 +45,8 @@ pub struct Tally {
     pub live_backups: usize,
     /// A bulk edit changed a document.
     pub updates: usize,
+    /// A closed copy got the relay's changes in a batch.
+    pub batches: usize,
     /// A guest changed a document.
     pub guest_edits: usize,
     /// A device destroyed or wiped copies.

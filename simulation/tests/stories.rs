@@ -61,7 +61,7 @@ fn print_failure(seed: u64, violation: &Violation) {
     );
 }
 
-fn rare_events(tally: &Tally) -> [(&'static str, bool); 18] {
+fn rare_events(tally: &Tally) -> [(&'static str, bool); 19] {
     let Tally {
         collections,
         loans,
@@ -75,6 +75,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 18] {
         overtaken_restores,
         live_backups,
         updates,
+        batches,
         guest_edits,
         removals,
         closed_pages,
@@ -95,6 +96,7 @@ fn rare_events(tally: &Tally) -> [(&'static str, bool); 18] {
         ("an overtaken restore", overtaken_restores > 0),
         ("a live backup", live_backups > 0),
         ("a bulk edit", updates > 0),
+        ("a batch of closed copies", batches > 0),
         ("a guest's edit", guest_edits > 0),
         ("a removal", removals > 0),
         ("a page that is left", closed_pages > 0),

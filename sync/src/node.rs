@@ -638,6 +638,21 @@ impl Node {
         self.finish_call()
     }
 
+    /// Sets whether an open workspace also fetches small documents whose local copy is behind the relay's, instead of asking the
+    /// I/O layer to open each. They arrive in [`Event::Fetched`], and must be merged into their copies.
+    pub fn fetch_workspace_updates(
+        &mut self,
+        now: Time,
+        prefix: &str,
+        fetches: bool,
+    ) -> impl Iterator<Item = Output> + '_ {
+        self.cx.start_call(now);
+        if let Some(workspace) = self.workspaces.get_mut(prefix) {
+            workspace.set_fetches_updates(fetches);
+        }
+        self.finish_call()
+    }
+
     /// Stops following a prefix, and drops its index and any changes that were not taken.
     pub fn close_workspace(
         &mut self,

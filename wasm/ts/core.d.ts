@@ -240,6 +240,8 @@ export class RawWorkspace {
   isReadOnly(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
   takeFetched(withContent: boolean, writes: StorageWrite[]): CopyInfo | undefined;
+  storeUpdates(max: number, withContent: boolean): Promise<CopyInfo[]> | undefined;
+  setBulkEdits(count: number): void;
   listingRecord(): StorageWrite;
   fence(): unknown;
   write(writes: StorageWrite[], fence: unknown): Promise<void>;

@@ -121,7 +121,7 @@ impl<S: Shell> Driver<S> {
                     document.has_synced.set(true);
                     document.on_synced();
                     document.verify_leased_id();
-                    document.store_origin();
+                    document.store_origin_soon();
                 }
                 document.emit(Event::Status);
             }

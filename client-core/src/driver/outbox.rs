@@ -22,6 +22,16 @@ impl<S: Shell> Driver<S> {
         }
         self.shell().commit();
     }
+
+    /// As [`Self::store_acks`], but leaves out the documents that will store theirs as their bulk edit closes them.
+    pub(super) fn store_due_acks(&self) {
+        for document in self.documents() {
+            if !self.core().closes_in_bulk(&document.name) {
+                document.store_acks();
+            }
+        }
+        self.shell().commit();
+    }
 }
 
 impl<S: Shell> Document<S> {
@@ -174,6 +184,14 @@ impl<S: Shell> Document<S> {
         if is_unsent && !self.has_outbox_entry() {
             // The changes were stored without a relay, or by a release that had no outbox.
             self.store_outbox_entry();
+        }
+    }
+
+    /// As [`Self::store_origin`]. During a bulk edit, the first origin of a copy in the outbox waits for its acknowledgements.
+    pub(super) fn store_origin_soon(&self) {
+        let may_wait = self.origin.borrow().is_none() && self.has_outbox_entry();
+        if !(may_wait && self.client.core().has_bulk_edit()) {
+            self.store_origin();
         }
     }
 

@@ -39,7 +39,7 @@ impl<S: Shell> Driver<S> {
         timers.set_for.set(None);
         fires(&timers.timeout);
         if fires(&timers.acks) {
-            self.store_acks();
+            self.store_due_acks();
         }
         if fires(&timers.recovery) {
             self.recover();

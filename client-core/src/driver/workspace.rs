@@ -6,6 +6,7 @@
 mod actions;
 mod downloads;
 mod status;
+mod updates;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -39,6 +40,8 @@ pub struct Workspace<S: Shell> {
     staged: RefCell<Option<BTreeMap<DocumentName, WorkspaceEntry>>>,
     /// Which documents this client downloads, if it leads.
     leads: Cell<Option<Keep>>,
+    /// The number of running bulk edits.
+    bulk_edits: Cell<usize>,
 }
 
 impl<S: Shell> Workspace<S> {
@@ -56,6 +59,7 @@ impl<S: Shell> Workspace<S> {
             has_late_copies: Cell::new(false),
             staged: RefCell::new(Some(BTreeMap::new())),
             leads: Cell::new(None),
+            bulk_edits: Cell::new(0),
         });
         let open = &workspace.client.workspaces;
         open.borrow_mut().push(workspace.clone());
@@ -179,6 +183,14 @@ impl<S: Shell> Workspace<S> {
         }
     }
 
+    /// Reports how many bulk edits are running. Their documents store their acknowledgements in large groups.
+    pub fn set_bulk_edits(&self, count: usize) {
+        let count = if self.has_ended.get() { 0 } else { count };
+        if (self.bulk_edits.replace(count) > 0) != (count > 0) {
+            self.client.update(|core| core.count_bulk_edit(count > 0));
+        }
+    }
+
     /// Passes every entry of the listing to the listener.
     pub fn emit_entries(&self) {
         for entry in self.client.node().workspace_entries(&self.prefix) {
@@ -212,11 +224,16 @@ impl<S: Shell> Workspace<S> {
         let keeps_all = sharing.iter().any(|it| it.leads.get() == Some(Keep::All));
         let keep = if keeps_all { Keep::All } else { Keep::Opened };
         let is_leading = sharing.iter().any(|it| it.leads.get().is_some());
+        // The Rust client follows closed documents without loading them, so it has nothing to gain.
+        let takes_updates = is_leading
+            && self.client.options.has_outbox()
+            && sharing.iter().all(|it| it.is_persistent());
         self.client.update(|core| {
             if sharing.is_empty() {
                 core.close_workspace(&self.prefix);
             } else {
                 core.open_workspace(&self.prefix, keep, is_leading, entries);
+                core.set_takes_updates(&self.prefix, takes_updates);
             }
         });
     }
@@ -232,6 +249,7 @@ impl<S: Shell> Workspace<S> {
         open.borrow_mut()
             .retain(|it| !std::ptr::eq(&raw const **it, self));
         self.has_ended.set(true);
+        self.set_bulk_edits(0);
         self.configure(Vec::new());
         self.client.release();
     }

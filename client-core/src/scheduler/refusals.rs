@@ -57,8 +57,19 @@ impl Scheduler {
         prefix: &str,
     ) -> Vec<(DocumentName, ProtocolError)> {
         let mut all = Vec::new();
-        for (name, _, status) in self.statuses(session, prefix) {
-            let earlier = || self.jobs.get(name)?.retries?.error;
+        for (name, job) in &self.jobs {
+            let earlier = || job.retries?.error;
+            let has_fault = || session.progress(name).is_some_and(|it| it.fault.is_some());
+            // Computing a status takes several lookups, and few documents have an error.
+            let status = match job.uses_outbox() {
+                _ if !name.as_str().starts_with(prefix) => None,
+                true if earlier().is_some() || has_fault() => session.status(name),
+                true => None,
+                false => Some(job.status),
+            };
+            let Some(status) = status else {
+                continue;
+            };
             let error = status
                 .error()
                 .filter(|_| status.is_refused)

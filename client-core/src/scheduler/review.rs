@@ -70,6 +70,7 @@ impl Scheduler {
     pub(super) fn review(&mut self, session: &mut Session, name: &DocumentName, now: Time) {
         let is_subscribed = self.is_subscribed(name);
         self.uploaded.remove(name);
+        self.bulk.uploaded.remove(name);
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
@@ -117,7 +118,11 @@ impl Scheduler {
         };
         let is_uploaded = job.goal == Goal::Upload && is_settled && job.status.fault.is_none();
         if is_uploaded && !job.is_followed && self.capacity.is_none() {
-            self.uploaded.insert(name.clone());
+            if job.is_of_bulk_edit && job.handles == 0 {
+                self.bulk.uploaded.insert(name.clone());
+            } else {
+                self.uploaded.insert(name.clone());
+            }
         } else if must_close {
             self.unload(session, name);
         } else if job.goal == Goal::Upload {
@@ -172,6 +177,7 @@ impl Scheduler {
         };
         session.changed.insert(name.clone());
         (job.status, job.awaited, job.stall) = (status, None, None);
+        job.is_of_bulk_edit = false;
         let is_settled = status.is_settled(job.goal);
         if is_settled {
             job.end_refresh(session, name);

@@ -59,7 +59,7 @@ impl Outcome {
     /// The outcome of the documents that are open, sync in the background or are in the outbox.
     pub(crate) fn of_documents(session: &Session, scheduler: &Scheduler, prefix: &str) -> Self {
         // The listing counts only the refreshes that the protocol node has requested.
-        if scheduler.is_refreshing(prefix) {
+        if scheduler.is_busy_with(prefix) {
             return Self::Pending;
         }
         let mut outcome = Self::Synced;

@@ -46,6 +46,7 @@ impl World {
             }
             Effect::Updated { name, was_hidden } => self.check_update(device, &name, was_hidden),
             Effect::OpenedBehind(name) => self.report_on(Kind::OpenedBehind, device, &name),
+            Effect::MergedInBatch => self.monitor.tally.batches += 1,
             Effect::Reattached => self.monitor.tally.reattachments += 1,
             Effect::Collected => self.monitor.tally.collections += 1,
             Effect::FileSaved(id) => self.check_saved_file(device, &id),

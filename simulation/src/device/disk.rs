@@ -417,6 +417,22 @@ impl Disk {
         Some(flushed)
     }
 
+    /// Runs a transaction past the queue, which is not repeated. Returns whether it succeeded.
+    pub(super) fn write_unqueued(
+        &mut self,
+        now: u64,
+        writes: Vec<(User, DocumentName, Write)>,
+    ) -> bool {
+        if writes.is_empty() || self.fault(now).is_some() || self.has_new_removals() {
+            return false;
+        }
+        let queued = std::mem::replace(&mut self.queue, writes);
+        let comparisons = std::mem::take(&mut self.queued_comparisons);
+        let is_written = self.commit(now).is_some();
+        (self.queue, self.queued_comparisons) = (queued, comparisons);
+        is_written
+    }
+
     /// Records that the first release has written a copy. The next start is an upgrade, which finds no comparison state.
     pub(super) fn mark_first_release(&mut self, user: User, name: &DocumentName) {
         self.comparisons.remove(&user);

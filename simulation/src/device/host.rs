@@ -41,6 +41,8 @@ pub(crate) enum Effect {
         /// Whether the edit saw it as empty, although the workspace listed it or the device had a copy.
         was_hidden: bool,
     },
+    /// A closed copy has got the relay's changes in a batch.
+    MergedInBatch,
     /// The app has opened a document, and lacks changes that the client had just before.
     OpenedBehind(DocumentName),
     /// A document that had worked in memory is stored now.

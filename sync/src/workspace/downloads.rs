@@ -1,7 +1,7 @@
 //! The download queue of one workspace.
 //!
-//! Small documents without a local copy are fetched in batches. All others are *refreshed*: the I/O layer opens
-//! them, because merging into an existing copy may need tombstones that the copy has collected.
+//! Small documents without a local copy are fetched in batches, and so are very small ones whose copy is behind the
+//! relay's. All others are *refreshed*: the I/O layer opens them, which transfers only the missing changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,8 @@ use crate::state::context::Context;
 use crate::workspace::entry::WorkspaceEntry;
 use crate::workspace::index::Index;
 
+/// A copy that is behind is fetched whole up to this size. The bytes that it already has then cost less than opening it.
+const UPDATE_BYTES: u64 = 4 << 10;
 /// The most documents that the I/O layer opens and syncs at a time for `Event::Refresh`.
 const REFRESHES_MAX: usize = 64;
 /// A document above [`SMALL_BYTES`] is refreshed only while fewer refreshes than this are running.
@@ -60,9 +62,14 @@ pub(crate) struct Downloads {
 }
 
 impl Downloads {
-    pub(super) fn enqueue(&mut self, entry: &WorkspaceEntry) {
+    /// `is_update` is whether the I/O layer can merge a fetched document into the entry's local copy.
+    pub(super) fn enqueue(&mut self, entry: &WorkspaceEntry, is_update: bool) {
         self.dequeue(entry.name());
-        let is_bulk = !entry.is_stored() && entry.bytes() <= FETCH_BYTES;
+        let is_bulk = if entry.is_stored() {
+            is_update && entry.bytes() <= UPDATE_BYTES
+        } else {
+            entry.bytes() <= FETCH_BYTES
+        };
         let queue = if is_bulk {
             &mut self.to_fetch
         } else {

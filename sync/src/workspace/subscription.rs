@@ -56,6 +56,10 @@ pub(crate) struct Workspace {
     unconfirmed: BTreeSet<DocumentName>,
     /// The documents whose last download reached memory but not storage.
     unstored: BTreeSet<DocumentName>,
+    /// See [`Node::fetch_workspace_updates`](crate::Node::fetch_workspace_updates).
+    fetches_updates: bool,
+    /// The documents whose copy equalled the relay's until the relay listed a change. They have nothing to upload.
+    behind: BTreeSet<DocumentName>,
 }
 
 impl Workspace {
@@ -78,6 +82,8 @@ impl Workspace {
             symbols: FIRST_SYMBOLS,
             unconfirmed: BTreeSet::new(),
             unstored: BTreeSet::new(),
+            fetches_updates: false,
+            behind: BTreeSet::new(),
         };
         workspace.set_keep(keep);
         workspace
@@ -116,11 +122,21 @@ impl Workspace {
         self.changed = true;
         for entry in self.index.entries() {
             if entry.is_stale(keep) {
-                self.downloads.enqueue(entry);
+                self.downloads.enqueue(entry, self.is_update(entry));
             } else {
                 self.downloads.dequeue(entry.name());
             }
         }
+    }
+
+    pub(crate) fn set_fetches_updates(&mut self, fetches: bool) {
+        if std::mem::replace(&mut self.fetches_updates, fetches) != fetches {
+            self.set_keep(self.keep);
+        }
+    }
+
+    fn is_update(&self, entry: &WorkspaceEntry) -> bool {
+        self.fetches_updates && self.behind.contains(entry.name())
     }
 
     /// Abandons the current subscription. If `error` is `None`, the workspace subscribes again.
@@ -295,10 +311,22 @@ impl Workspace {
             .purge_epochs
             .get(name)
             .filter(|_| summary == Summary::Purged);
+        let is_current = |it: &WorkspaceEntry| {
+            it.is_stored()
+                && it.is_listed()
+                && !it.is_stale(Keep::All)
+                && it.state() == DocumentState::Live
+        };
+        let has_no_upload =
+            self.behind.remove(name) || self.index.get(name).is_some_and(is_current);
         self.index.update(name, &|entry| {
             (entry.remote, entry.forbidden) = (summary, forbidden);
             entry.purge_epoch = purge_epoch.copied();
         });
+        let is_live = matches!(summary, Summary::Stored { deleted: false, .. });
+        if has_no_upload && is_live && self.is_stale(name) {
+            self.behind.insert(name.clone());
+        }
         self.schedule(name);
     }
 
@@ -367,6 +395,7 @@ impl Workspace {
 
     pub(super) fn job_done(&mut self, now: Time, name: &DocumentName, ok: bool) {
         self.changed = true;
+        self.behind.remove(name);
         if !ok
             && !self.is_stale(name)
             && self.index.get(name).is_some_and(WorkspaceEntry::is_listed)
@@ -394,6 +423,9 @@ impl Workspace {
     fn update(&mut self, name: &DocumentName, edit: &dyn Fn(&mut WorkspaceEntry)) -> bool {
         let changed = self.index.update(name, edit);
         self.changed |= changed;
+        if changed {
+            self.behind.remove(name);
+        }
         if !self.is_stale(name) {
             self.downloads.dequeue(name);
         }
@@ -437,7 +469,7 @@ impl Workspace {
     fn schedule(&mut self, name: &DocumentName) {
         self.changed = true;
         match self.index.get(name).filter(|it| it.is_stale(self.keep)) {
-            Some(entry) => self.downloads.enqueue(entry),
+            Some(entry) => self.downloads.enqueue(entry, self.is_update(entry)),
             None => self.downloads.dequeue(name),
         }
     }

@@ -113,6 +113,20 @@ impl RawWorkspace {
         self.0.take_fetched(with_content, writes)
     }
 
+    /// Merges the next batch of downloads into their closed copies, and resolves to descriptions of those. Returns `undefined` if
+    /// no download waits.
+    #[wasm_bindgen(js_name = storeUpdates)]
+    pub fn store_updates(&self, max: usize, with_content: bool) -> Option<Promise> {
+        let batch = self.0.store_updates(max, with_content)?;
+        Some(host::promise(async move { Ok(batch.await.into()) }))
+    }
+
+    /// Reports how many bulk edits are running.
+    #[wasm_bindgen(js_name = setBulkEdits)]
+    pub fn set_bulk_edits(&self, count: usize) {
+        self.0.set_bulk_edits(count);
+    }
+
     /// The database `[key, value]` pair that stores the workspace's current list of documents.
     #[wasm_bindgen(js_name = listingRecord)]
     pub fn listing_record(&self) -> Array {
@@ -157,7 +171,7 @@ impl RawWorkspace {
         Ok(())
     }
 
-    /// Reports the result of writing a document from [`Self::take_fetched`]: its encoded version, or the code of the failure.
+    /// Reports the result of writing a document from [`Self::take_fetched`] or [`Self::store_updates`]: its encoded version, or the code of the failure.
     ///
     /// # Errors
     /// `LIMIT_NAME`, `BAD_BYTES`.

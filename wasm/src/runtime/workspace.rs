@@ -1,6 +1,7 @@
 //! Connects the driver's workspaces to `ts/workspace/`, which keeps the index and elects the leading tab.
 
 pub(crate) mod copies;
+mod updates;
 
 use std::ops::Deref;
 use std::rc::Rc;

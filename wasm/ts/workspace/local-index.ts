@@ -174,9 +174,14 @@ export class LocalIndex {
     }
   }
 
-  /** Stores some downloaded documents together with their rows. Returns whether there were any. */
+  /** Stores some downloads: changes to closed copies, and new copies together with their rows. Returns whether there were any. */
   async storeDownloads(): Promise<boolean> {
     const transactions: Promise<void>[] = [];
+    while (transactions.length < PARALLEL_TRANSACTIONS) {
+      const batch = this.raw.storeUpdates(DOCUMENTS_PER_TRANSACTION, this.needsContent);
+      if (batch === undefined) break;
+      transactions.push(batch.then((copies) => this.#acceptUpdates(copies)));
+    }
     while (transactions.length < PARALLEL_TRANSACTIONS) {
       const [writes, rows] = [[] as StorageWrite[], new Map<string, Row>()];
       const deadline = performance.now() + SLICE_MS;
@@ -191,6 +196,23 @@ export class LocalIndex {
     }
     await Promise.all(transactions);
     return transactions.length > 0;
+  }
+
+  /** Shows the copies that a batch has changed. The next {@link update} stores their rows. */
+  #acceptUpdates(copies: CopyInfo[]): void {
+    for (const copy of copies) {
+      const [name, , , version] = copy;
+      if (this.signal.aborted) return;
+      // The app may have edited the document since the transaction.
+      if (this.dirty.has(name) || this.raw.isOpen(name)) this.raw.setStored(name, version, true);
+      else {
+        const writes: StorageWrite[] = [];
+        const row = this.#makeRow(copy, writes);
+        this.#accept(name, row, true);
+        this.#prepared.set(name, { row, writes });
+      }
+      this.raw.downloadEnded(name, version, undefined);
+    }
   }
 
   async #commitDownloads(writes: StorageWrite[], rows: Map<string, Row>): Promise<void> {

@@ -24,6 +24,8 @@ const STATUS_PAUSE_FACTOR = 30;
 const STATUS_PAUSE_MAX_MS = 300;
 /** The least time between two index updates while a user types, and the polling interval for work in other tabs. */
 const UPDATE_INTERVAL_MS = 200;
+/** The same during a bulk edit, whose documents already show their summaries. */
+const BULK_INTERVAL_MS = 2_000;
 /** The delay before the listing is stored, and before failed work is repeated. */
 const IDLE_INTERVAL_MS = 5_000;
 /** How long a tab waits for a leader that stores nothing. */
@@ -66,6 +68,8 @@ export class Synchronizer implements WorkspaceSink {
   #lastError: DriftwoodError | undefined;
   /** The number of documents with unsent changes, at the last read of the outbox. */
   #unsent = 0;
+  /** The number of running bulk edits. */
+  #bulkEdits = 0;
   #isRunning = false;
   /** Whether `currentStatus` has replaced `status` since the last event. */
   #isStatusUnannounced = false;
@@ -147,6 +151,20 @@ export class Synchronizer implements WorkspaceSink {
       this.wake();
     }
     return this.status;
+  }
+
+  /** Runs a bulk edit, and postpones the writes that can wait until it has ended. */
+  async duringBulkEdit<T>(edit: () => Promise<T>): Promise<T> {
+    this.raw.setBulkEdits(++this.#bulkEdits);
+    if (this.#bulkEdits === 1) this.#updateDueMs = performance.now() + BULK_INTERVAL_MS;
+    try {
+      return await edit();
+    } finally {
+      this.#bulkEdits -= 1;
+      this.#updateDueMs = Math.min(this.#updateDueMs, performance.now() + (this.#waiters.size > 0 ? 0 : UPDATE_INTERVAL_MS));
+      if (this.#isRunning) this.raw.setBulkEdits(this.#bulkEdits);
+      this.wake();
+    }
   }
 
   /** Call it when a document's content has been discarded. */
@@ -245,7 +263,10 @@ export class Synchronizer implements WorkspaceSink {
       while (this.#hasWork && this.#isRunning) {
         this.#hasWork = false;
         if (this.#needsScan && this.#isDue(this.#retryDueMs)) await this.#scan(index);
-        if (await index.storeDownloads()) this.#hasWork = true;
+        if (await index.storeDownloads()) {
+          this.#hasWork = true;
+          this.#publishPaced();
+        }
         if (index.dirty.size + this.#unsent > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
         if (this.#arePacksDue(index)) await index.packs.store();
         if (this.raw.status().listed && this.#isDue(this.#listingDueMs)) await this.#storeListing();
@@ -296,7 +317,8 @@ export class Synchronizer implements WorkspaceSink {
   async #update(index: LocalIndex): Promise<void> {
     await index.update();
     await this.#readOutbox();
-    this.#updateDueMs = this.#waiters.size > 0 && this.#unsent === 0 ? 0 : performance.now() + UPDATE_INTERVAL_MS;
+    const intervalMs = this.#bulkEdits > 0 ? BULK_INTERVAL_MS : UPDATE_INTERVAL_MS;
+    this.#updateDueMs = this.#waiters.size > 0 && this.#unsent === 0 ? 0 : performance.now() + intervalMs;
     if (this.#unsent === 0 || !this.#isRunning) return;
     // No event tells of the acknowledgements that other tabs receive.
     this.#workAlarm.within(this.raw.status().state === "online" && this.#syncState(false, 0)[0] === "pending" ? UPDATE_INTERVAL_MS : IDLE_INTERVAL_MS);

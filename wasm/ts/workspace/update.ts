@@ -15,6 +15,8 @@ export interface UpdateHost {
   open(name: string, aborted: Promise<unknown>): Promise<Doc>;
   /** Closes a document, and waits until it is stored even if the app still has it open. */
   close(document: Doc): Promise<void>;
+  /** Runs an edit of more documents than are open at a time. */
+  inBulk(edit: () => Promise<void>): Promise<void>;
   /** Emits the workspace's `error` event, or logs the error if that has no listener. */
   report(error: DriftwoodError): void;
 }
@@ -48,7 +50,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
       while (busyMs > SLICE_MS) await (pause ??= nextTask().then(() => { [busyMs, pause] = [0, undefined]; }));
       checkSignal();
       const startMs = performance.now();
-      // Inside a transaction, a schema only reports some of the writes that it otherwise refuses.
+      // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
       const result = session.guard?.hasSchema ? edit(document, name) : document.transact(() => edit(document, name));
       busyMs += performance.now() - startMs;
       await result;
@@ -61,7 +63,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
     }
     if (session.isDestroyed) throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
   };
-  await forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
+  const updateAll = (): Promise<void> => forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
     await updateOne(name).catch((error: unknown) => errors.set(name, error instanceof Error ? error : asDriftwoodError(error)));
     if (signal?.aborted && errors.has(name)) return;
     done += 1;
@@ -72,6 +74,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
       hasReported = true;
     }
   });
+  await (all.length > OPEN_DOCUMENTS_MAX ? host.inBulk(updateAll) : updateAll());
   signal?.removeEventListener?.("abort", onAbort);
   return {
     updated: all.filter((name) => !errors.has(name)),

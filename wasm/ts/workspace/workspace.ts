@@ -109,6 +109,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
         synchronizer.checkAccount();
       });
     },
+    inBulk: (edit) => synchronizer.duringBulkEdit(edit),
     report: (error) => (events.error.size > 0 ? synchronizer.error(error) : console.error(error)),
     async close(document) {
       await document.close();

@@ -1,13 +1,16 @@
 //! A workspace's index of the local copies, and the tab that stores its downloads.
 
+use std::collections::BTreeMap;
+
 use driftwood_client_core::driver::io::{Listener as _, Storage as _};
 use driftwood_client_core::driver::{Backlog, DownloadResult, State, Workspace};
+use driftwood_crdt::ReplicaId;
 use driftwood_sync::{DocumentState, Keep};
 
 use super::Shell;
 use crate::device::client::{Client, Failure};
 use crate::device::disk::{try_lock, Write};
-use crate::device::Host;
+use crate::device::{Effect, Host};
 use crate::story::Profile;
 
 /// The delay before work that the disk has failed is repeated.
@@ -60,6 +63,57 @@ fn store_downloads(workspace: &Workspace<Client>) {
     }
 }
 
+/// Merges the next batch of downloads into their closed copies. Returns whether there was one.
+async fn store_updates(workspace: &Workspace<Client>) -> bool {
+    let client = &workspace.client;
+    // A story has few documents, so the batches are small too.
+    let (names, owner) = workspace.start_updates(2);
+    if names.is_empty() {
+        return false;
+    }
+    let is_read = client.wait_for_read().await.is_ok();
+    let (user, mut writes, mut versions) = (client.user_of(&owner), Vec::new(), BTreeMap::new());
+    for name in names.iter().filter(|_| is_read) {
+        let copy = client.host().disk.own_copy(user, name).cloned();
+        let Some(mut copy) = copy.filter(|it| it.salt.is_some()) else {
+            continue;
+        };
+        let mut doc = copy.load(ReplicaId::new(0));
+        if let Some(deltas) = workspace.merge_update((name, &owner), &mut doc, &mut copy.acks) {
+            let delta = |it| Write::Delta(it, doc.version().clone());
+            let all = deltas
+                .into_iter()
+                .map(delta)
+                .chain([Write::Acks(copy.acks)]);
+            writes.extend(all.map(|it| (user, name.clone(), it)));
+            versions.insert(name, doc.version().clone());
+        }
+    }
+    let now = client.host().now;
+    if !client.host().disk.write_unqueued(now, writes) {
+        versions.clear();
+    }
+    for (&name, version) in &versions {
+        let effects = &mut client.host().effects;
+        effects.push(Effect::Reached(name.clone(), version.clone()));
+        effects.push(Effect::MergedInBatch);
+    }
+    // Anything can happen before the page hears that the transaction has completed.
+    let due = client.host().after_disk_latency();
+    client.sleep_until(due, true).await;
+    for name in &names {
+        let version = versions.get(name);
+        if version.is_some() {
+            client.note_written(name);
+        }
+        workspace.download_ended(
+            name,
+            version.map_or(DownloadResult::Superseded, DownloadResult::Stored),
+        );
+    }
+    true
+}
+
 /// Stores a workspace's downloads and its listing, and tells it the versions of the changed copies.
 pub(super) async fn update(workspace: &Workspace<Client>) -> Result<(), Failure> {
     let (client, listener) = (&workspace.client, &workspace.listener);
@@ -67,11 +121,18 @@ pub(super) async fn update(workspace: &Workspace<Client>) -> Result<(), Failure>
         scan(workspace).await?;
     }
     let read = client.wait_for_read().await;
+    // Further events can arrive during a batch, so the work is repeated after one.
+    let has_news = store_updates(workspace).await;
+    let read = if has_news {
+        client.wait_for_read().await
+    } else {
+        read
+    };
     let is_open = (client.workspaces().iter()).any(|it| std::ptr::eq(&raw const **it, workspace));
     if !is_open || listener.is_evicted.get() {
         return Ok(());
     }
-    listener.is_awake.set(listener.needs_scan.get());
+    listener.is_awake.set(listener.needs_scan.get() || has_news);
     store_downloads(workspace);
     let (user, written) = (client.user(), listener.written.take());
     let has_written = !written.is_empty();

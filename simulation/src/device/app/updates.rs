@@ -114,6 +114,9 @@ impl Shell {
                 self.close_document(&name);
             }
         }
+        if let Some(workspace) = &self.workspace {
+            workspace.set_bulk_edits(self.updates.len());
+        }
     }
 
     fn apply_update(&self, name: &DocumentName, update: &Update, edit: Edit) {

@@ -19,6 +19,7 @@ use crate::storage::layout::Key;
 use crate::storage::loading::Metadata;
 use crate::storage::record::{self, Kind};
 use crate::storage::store::Store;
+use crate::util::sorted_map::SortedMap;
 
 /// The record count that triggers compaction of a small document.
 const RECORDS_MAX: usize = 256;
@@ -34,6 +35,20 @@ const RECORDS_PATIENT_MAX: usize = 4_096;
 const RECORDS_LOCKED_MAX: usize = 2 * RECORDS_PATIENT_MAX;
 /// The retry delay when the compaction after an erasure fails.
 const AGAIN_MS: f64 = 300_000.0;
+
+/// Whether the records with these keys and sizes are due for compaction.
+pub(crate) fn are_too_many(records: &SortedMap<Rc<str>, usize>) -> bool {
+    let is_snapshot = |key: &str| key.starts_with(record::SNAPSHOT);
+    let size = |snapshots: bool| -> usize {
+        (records.iter())
+            .filter(|(key, _)| is_snapshot(key) == snapshots)
+            .map(|(_, size)| size)
+            .sum()
+    };
+    let snapshot = size(true);
+    let records_max = (snapshot / BYTES_PER_RECORD).clamp(RECORDS_MAX, RECORDS_PATIENT_MAX);
+    records.len() > records_max || size(false) > snapshot.max(BYTES_MAX)
+}
 
 impl Document {
     /// Queues a record.
@@ -159,20 +174,9 @@ impl Document {
 
     pub(crate) fn needs_compaction(&self) -> bool {
         let stored = self.stored.borrow();
-        let is_snapshot = |key: &str| key.starts_with(record::SNAPSHOT);
-        let size = |snapshots: bool| -> usize {
-            let records = stored.records.iter();
-            records
-                .filter(|(key, _)| is_snapshot(key) == snapshots)
-                .map(|(_, size)| size)
-                .sum()
-        };
-        let snapshot = size(true);
-        let records_max = (snapshot / BYTES_PER_RECORD).clamp(RECORDS_MAX, RECORDS_PATIENT_MAX);
-        let are_many = stored.records.len() > records_max
-            || size(false) > snapshot.max(BYTES_MAX)
-            || (stored.repaired && !stored.damaged.is_empty());
-        are_many && stored.records.len() > 2 * stored.refused_at
+        let is_due =
+            are_too_many(&stored.records) || (stored.repaired && !stored.damaged.is_empty());
+        is_due && stored.records.len() > 2 * stored.refused_at
     }
 
     /// Compacts the records, unless another tab is doing so.

@@ -24,7 +24,7 @@ use crate::storage::record::{self, Kind};
 use crate::storage::stash::Changes;
 
 /// The replica ID of documents that are only read.
-const READER: ReplicaId = ReplicaId::new(0);
+pub(super) const READER: ReplicaId = ReplicaId::new(0);
 
 impl Workspace {
     /// The attachment references in a local copy.
@@ -147,7 +147,7 @@ impl Workspace {
         info
     }
 
-    fn describe(
+    pub(super) fn describe(
         &self,
         name: &DocumentName,
         copy: &StoredCopy,

@@ -1,0 +1,75 @@
+//! Brings a batch of closed copies up to date without opening them.
+//!
+//! The shell reads the copies, passes each to [`Workspace::merge_update`] and appends the results, all in one transaction. It then
+//! reports every document to [`Workspace::download_ended`]. Only plain edits take this path. A document that needs any decision
+//! is opened instead: one with unsent changes, a deletion, an erasure, an expiry or a missing tombstone.
+
+use std::sync::Arc;
+
+use driftwood_crdt::{Delta, Doc};
+use driftwood_sync::{deletion, DocumentName, Level};
+
+use super::{DownloadResult, Workspace};
+use crate::driver::io::Shell;
+use crate::driver::Owner;
+use crate::progress::Acks;
+
+impl<S: Shell> Workspace<S> {
+    /// Returns the next batch of up to `max` documents, and whose copies to read. It is empty if there is no work.
+    pub fn start_updates(&self, max: usize) -> (Vec<DocumentName>, Owner) {
+        let client = &self.client;
+        let max = if self.can_update() { max } else { usize::MAX };
+        let mut names = client.core_mut().start_updates(&self.prefix, max);
+        if !self.can_update() {
+            for name in std::mem::take(&mut names) {
+                self.download_ended(&name, DownloadResult::Superseded);
+            }
+        } else if !names.is_empty() {
+            // The transaction must find the writes of a document that has just closed.
+            client.commit_now();
+        }
+        (names, client.setup.borrow().owner())
+    }
+
+    fn can_update(&self) -> bool {
+        self.is_stored() && self.client.is_intact() && self.client.write_failure().is_none()
+    }
+
+    /// Merges a document of a batch into its stored content and acknowledgements, and returns the deltas to append.
+    ///
+    /// After `None`, the shell writes nothing and reports [`DownloadResult::Superseded`].
+    pub fn merge_update(
+        &self,
+        (name, owner): (&DocumentName, &Owner),
+        doc: &mut Doc,
+        acks: &mut Acks,
+    ) -> Option<Vec<Arc<[u8]>>> {
+        let client = &self.client;
+        let fetched = client.core_mut().take_update(name)?;
+        let is_closed = client.document(name).is_none() && !client.core().is_tracked(name);
+        // The workspace also knows of changes that wait in memory or in a guest copy.
+        let is_whole = (client.node().workspace_entry(&self.prefix, name))
+            .is_some_and(|it| it.is_stored() && it.digest() == doc.version().digest());
+        // The second condition fails if the relay has lost data.
+        let is_behind = acks.relay.includes(doc.version()) && fetched.version.includes(&acks.relay);
+        let is_own = *owner == client.setup.borrow().owner();
+        if !(is_closed && is_whole && is_behind && is_own && self.can_update()) {
+            return None;
+        }
+        doc.keep_tombstones(true);
+        let mut deltas = Vec::new();
+        for delta in fetched.deltas {
+            let (_, to) = Delta::span(&delta).ok()?;
+            if doc.version().includes(&to) {
+                continue;
+            }
+            if deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
+                return None;
+            }
+            doc.merge_without_events(&delta).ok()?;
+            deltas.push(delta);
+        }
+        acks.add(Level::Relay, &fetched.version);
+        (*doc.version() == fetched.version && !deltas.is_empty()).then_some(deltas)
+    }
+}
