@@ -33,6 +33,8 @@ interface History {
   readonly formerDeleters: Set<User>;
   /** The keys of the rows and columns that have held it. */
   readonly slots: Set<string>;
+  /** The blocks from which it was deleted. */
+  readonly formerBlocks: Set<string>;
   readonly changes: Change[];
   /** A paste into several cells puts its word into each. */
   readonly written: number;
@@ -42,6 +44,7 @@ interface Stored {
   readonly copies: Map<string, { readonly identity: string; readonly isLinked: boolean; readonly block: string; readonly slots: readonly string[] }[]>;
   /** The keys of all rows and columns. */
   readonly slots: Set<string>;
+  readonly blocks: Set<string | undefined>;
 }
 
 type Descriptor = { ids?: string[]; more?: { slot?: string[] }[] } | undefined;
@@ -50,13 +53,14 @@ const wordsOf = (doc: Node): string[] => doc.textBetween(0, doc.content.size, " 
 const countOf = (words: readonly string[], word: string): number => words.filter((other) => other === word).length;
 
 function stored({ text }: User): Stored {
-  const result: Stored = { copies: new Map(), slots: new Set() };
+  const result: Stored = { copies: new Map(), slots: new Set(), blocks: new Set() };
   const linked: boolean[] = [];
   let [line, start] = ["", 0];
   const endLine = (descriptor: Descriptor): void => {
     // A moved row or column is known by its first key, so that its move does not count as a deletion.
     const slots = descriptor?.more?.flatMap(({ slot = [] }) => slot.map((key) => key.replace(/^.+?moved\d+x/, ""))) ?? [];
     for (const slot of slots) result.slots.add(slot);
+    result.blocks.add(descriptor?.ids?.at(-1));
     for (const { 0: word, index } of line.matchAll(WORD)) {
       // A cursor is a flag byte, eight bytes of replica ID, and the sequence number as a varint.
       const bytes = atob(text.cursor(start + index, "right"));
@@ -96,10 +100,10 @@ export class Ledger {
     for (const word of after) {
       if (this.words.has(word)) continue;
       const written = description.startsWith("paste") ? countOf(after, word) : 1;
-      this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), changes: [], written });
+      this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), formerBlocks: new Set(), changes: [], written });
     }
     const blocks = new Set([...now.copies.values()].flat().map(({ block }) => block));
-    for (const [word, { author, deleters, formerDeleters, slots, changes }] of this.words) {
+    for (const [word, { author, deleters, formerDeleters, slots, formerBlocks, changes }] of this.words) {
       const [was, is] = [old.copies.get(word) ?? [], now.copies.get(word) ?? []];
       const growth = countOf(after, word) - countOf(before, word);
       // An undo must not remove the words of other users.
@@ -109,6 +113,9 @@ export class Ledger {
       const copy = is.find(({ identity }) => !was.some((other) => other.identity === identity));
       const add = (kind: Change["kind"]): unknown =>
         changes.push({ kind, isUnlinked: copy?.isLinked === false, knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
+      // A block that survives its deletion also has the words that were deleted from it before.
+      if (was.length === 0 && [...formerBlocks].some((block) => old.blocks.has(block) && !now.blocks.has(block))) add("block deletion");
+      if (growth < 0) for (const { block } of was) formerBlocks.add(block);
       if (growth < 0) add(was.some(({ block }) => blocks.has(block)) ? "deletion" : "block deletion");
       else if (copy && isUndo) add(growth > 0 && formerDeleters.has(user) ? "undone deletion" : "undone move");
       else if (copy && was.length > 0) add(copy.isLinked ? "move" : "rewrite");
