@@ -190,7 +190,7 @@ impl<S: Shell> Document<S> {
     /// As [`Self::store_origin`]. During a bulk edit, the first origin of a copy in the outbox waits for its acknowledgements.
     pub(super) fn store_origin_soon(&self) {
         let may_wait = self.origin.borrow().is_none() && self.has_outbox_entry();
-        if !(may_wait && self.client.core().has_bulk_edit()) {
+        if !(may_wait && self.client.has_bulk_edit()) {
             self.store_origin();
         }
     }

@@ -256,6 +256,11 @@ impl<S: Shell> Workspace<S> {
 }
 
 impl<S: Shell> Driver<S> {
+    /// Returns whether a workspace has a running bulk edit; see [`Workspace::set_bulk_edits`].
+    pub fn has_bulk_edit(&self) -> bool {
+        self.core().has_bulk_edit()
+    }
+
     /// Returns the open workspaces.
     pub fn workspaces(&self) -> Vec<Rc<Workspace<S>>> {
         self.workspaces.borrow().clone()

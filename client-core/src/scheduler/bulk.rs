@@ -9,7 +9,7 @@ use driftwood_crdt::ordered::BTreeSet;
 use driftwood_sync::{DocumentName, Time};
 
 /// The longest wait. It also ends a wait for `synced()` inside the bulk edit.
-const WAIT_MAX: Duration = Duration::from_secs(2);
+const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The documents close in groups with a pause between them, so that the app stays responsive.
 const GROUP: usize = 48;
 const PAUSE: Duration = Duration::from_millis(4);

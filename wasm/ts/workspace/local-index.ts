@@ -22,6 +22,11 @@ const DOCUMENTS_PER_TRANSACTION = 48;
 const PARALLEL_TRANSACTIONS = 8;
 /** An open document of up to this size is summarized faster than a task is scheduled. */
 const SMALL_BYTES = 4_096;
+/** How long rows may wait during a bulk edit, on this device or another. The documents already show their summaries. */
+export const BULK_INTERVAL_MS = 5_000;
+/** A batch of this many remote changes is part of a bulk edit, which has ended when no such batch follows within `BULK_GAP_MS`. */
+const BULK_DOCUMENTS = 8;
+const BULK_GAP_MS = 400;
 /** How many outdated summaries are recomputed before the others are shown. */
 const SAMPLES = 8;
 
@@ -37,10 +42,13 @@ export class LocalIndex {
   /** The documents that this tab has edited since their last update. Their stored rows are outdated, and not worth reading. */
   readonly #edited = new Set<string>();
   /** The rows of dirty documents that were built as the documents closed. They save reading the documents again. */
-  readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[] }>();
+  readonly #prepared = new Map<string, { row?: Row; readonly writes: StorageWrite[]; readonly isFromBatch?: true }>();
   /** The rows of documents that are not stored. */
   readonly #transient = new WeakSet<Row>();
   readonly packs: IndexPacks;
+  /** Until when {@link update} should wait, because another device's bulk edit is arriving. */
+  restsUntilMs = 0;
+  #restsSinceMs = Infinity;
   /** Identifies the function that made a summary. */
   readonly summarizer: number;
   /** For each other function that made stored summaries, whether they have the same shape as this function's. */
@@ -154,6 +162,7 @@ export class LocalIndex {
 
   /** Updates the catalog for the dirty documents, reusing the rows that another tab has written. */
   async update(): Promise<void> {
+    this.#restsSinceMs = Infinity;
     for (const batch of batches([...this.dirty], DOCUMENTS_PER_TRANSACTION)) {
       for (const name of batch) this.dirty.delete(name);
       const closed = batch.filter((name) => !this.#edited.delete(name) && !this.#prepared.has(name) && !this.raw.isOpen(name));
@@ -200,16 +209,20 @@ export class LocalIndex {
 
   /** Shows the copies that a batch has changed. The next {@link update} stores their rows. */
   #acceptUpdates(copies: CopyInfo[]): void {
+    if (copies.length >= BULK_DOCUMENTS) {
+      this.#restsSinceMs = Math.min(this.#restsSinceMs, performance.now());
+      this.restsUntilMs = Math.min(performance.now() + BULK_GAP_MS, this.#restsSinceMs + BULK_INTERVAL_MS);
+    }
     for (const copy of copies) {
       const [name, , , version] = copy;
       if (this.signal.aborted) return;
       // The app may have edited the document since the transaction.
-      if (this.dirty.has(name) || this.raw.isOpen(name)) this.raw.setStored(name, version, true);
+      if ((this.dirty.has(name) && !this.#prepared.get(name)?.isFromBatch) || this.raw.isOpen(name)) this.raw.setStored(name, version, true);
       else {
         const writes: StorageWrite[] = [];
         const row = this.#makeRow(copy, writes);
         this.#accept(name, row, true);
-        this.#prepared.set(name, { row, writes });
+        this.#prepared.set(name, { row, writes, isFromBatch: true });
       }
       this.raw.downloadEnded(name, version, undefined);
     }

@@ -12,7 +12,7 @@ import { fromModule, onPoison } from "../trap.js";
 import { Catalog } from "./catalog.js";
 import { HiddenNames } from "./hidden-names.js";
 import { Leadership } from "./leadership.js";
-import { type IndexOptions, LocalIndex } from "./local-index.js";
+import { BULK_INTERVAL_MS, type IndexOptions, LocalIndex } from "./local-index.js";
 import { Previews } from "./previews.js";
 import { Alarm, nextTask } from "./scheduling.js";
 import type { WorkspaceEvents, WorkspaceStatus } from "./types.js";
@@ -24,8 +24,6 @@ const STATUS_PAUSE_FACTOR = 30;
 const STATUS_PAUSE_MAX_MS = 300;
 /** The least time between two index updates while a user types, and the polling interval for work in other tabs. */
 const UPDATE_INTERVAL_MS = 200;
-/** The same during a bulk edit, whose documents already show their summaries. */
-const BULK_INTERVAL_MS = 2_000;
 /** The delay before the listing is stored, and before failed work is repeated. */
 const IDLE_INTERVAL_MS = 5_000;
 /** How long a tab waits for a leader that stores nothing. */
@@ -267,6 +265,7 @@ export class Synchronizer implements WorkspaceSink {
           this.#hasWork = true;
           this.#publishPaced();
         }
+        if (this.#waiters.size === 0 && !this.#isDue(index.restsUntilMs)) continue;
         if (index.dirty.size + this.#unsent > 0 && this.#isDue(this.#updateDueMs)) await this.#update(index);
         if (this.#arePacksDue(index)) await index.packs.store();
         if (this.raw.status().listed && this.#isDue(this.#listingDueMs)) await this.#storeListing();
