@@ -2,10 +2,51 @@
 
 const HEADING_LEVELS: usize = 6;
 
-/// Returns whether a line opens or closes a code block.
+/// A line that opens or closes a code block, which may be inside quotes and list items.
+pub(super) struct Fence<'a> {
+    /// The markers of the quotes and list items.
+    prefix: &'a str,
+    marks: &'a str,
+    info: &'a str,
+}
+
+impl<'a> Fence<'a> {
+    pub(super) fn of(line: &'a str) -> Option<Self> {
+        let mut text = line.trim_start();
+        while let Some(rest) = text.strip_prefix('>').or_else(|| strip_list_marker(text)) {
+            text = rest.trim_start();
+        }
+        let mark = text.chars().next().filter(|it| "`~".contains(*it))?;
+        let info = text.trim_start_matches(mark);
+        let marks = &text[..text.len() - info.len()];
+        let is_inline_code = mark == '`' && info.contains('`');
+        (marks.len() >= 3 && !is_inline_code).then(|| Self {
+            prefix: &line[..line.len() - text.len()],
+            marks,
+            info,
+        })
+    }
+
+    pub(super) fn closes(&self, opening: &Self) -> bool {
+        let markers = self.prefix.chars().filter(|it| !it.is_whitespace());
+        markers.eq(opening.prefix.chars().filter(|it| *it == '>'))
+            && self.marks.starts_with(opening.marks)
+            && self.info.trim().is_empty()
+    }
+}
+
+fn strip_list_marker(text: &str) -> Option<&str> {
+    let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
+    let rest = if rest.len() < text.len() {
+        rest.strip_prefix(['.', ')'])
+    } else {
+        rest.strip_prefix(['-', '*', '+'])
+    };
+    rest?.strip_prefix([' ', '\t'])
+}
+
 pub(super) fn is_fence(line: &str) -> bool {
-    let text = line.trim_start();
-    text.starts_with("```") || text.starts_with("~~~")
+    Fence::of(line).is_some()
 }
 
 pub(super) fn is_heading(line: &str) -> bool {

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outline::is_fence;
+use super::outline::Fence;
 
 type Lines<'a> = &'a [&'a str];
 
@@ -21,14 +21,11 @@ fn keeps_code_blocks(merged: Lines<'_>, sides: [Lines<'_>; 2]) -> bool {
 /// Returns the fenced blocks. A block that is never closed is represented by its first line.
 fn code_blocks(mut lines: Lines<'_>) -> Vec<Lines<'_>> {
     let mut blocks = Vec::new();
-    while let Some(start) = lines.iter().position(|it| is_fence(it)) {
+    while let Some((start, opening)) =
+        (lines.iter().enumerate()).find_map(|(at, line)| Some((at, Fence::of(line)?)))
+    {
         lines = &lines[start..];
-        let opening = lines[0].trim_start();
-        let mark = char::from(opening.as_bytes()[0]);
-        let fence = &opening[..opening.len() - opening.trim_start_matches(mark).len()];
-        let closes = |line: &&str| {
-            line.trim().starts_with(fence) && line.trim().trim_start_matches(mark).is_empty()
-        };
+        let closes = |line: &&str| Fence::of(line).is_some_and(|it| it.closes(&opening));
         let end = lines[1..].iter().position(closes).map_or(1, |at| at + 2);
         blocks.push(&lines[..end]);
         lines = &lines[end..];

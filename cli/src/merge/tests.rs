@@ -202,6 +202,32 @@ fn table_rows_merge_only_under_the_columns_that_their_author_saw() {
 }
 
 #[test]
+fn code_block_in_a_quote_or_a_list_item_is_one_block() {
+    for [first, rest] in [
+        ["> ", "> "],
+        [">> ", "> > "],
+        ["- ", "  "],
+        ["12) ", "    "],
+        ["> 1. * ", ">      "],
+        ["+ > ", "  > "],
+    ] {
+        let block = |a, c| format!("{first}```|{rest}a={a}|{rest}b=2|{rest}c={c}|{rest}```|");
+        assert_eq!(merged(&block(1, 3), &block(5, 3), &block(1, 7)), None);
+        let two = |a, c| format!("{}x|{}", block(a, 0), block(0, c));
+        assert_eq!(merged(&two(1, 3), &two(5, 3), &two(1, 7)), Some(two(5, 7)));
+    }
+}
+
+#[test]
+fn quoted_fence_does_not_close_a_block_and_inline_code_does_not_open_one() {
+    let nested = |a, c| format!("```|a={a}|> ```|- ```|c={c}|```|");
+    assert_eq!(merged(&nested(1, 3), &nested(5, 3), &nested(1, 7)), None);
+    let inline = |a, c| format!("- ```x``` y|a={a}|b|c={c}|```|z|```|");
+    let result = merged(&inline(1, 3), &inline(5, 3), &inline(1, 7));
+    assert_eq!(result, Some(inline(5, 7)));
+}
+
+#[test]
 fn separate_code_blocks_and_footnotes_merge() {
     for [base, ours, theirs, expected] in [
         [
