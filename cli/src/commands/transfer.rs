@@ -2,6 +2,7 @@
 //!
 //! Neither deletes anything, and neither replaces different content without `--overwrite`.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{ensure, Context as _, Result};
@@ -181,7 +182,7 @@ pub(super) fn export(
 ) -> Result<Outcome> {
     let folder = Folder::create(root)?;
     let names = Names::of(&storage.transaction()?.read(&note::notebook())?);
-    let notes = Vec::from_iter(Layout::of(&names).paths);
+    let notes = Vec::from_iter(export_paths(&folder, &Layout::of(&names))?);
     let mut totals = Totals {
         ignored: (names.listed.len() + names.attachments.len() - notes.len()) as u64,
         ..Totals::default()
@@ -217,6 +218,17 @@ pub(super) fn export(
         ));
     }
     Ok(totals.report("file", as_json))
+}
+
+/// Returns the path of each note, in the Unicode form of an existing file that `import` would match with the note.
+fn export_paths(folder: &Folder, layout: &Layout) -> Result<BTreeMap<DocumentName, String>> {
+    let (files, mut paths) = (folder.list(Scope::Markdown)?.files, layout.paths.clone());
+    for path in files.keys() {
+        if let Some(document) = layout.note_for(path, |_, own| files.contains_key(own)) {
+            paths.insert(document.clone(), path.clone());
+        }
+    }
+    Ok(paths)
 }
 
 fn export_note(folder: &Folder, path: &str, doc: &Doc, overwrite: bool) -> Result<Copied> {

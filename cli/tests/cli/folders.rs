@@ -238,3 +238,21 @@ fn import_finds_a_note_in_another_unicode_form_and_with_other_line_endings() {
     let output = device.run(&["import", decomposed.root(), "--overwrite"]);
     assert_eq!(output, "0 notes created, 1 updated\n");
 }
+
+#[test]
+fn export_finds_a_file_in_another_unicode_form() {
+    let names = ["caf\u{e9}.md", "cafe\u{301}.md"];
+    for (note, file) in [(names[0], names[1]), (names[1], names[0])] {
+        let (device, source, target) = (Device::new(), Files::new(), Files::new());
+        source.write(note, "Open\n");
+        device.run(&["import", source.root()]);
+        target.write(file, "Closed\n");
+        let errors = device.fails(1, &["export", target.root()]);
+        assert!(errors.contains("different content"), "{errors}");
+        let output = device.run(&["export", target.root(), "--overwrite"]);
+        assert_eq!(output, "0 files created, 1 updated\n");
+        assert_eq!(target.all("").len(), 1);
+        let output = device.run(&["import", target.root()]);
+        assert_eq!(output, "0 notes created, 1 unchanged\n");
+    }
+}
