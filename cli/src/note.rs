@@ -29,6 +29,8 @@ const CLAIMS: &str = "claims";
 pub(crate) const FILE: &str = "file";
 /// The key in [`FILE`] that a mirror sets to its name with each edit of a note.
 pub(crate) const SAVED_BY: &str = "savedBy";
+/// The key in [`FILE`] under which a mirror describes that edit to other mirrors.
+pub(crate) const SAVE: &str = "save";
 const CONTENT: &str = "content";
 const ATTACHMENT_PREFIX: &str = "file-";
 const ATTACHMENT_DIGITS: usize = 32;

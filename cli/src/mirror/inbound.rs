@@ -259,19 +259,17 @@ impl Inbound<'_, '_> {
     /// Returns whether the note needed a repair.
     fn repair(&mut self, document: &DocumentName, path: &str) -> Result<bool> {
         let mut doc = self.batch.load(document)?;
-        let Some(Resolution { content, rejected }) = Resolution::of(self.batch, document, &doc)?
-        else {
+        let Some(resolution) = Resolution::of(self.batch, document, &doc)? else {
             return Ok(false);
         };
-        if !rejected.is_empty() && !self.knows_copies_of(path) {
+        if !resolution.rejected.is_empty() && !self.knows_copies_of(path) {
             return Ok(true);
         }
-        for version in rejected {
+        for version in &resolution.rejected {
             let cause = "two overlapping changes crossed on their way to the relay";
-            self.keep_version(path, &version, cause)?;
+            self.keep_version(path, version, cause)?;
         }
-        let file = Markdown::parse(&content)?;
-        let receipt = crossing::save(&mut doc, &file, self.pass.claimant, self.pass.now_ms)?;
+        let receipt = resolution.store(&mut doc, self.pass.claimant, self.pass.now_ms)?;
         self.batch.commit(document, &mut doc);
         self.await_relay(document, path, String::new(), Some(receipt));
         self.actions.push(("repaired", path.to_owned(), None));
@@ -602,7 +600,9 @@ impl Inbound<'_, '_> {
         if matches!(self.pass.relay, Relay::None) {
             return Ok(Some(document));
         }
-        let (mut is_claimed, mut is_contested) = (false, false);
+        // Mirrors that repair one crossing make different conflict copies at the same moment, and a relay that loses its data also
+        // loses their claims.
+        let (mut is_claimed, mut is_contested) = (false, paths::is_conflict_copy(name));
         for (claimant, claimed) in self.claims.get(&document).into_iter().flatten() {
             is_claimed |= claimant == self.pass.claimant && claimed == content;
             is_contested |= claimant != self.pass.claimant && claimed != content;

@@ -206,7 +206,11 @@ impl Outbound {
                 log.warn(path, warning);
             }
             let bytes = match Resolution::of(batch, document, &doc)? {
-                Some(_) if old.is_some() && crossing::is_saved_by(&doc, pass.claimant) => {
+                Some(_)
+                    if old.is_some()
+                        && (crossing::is_saved_by(&doc, pass.claimant)
+                            || crossing::can_overrule(batch, document, &doc, pass.claimant)?) =>
+                {
                     self.crossed.insert(document.clone());
                     return Ok(None);
                 }

@@ -5,14 +5,17 @@
 //!
 //! In every third story, stored changes reach the relay late and cross other edits, and users often change one line at the same moment.
 //! No file may ever have a garbled line. The live client can see one until a mirror has repaired it, and does not edit that note.
+//! These edits mostly insert text, and their repairs seldom cross. The stories in `values` cover both cases.
 //!
 //! `DRIFTWOOD_SEED=N` plays one story, and `DRIFTWOOD_STORIES=N` sets their number.
 
 mod computer;
 mod lines;
 mod memory;
+mod values;
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use anyhow::{bail, ensure, Result};
 use driftwood_client::DocumentName;
@@ -474,8 +477,7 @@ fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> 
     Story::new(139).play()
 }
 
-#[test]
-fn random_stories_end_with_equal_folders_and_every_line_intact() {
+fn seeds() -> Range<u64> {
     let setting = |name| {
         std::env::var(name)
             .ok()
@@ -484,16 +486,34 @@ fn random_stories_end_with_equal_folders_and_every_line_intact() {
     let usual = setting("DRIFTWOOD_FULL_SCALE").map_or(100, |_| 2_000);
     let first = setting("DRIFTWOOD_SEED");
     let count = setting("DRIFTWOOD_STORIES").unwrap_or(first.map_or(usual, |_| 1));
+    let first = first.unwrap_or(0);
+    first..first + count
+}
+
+/// Describes a failed story, with its trace if no other story is played.
+fn failure(seed: u64, error: &anyhow::Error, trace: &[String]) -> String {
+    let trace = if seeds().count() == 1 { trace } else { &[] };
+    format!("DRIFTWOOD_SEED={seed}: {error:#}\n{}", trace.join("\n"))
+}
+
+#[test]
+fn crossed_repairs_neither_invent_nor_lose_a_value() {
+    let failures = seeds().filter_map(|seed| {
+        let mut story = values::Story::new(seed);
+        let error = story.play().err()?;
+        Some(failure(seed, &error, &story.trace))
+    });
+    let failures: String = failures.collect();
+    assert!(failures.is_empty(), "{failures}");
+}
+
+#[test]
+fn random_stories_end_with_equal_folders_and_every_line_intact() {
     let (mut failures, mut actions) = (Vec::new(), BTreeSet::<&str>::new());
-    for seed in (first.unwrap_or(0)..).take(count as usize) {
+    for seed in seeds() {
         let mut story = Story::new(seed);
         if let Err(error) = story.play() {
-            let trace = if count == 1 {
-                story.trace.join("\n")
-            } else {
-                String::new()
-            };
-            failures.push(format!("DRIFTWOOD_SEED={seed}: {error:#}\n{trace}"));
+            failures.push(failure(seed, &error, &story.trace));
         }
         actions.extend(
             story
@@ -509,7 +529,7 @@ fn random_stories_end_with_equal_folders_and_every_line_intact() {
         "unlisted", "wrote",
     ];
     assert!(
-        count < 100 || actions == all.into(),
+        seeds().count() < 100 || actions == all.into(),
         "the stories cause only {actions:?}"
     );
 }

@@ -31,6 +31,18 @@ impl Note {
         Ok(Self([&self.0[..], &[doc.edit(1).commit()]].concat()))
     }
 
+    /// Stores a repair, even if another mirror's repair has made it unnecessary.
+    fn repaired(&self, replica: u64) -> Result<Self> {
+        let mut doc = self.doc(replica)?;
+        let resolution = Resolution::from_log(&doc, &self.0).unwrap_or_else(|| Resolution {
+            content: Markdown::of(&doc).render(),
+            rejected: Vec::new(),
+            is_provisional: false,
+        });
+        resolution.store(&mut doc, "mirror", 1)?;
+        Ok(Self([&self.0[..], &[doc.edit(1).commit()]].concat()))
+    }
+
     fn with(mut self, other: &Self) -> Self {
         let new = other.0.iter().filter(|it| !self.0.contains(it));
         let new: Vec<_> = new.cloned().collect();
@@ -92,11 +104,103 @@ fn repairs_that_cross_each_other_come_to_an_end() -> Result<()> {
         let mut note = note.edited(1, first)?.with(&note.edited(2, second)?);
         let content = note.files()?.remove(0);
         for _ in 0..2 {
-            note = note.edited(1, &content)?.with(&note.edited(2, &content)?);
+            note = note.repaired(1)?.with(&note.repaired(2)?);
             assert_eq!(note.files()?, [content.as_str()]);
         }
         assert_eq!(Resolution::from_log(&note.doc(0)?, &note.0), None);
     }
+    Ok(())
+}
+
+#[test]
+fn repairs_of_different_subsets_do_not_change_the_result() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let texts = ["price 150\n", "price 200\n", "price 109\n"];
+    for (third, winner) in [(3, texts[0]), (11, texts[2])] {
+        let (a, b) = (note.edited(1, texts[0])?, note.edited(2, texts[1])?);
+        let c = note.edited(third, texts[2])?;
+        let all = a.clone().with(&b).with(&c);
+        let expected = all.files()?;
+        assert_eq!((expected[0].as_str(), expected.len()), (winner, 3));
+        let parts = [a.clone().with(&b), b.with(&c), c.with(&a)];
+        for subset in 1..8 {
+            let (mut note, mut copies) = (all.clone(), BTreeSet::new());
+            for (bit, part) in (0..).zip(&parts).filter(|it| subset >> it.0 & 1 == 1) {
+                copies.extend(part.files()?.split_off(1));
+                note = part.repaired(4 + bit)?.with(&note);
+            }
+            let mut missing = expected.clone();
+            missing.retain(|it| it == winner || !copies.contains(it));
+            assert_eq!(note.files()?, missing);
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn saves_that_arrive_in_whole_states_are_merged() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let mut crossed = note.edited(3, "price 109\n")?;
+    for (replica, text) in [(1, "price 150\n"), (2, "price 200\n")] {
+        crossed.0.push(note.edited(replica, text)?.doc(0)?.whole());
+    }
+    assert_eq!(
+        crossed.files()?,
+        ["price 150\n", "price 200\n", "price 109\n"]
+    );
+    Ok(())
+}
+
+#[test]
+fn repair_that_could_not_trace_a_crossing_is_overruled() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let pair = note
+        .edited(1, "price 150\n")?
+        .with(&note.edited(2, "price 200\n")?);
+    let third = note.edited(3, "price 109\n")?;
+    let mut blind = third.clone();
+    blind.0.push(pair.doc(0)?.whole());
+    let mut blind = blind.repaired(3)?;
+    let mut informed = pair.with(&third);
+    informed.0.extend(blind.0.last().cloned());
+    assert_eq!(informed.files()?, ["price 150\n", "price 200\n"]);
+    blind.0.extend(informed.repaired(1)?.0.pop());
+    assert_eq!(blind.files()?, ["price 150\n"]);
+    Ok(())
+}
+
+#[test]
+fn repair_that_is_uploaded_after_another_has_arrived_is_still_a_repair() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let note = note
+        .edited(1, "price 200\n")?
+        .with(&note.edited(2, "price 159\n")?);
+    let mut first = note.repaired(1)?;
+    let both = note.repaired(2)?.with(&first).doc(0)?;
+    first.0.push(both.delta_since(first.doc(0)?.version()));
+    assert_eq!(first.files()?, ["price 200\n"]);
+    Ok(())
+}
+
+#[test]
+fn series_of_saves_is_one_edit_and_wins_over_a_shorter_one() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let short = note.edited(1, "price 150\n")?.edited(1, "price 151\n")?;
+    let long = note.edited(2, "price 200\n")?.edited(2, "price 201\n")?;
+    let long = long.edited(2, "price 202\n")?;
+    assert_eq!(short.with(&long).files()?, ["price 202\n", "price 151\n"]);
+    Ok(())
+}
+
+#[test]
+fn edit_by_another_client_is_merged_from_the_version_that_it_saw() -> Result<()> {
+    let note = Note::new("price 100\n")?;
+    let continued = note.edited(1, "price 150\n")?.edited(11, "price 250\n")?;
+    let crossed = continued.with(&note.edited(12, "price 109\n")?);
+    assert_eq!(
+        crossed.files()?,
+        ["price 250\n", "price 150\n", "price 109\n"]
+    );
     Ok(())
 }
 

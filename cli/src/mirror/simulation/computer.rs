@@ -17,7 +17,7 @@ pub(super) type Blobs = BTreeMap<String, Vec<u8>>;
 
 pub(super) struct Computer {
     pub(super) folder: MemoryFolder,
-    store: MemoryStore,
+    pub(super) store: MemoryStore,
     name: String,
     mirror: Option<Mirror>,
     log: Log,

@@ -202,7 +202,7 @@ impl Logs {
             .unwrap_or_default()
     }
 
-    fn append(&mut self, document: &DocumentName, delta: &Delta) {
+    pub(super) fn append(&mut self, document: &DocumentName, delta: &Delta) {
         let (version, deltas) = self.0.entry(document.clone()).or_default();
         if !version.includes(delta.to()) {
             version.merge(delta.to());
