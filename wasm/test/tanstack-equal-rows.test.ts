@@ -12,7 +12,7 @@ const relay = await historyRelay();
 const containers = { heading: "text", goal: "counter", labels: "set", place: "map" };
 const record = z.looseObject({ heading: z.string(), goal: z.number().min(0) });
 const fields = { heading: "Tuesday", goal: 8, done: false, labels: ["a", "b"], place: { x: 1, y: 2 } };
-const reordered = { place: { y: 2, x: 1 }, labels: ["b", "a"], done: false, goal: 8, heading: "Tuesday" };
+const reordered = { place: { y: 2, x: 1 }, labels: ["b", "a", "b"], done: false, goal: 8, heading: "Tuesday" };
 
 let devices = 0;
 const options = (user: string) => ({ relay: relay.url, token: tokenOf(user, "write"), namespace: `equal-${devices++}`, storage: "memory" });

@@ -89,11 +89,17 @@ function keysTo({ outer, key = "" }: AnyNode): string[] | undefined {
 
 const sortKey = (value: unknown): string => JSON.stringify(value, (_key, part: unknown) => (typeof part === "bigint" ? `${part}n` : part)) ?? "";
 
+/** A set's elements, each once and in a fixed order. */
+function distinct(elements: readonly unknown[]): unknown[] {
+  const ordered = [...elements].sort((a, b) => Number(sortKey(a) > sortKey(b)) - Number(sortKey(a) < sortKey(b)));
+  return ordered.filter((element, index) => index === 0 || !isSameValue(element, ordered[index - 1]));
+}
+
 /** Equal rows must be written in the same order: their fields, and the keys and elements of their containers. */
 function sorted(fields: Fields, kinds: FieldKinds = {}): Fields {
   return Object.fromEntries(Object.keys(fields).sort().map((field) => {
     const [kind, value] = [own(kinds, field), fields[field]];
-    if (kind === "set" && Array.isArray(value)) return [field, [...value].sort((a, b) => Number(sortKey(a) > sortKey(b)) - Number(sortKey(a) < sortKey(b)))];
+    if (kind === "set" && Array.isArray(value)) return [field, distinct(value)];
     return [field, kind === "map" && isFields(value) ? sorted(value) : value];
   }));
 }
