@@ -387,7 +387,12 @@ impl Core {
     /// Asks whether a document that the app is closing should stay open until its upload ends, which saves loading it again. If
     /// so, the shell calls only [`Self::release`] and waits for [`Command::Unload`]. Otherwise it closes the document first.
     pub fn continue_upload(&mut self, name: &DocumentName) -> bool {
-        self.scheduler.continue_upload(&self.session, name)
+        self.keep_open(name, false)
+    }
+
+    /// As [`Self::continue_upload`]. `may_be_uploaded` also admits a document whose upload has ended.
+    pub(crate) fn keep_open(&mut self, name: &DocumentName, may_be_uploaded: bool) -> bool {
+        (self.scheduler).continue_upload(&self.session, name, may_be_uploaded)
     }
 
     /// Reports that a bulk edit has begun or ended. Meanwhile its uploaded documents stay open, so that storing their

@@ -103,7 +103,12 @@ impl Scheduler {
     }
 
     /// Gives a held document a place in the window, if its upload is running and there is room.
-    pub(crate) fn continue_upload(&mut self, session: &Session, name: &DocumentName) -> bool {
+    pub(crate) fn continue_upload(
+        &mut self,
+        session: &Session,
+        name: &DocumentName,
+        may_be_uploaded: bool,
+    ) -> bool {
         let places = if self.has_wide_window {
             CONTINUED_UPLOADS_MAX
         } else {
@@ -116,7 +121,7 @@ impl Scheduler {
                 .progress(name)
                 // A document that is behind its stored copy must be read again.
                 .filter(|it| it.queued.includes(&it.to_upload))
-                .is_some_and(|it| it.unsent() > 0 && it.fault.is_none());
+                .is_some_and(|it| (may_be_uploaded || it.unsent() > 0) && it.fault.is_none());
         if continues {
             self.in_flight.insert(name.clone());
             if let Some(job) = self.jobs.get_mut(name) {

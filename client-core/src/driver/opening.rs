@@ -219,13 +219,18 @@ impl<S: Shell> Document<S> {
             self.wait_for_upload().await;
         }
         if self.is_open() {
-            self.store_acks();
+            // The background document of a bulk edit stores them later.
+            let defers_acks = !is_unstored && client.has_bulk_edit() && self.has_outbox_entry();
+            if !defers_acks {
+                self.store_acks();
+            }
             self.remember_ids();
             content.on_closing();
             if is_unstored {
                 self.keep_in_memory();
             }
-            if is_unstored || !self.continue_in_background() {
+            if is_unstored || !self.continue_in_background(defers_acks) {
+                self.store_acks();
                 self.detach();
             }
         }
@@ -236,9 +241,10 @@ impl<S: Shell> Document<S> {
     /// Leaves the upload of a stored document that the app is closing to a background document, if the core agrees.
     ///
     /// This instance keeps its own content, because the app can still read a closed document, which must not change.
-    fn continue_in_background(&self) -> bool {
+    /// With `defers_acks`, a document continues even if its upload has ended.
+    fn continue_in_background(&self, defers_acks: bool) -> bool {
         let (client, name, content) = (&self.client, &self.name, self.content());
-        let continues = client.core_mut().continue_upload(name);
+        let continues = client.core_mut().keep_open(name, defers_acks);
         let Some(decoded) = continues.then(|| content.copy_for_upload()).flatten() else {
             return false;
         };
@@ -250,6 +256,8 @@ impl<S: Shell> Document<S> {
         next.set_replica(self.ids.borrow().current());
         next.owner.replace(self.owner.borrow().clone());
         next.has_metadata.set(self.has_metadata.get());
+        next.acks_due.swap(&self.acks_due);
+        next.has_withdrawal.swap(&self.has_withdrawal);
         next.outbox.swap(&self.outbox);
         next.origin.swap(&self.origin);
         next.register();

@@ -187,9 +187,10 @@ impl<S: Shell> Document<S> {
         }
     }
 
-    /// As [`Self::store_origin`]. During a bulk edit, the first origin of a copy in the outbox waits for its acknowledgements.
+    /// As [`Self::store_origin`]. During a bulk edit, the first origin of an edited copy waits for its acknowledgements.
     pub(super) fn store_origin_soon(&self) {
-        let may_wait = self.origin.borrow().is_none() && self.has_outbox_entry();
+        let may_wait =
+            self.origin.borrow().is_none() && (self.has_outbox_entry() || !self.is_background);
         if !(may_wait && self.client.has_bulk_edit()) {
             self.store_origin();
         }

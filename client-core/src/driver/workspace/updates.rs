@@ -63,10 +63,13 @@ impl<S: Shell> Workspace<S> {
             if doc.version().includes(&to) {
                 continue;
             }
-            if deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
+            let decoded = Delta::decode(&delta).ok()?;
+            // An open document repeats its own deletions in a block that another user has moved.
+            let needs_edit = !doc.deleted_copies(&decoded).is_empty();
+            if needs_edit || deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
                 return None;
             }
-            doc.merge_without_events(&delta).ok()?;
+            doc.merge(&decoded).ok()?;
             deltas.push(delta);
         }
         acks.add(Level::Relay, &fetched.version);
