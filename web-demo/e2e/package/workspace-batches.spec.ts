@@ -35,7 +35,16 @@ async function twoDevices(newTab, relay, names) {
 
 test("a device stores remote edits without opening the documents, and has them after a reload", async ({ newTab, relay }) => {
   const [writer, reader] = await twoDevices(newTab, relay, NAMES);
+  await writer.run(() => {
+    window.transactions = 0;
+    const { value: begin } = Object.getOwnPropertyDescriptor(IDBDatabase.prototype, "transaction");
+    IDBDatabase.prototype.transaction = function (...args) {
+      transactions += 1;
+      return begin.apply(this, args);
+    };
+  });
   await appendToAll(writer, NAMES, " and new");
+  expect(await writer.run(() => transactions)).toBeLessThan(NAMES.length);
   await expectTitles(reader, titled("Old and new"));
   await synced(reader);
   expect(await opened(reader)).toEqual([]);
