@@ -95,8 +95,6 @@ impl<S: Shell> Driver<S> {
             StorageEvent::Recovered => {
                 self.storage.retry_delay.take();
                 self.update(Core::storage_recovered);
-                // Documents that were closed meanwhile have their outbox entries now.
-                self.update(Core::upload);
                 self.emit_all(&Event::StorageRecovered(false));
             }
             StorageEvent::Disconnected => self.emit_all(&Event::Status),
