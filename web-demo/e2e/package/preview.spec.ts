@@ -258,14 +258,17 @@ test("an editor with a preview from a relay takes no keys until the document has
     window.editor = new EditorView({ parent: document.body, doc: early.value.body, extensions: [previewEditor(early), slot.of([])] });
     editor.focus();
     window.doc = await open("note", options);
-    window.bound = doc.synced().then(() => editor.dispatch({ effects: slot.reconfigure(driftwood(doc, doc.text("body"))) }));
+    void doc.synced().then(() => {
+      editor.dispatch({ effects: slot.reconfigure(driftwood(doc, doc.text("body"))) });
+      window.isBound = true;
+    });
   }, [early, options]);
   await tab.page.keyboard.type("Lost: ");
   expect(await tab.run(() => editor.state.doc.toString())).toBe("High tide");
 
   await relay.restart();
   for (const device of [tab, author]) await device.run(() => dispatchEvent(new Event("online")));
-  await tab.run(() => bound);
+  await expect.poll(() => tab.run(() => window.isBound)).toBe(true);
   await tab.run(() => editor.dispatch({ selection: { anchor: 0 } }));
   await tab.page.keyboard.type("Note: ");
   await expect.poll(() => author.text()).toBe("Note: High tide at noon");
