@@ -138,7 +138,9 @@ async fn read_group(store: &Rc<Store>, group: &[Request]) -> Result<Vec<Rows>, F
     for row in store.read_rows(ranges).await? {
         let (is_common, name) = (part(&row.0, 0) == USERS, part(&row.0, 1));
         if is_common {
-            rows.iter_mut().for_each(|it| it.push(row.clone()));
+            for own in &mut rows {
+                own.push(row.clone());
+            }
         } else if let Some(index) = group.iter().position(|it| it.name.as_str() == name) {
             rows[index].push(row);
         } else {
