@@ -3,7 +3,7 @@
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_crdt::Doc;
 use driftwood_sync::Keep;
-use js_sys::{Array, Object, Promise};
+use js_sys::{Array, Function, Object, Promise};
 use wasm_bindgen::prelude::*;
 
 use crate::bindings::device::{destroy_stored, list_stored};
@@ -53,6 +53,14 @@ impl RawDocument {
     /// The former name of [`Self::set_delta_events`].
     pub fn tell_deltas(&self, wanted: bool) {
         self.set_delta_events(wanted);
+    }
+
+    /// As [`Self::seed_with`], outside undo.
+    ///
+    /// # Errors
+    /// As that method.
+    pub fn seed(&self, name: &str, fill: &Function) -> Result<Option<Array>, Failure> {
+        self.seed_with(name, fill, false)
     }
 
     /// Restores the content of an encoded earlier state, with an edit that undo managers record. Returns the changes.

@@ -307,7 +307,8 @@ impl RawDocument {
     ///
     /// # Errors
     /// `SEED_CHANGED`, `SEED_NOT_THE_SAME`, or the error of an edit.
-    pub fn seed(
+    #[wasm_bindgen(js_name = seed)]
+    pub fn seed_with(
         &self,
         name: &str,
         fill: &Function,
