@@ -128,12 +128,19 @@ impl Scene {
 
     /// Runs one overload scenario. While its connections are still open, checks that the second user is served and that
     /// the relay's peak memory is below the cap.
-    pub(super) async fn item<T>(&self, label: &str, attempts: impl Future<Output = T>) -> T {
-        let started = Instant::now();
-        let held = attempts.await;
-        self.serve_second_user().await;
-        check_peak(&self.relay, self.memory, label, started);
-        held
+    pub(super) fn item<'a, T: 'a>(
+        &'a self,
+        label: &'a str,
+        attempts: impl Future<Output = T> + 'a,
+    ) -> impl Future<Output = T> + 'a {
+        // The scenarios hold whole clients, which would make every caller's future large.
+        Box::pin(async move {
+            let started = Instant::now();
+            let held = attempts.await;
+            self.serve_second_user().await;
+            check_peak(&self.relay, self.memory, label, started);
+            held
+        })
     }
 
     /// Stops the relay, and returns the owner of its folder.
