@@ -1,4 +1,4 @@
-//! What the page format needs from the engine to make edits follow a moved line.
+//! The engine calls with which the page format makes edits follow a moved line.
 //!
 //! A move copies its line, so concurrent edits stay with the tombstones of the originals. The editor binding finds them
 //! through these calls. They are hidden because only the npm package uses them.

@@ -13,7 +13,7 @@ import { COPY, deletionsIn } from "./format.js";
 const LINK_LENGTH_MAX = 100_000;
 
 export interface Link {
-  /** What the mark holds. */
+  /** The value of a link's mark. */
   readonly value: Value;
   /** Exceeds the clock of all that it copies. */
   readonly clock: number;
