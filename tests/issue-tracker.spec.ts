@@ -249,7 +249,7 @@ test("a deploy renames a field while an old tab has unsent edits, and nothing is
   await ada.type("Typed in the old release.");
   await expect(ada.status).toHaveText("Offline, 1 unsent");
 
-  // These are the steps under "Rename a field" in docs/getting-started/issue-tracker.md.
+  // These are the steps under "Rename a field" in examples/issue-tracker/README.md.
   const { project } = tracker;
   const edit = (file: string, change: (source: string) => string) => project.write(file, change(project.read(file)));
   await tracker.stop();

@@ -4,8 +4,8 @@ import { defineConfig, type MarkdownRenderer } from "vitepress";
 import { pages } from "../scripts/pages.js";
 import { sidebar } from "./sidebar.js";
 
-/** The site has the manual, the top-level files and the benchmark results. */
-const ON_SITE = /^(docs\/.+|[^/]+|bench\/RESULTS\.md)$/;
+/** The site has the manual, the top-level files and the benchmarks' pages. */
+const ON_SITE = /^(docs\/.+|[^/]+|bench\/(README|RESULTS)\.md)$/;
 
 /** Adapts Markdown that is written to be read in the repository. */
 function repositoryMarkdown(md: MarkdownRenderer): void {
@@ -50,7 +50,7 @@ export default defineConfig({
     logo: "/icon.svg",
     search: { provider: "local" },
     nav: [
-      { text: "Get started", link: "/docs/getting-started/javascript" },
+      { text: "Get started", link: "/docs/getting-started/install" },
       { text: "Performance", link: "/docs/performance" },
       // TypeDoc writes these pages, so the link bypasses the site's router.
       { text: "TypeScript API", link: "/api/modules/index.html", target: "_self" },

@@ -3,32 +3,46 @@ import type { DefaultTheme } from "vitepress";
 
 const docs = new URL("../", import.meta.url);
 
-/** Lists a folder's pages under their titles: those in `order` first, then the rest alphabetically. */
-function section(text: string, folder: string, order: string): DefaultTheme.SidebarItem {
-  const files = readdirSync(new URL(folder, docs)).filter((file) => file.endsWith(".md")).sort();
-  const first = order.split(" ").map((name) => `${name}.md`).filter((file) => files.includes(file));
-  const items = [...new Set([...first, ...files])].map((file) => ({
-    text: /^# (.+)/m.exec(readFileSync(new URL(`${folder}/${file}`, docs), "utf8"))?.[1] ?? file,
-    link: `/docs/${folder}/${file}`,
-  }));
-  return { text, items, collapsed: folder !== "getting-started" };
+/** The pages that a section already has. */
+const listed = new Set<string>();
+
+/** Expands `folder/*` to the folder's pages, in alphabetical order. */
+function expand(pattern: string): string[] {
+  if (!pattern.endsWith("*")) return [`${pattern}.md`];
+  const folder = pattern.slice(0, -1);
+  return readdirSync(new URL(folder, docs)).filter((file) => file.endsWith(".md")).sort().map((file) => folder + file);
 }
 
+/** Lists pages under their titles, except those of an earlier call. */
+function pages(patterns: string): DefaultTheme.SidebarItem[] {
+  const paths = [...new Set(patterns.split(" ").flatMap(expand))].filter((path) => !listed.has(path));
+  for (const path of paths) listed.add(path);
+  return paths.map((path) => ({ text: /^# (.+)/m.exec(readFileSync(new URL(path, docs), "utf8"))?.[1] ?? path, link: `/docs/${path}` }));
+}
+
+const specifications = pages("reference/protocol reference/encoding");
+
 export const sidebar: DefaultTheme.SidebarItem[] = [
-  section("Getting started", "getting-started", "install javascript rust relay"),
-  section("Concepts", "concepts", "data-model merge-rules replica-ids durability deletion"),
-  section("Guides", "guides", "maps-sets-counters lists-and-trees text undo history presence many-documents accounts"),
-  section("Editors", "editors", "codemirror prosemirror tiptap blocknote servers page-model"),
-  section("Frameworks", "frameworks", "react vue"),
-  section("Operating a relay", "relay", "production configuration authentication providers tls proxy hosting replication storage postgres cluster"),
-  section("Reference", "reference", "limits errors cli glossary compatibility protocol"),
-  section("Internals", "internals", "decisions"),
   {
-    text: "Project",
-    items: [
-      { text: "Architecture", link: "/ARCHITECTURE" },
-      { text: "Contributing", link: "/CONTRIBUTING" },
-      { text: "Changelog", link: "/CHANGELOG" },
-    ],
+    text: "Build an app",
+    items: pages("getting-started/install getting-started/javascript concepts/data-model getting-started/sign-in getting-started/list getting-started/editor"),
   },
+  { text: "Deploy a relay", items: pages("getting-started/relay relay/authentication relay/hosting relay/production") },
+  ...[
+    { text: "Other starts", items: pages("getting-started/* guides/rust-client guides/rust guides/from-yjs") },
+    { text: "Concepts", items: pages("concepts/merge-rules concepts/durability concepts/*") },
+    { text: "Guides", items: pages("guides/containers guides/text guides/modelling-records guides/workspaces guides/*") },
+    { text: "Editors and frameworks", items: pages("editors/tiptap editors/prosemirror editors/* frameworks/*") },
+    { text: "Operating a relay", items: pages("relay/configuration relay/*") },
+    { text: "Reference", items: [...pages("reference/* performance"), { text: "Changelog", link: "/CHANGELOG" }] },
+    {
+      text: "For contributors",
+      items: [
+        { text: "Contributing", link: "/CONTRIBUTING" },
+        { text: "Architecture", link: "/ARCHITECTURE" },
+        ...specifications,
+        ...pages("internals/decisions internals/*"),
+      ],
+    },
+  ].map((section) => ({ ...section, collapsed: true })),
 ];

@@ -47,6 +47,9 @@ for (const { path, tokens } of pages) {
       const file = join(folder, `${samples.length}.${language}`);
       // The context goes last, so that line numbers match the page.
       writeFileSync(file, code + context);
+      // The tutorial's samples import each other by the file names that the page gives them.
+      const name = /^(?:Create|Replace) `([\w.]+)`:$/.exec(tokens[i - 2]?.content ?? "")?.[1];
+      if (name) writeFileSync(join(folder, name), code);
       if (/crypto\.(randomUUID|subtle)/.test(code)) problems.push(`${path}:${line}: this sample fails on plain HTTP; use randomId, and avoid crypto.subtle`);
       samples.push({ file, path, line, code, runs: flag === "run" });
     } else if (["js", "jsx", "javascript", "typescript"].includes(language)) {

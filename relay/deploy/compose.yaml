@@ -1,4 +1,4 @@
-# Three relays on one PostgreSQL, behind nginx. See docs/relay/cluster.md.
+# Three relays on one PostgreSQL, behind nginx. See docs/relay/postgres.md.
 name: driftwood
 
 services:

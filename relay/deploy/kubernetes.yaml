@@ -1,4 +1,4 @@
-# Three relays on a PostgreSQL that you provide. Create the Secret `driftwood-relay` first; see docs/relay/cluster.md.
+# Three relays on a PostgreSQL that you provide. Create the Secret `driftwood-relay` first; see docs/relay/postgres.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

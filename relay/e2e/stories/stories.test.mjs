@@ -1,4 +1,4 @@
-// Random stories of edits and faults, played on the npm package, the Rust client and relay processes. See CONTRIBUTING.md.
+// Random stories of edits and faults, played on the npm package, the Rust client and relay processes. See docs/internals/testing.md.
 import { after, describe, it } from "node:test";
 import { FULL_SCALE, needsPostgres, startServer } from "../postgres/support.mjs";
 import { chromiumPath, installed, missing } from "../support.mjs";
