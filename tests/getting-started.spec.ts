@@ -1,12 +1,12 @@
-/** Executes the code blocks of the getting-started page in order, then performs the steps that the page ends with. */
+/** Executes the code blocks of the tutorial's pages in order, then performs the steps that the pages end with. */
 import { readFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import { expect, type BrowserContext, type Page } from "@playwright/test";
-import { repository, test } from "./support/project";
+import { type Job, type Project, repository, test } from "./support/project";
 
 const DEFAULT_RELAY_PORT = 4455;
-const CODE_BLOCK = /(?:Create `(?<file>[^`]+)`:\s+)?^```(?<language>\w+).*\n(?<code>[^]*?)^```$/gm;
+const CODE_BLOCK = /(?:(?:Create|Replace) `(?<file>[^`]+)`:\s+)?^```(?<language>\w+).*\n(?<code>[^]*?)^```$/gm;
 
 function isFree(port: number): Promise<boolean> {
   return new Promise((resolve) => {
@@ -15,19 +15,30 @@ function isFree(port: number): Promise<boolean> {
   });
 }
 
-test("the getting-started page ends with tabs that sync and survive a reload", async ({ project, browser, context }) => {
-  test.skip(!process.env["CI"] && !(await isFree(DEFAULT_RELAY_PORT)), `port ${DEFAULT_RELAY_PORT} is in use; stop the demo`);
-  await expect(project.run("command -v cargo")).rejects.toThrow();
-
+/** Writes a page's files and runs its commands. Resolves with the servers that it has started. */
+async function follow(project: Project, page: string): Promise<(Job & { command: string; url: string })[]> {
   const servers = [];
-  for (const block of readFileSync(join(repository, "docs/getting-started/javascript.md"), "utf8").matchAll(CODE_BLOCK)) {
+  for (const block of readFileSync(join(repository, `docs/getting-started/${page}.md`), "utf8").matchAll(CODE_BLOCK)) {
     const { file, language, code } = block.groups as { file?: string; language: string; code: string };
     if (file) project.write(file, code);
     else if (language !== "sh") throw new Error(`the page names no file for this block:\n${code}`);
     else if (code.startsWith("npx ")) servers.push({ command: code, ...(await project.start(code)) });
     else await project.run(code);
   }
-  const [relay, app] = servers;
+  return servers;
+}
+
+// Both tests need the relay's default port, so they run one after the other.
+test.describe.configure({ mode: "default" });
+
+test.beforeEach(async () => {
+  test.skip(!process.env["CI"] && !(await isFree(DEFAULT_RELAY_PORT)), `port ${DEFAULT_RELAY_PORT} is in use; stop the demo`);
+});
+
+test("the getting-started page ends with tabs that sync and survive a reload", async ({ project, browser, context }) => {
+  await expect(project.run("command -v cargo")).rejects.toThrow();
+
+  const [relay, app] = await follow(project, "javascript");
   if (!relay || !app) throw new Error("the page must start a relay and then the app");
   expect(relay.output()).toContain("listening on ws://127.0.0.1:4455/sync");
 
@@ -62,4 +73,56 @@ test("the getting-started page ends with tabs that sync and survive a reload", a
   await project.start(relay.command);
   await expectText("High tide at noon", first, second, privateWindow);
   await privateWindow.context().close();
+});
+
+test("the tutorial ends with an app that has sign-in, a shared list and an editor", async ({ project, browser, page: ada }) => {
+  const [relay, app] = await follow(project, "sign-in");
+  if (!relay || !app) throw new Error("the page must start a relay and then the app");
+  const signIn = async (tab: Page, name: string): Promise<void> => {
+    await tab.goto(app.url);
+    await tab.getByLabel("Name").fill(name);
+    await tab.getByRole("button", { name: "Sign in" }).click();
+  };
+  const add = async (title: string): Promise<void> => {
+    await ada.getByLabel("Title").fill(title);
+    await ada.getByRole("button", { name: "Add" }).click();
+  };
+
+  await signIn(ada, "Ada");
+  await expect(ada.getByText("You are signed in.")).toBeVisible();
+
+  await follow(project, "list");
+  await expect(ada.getByText("No issues yet")).toBeVisible();
+  const ben = await (await browser.newContext()).newPage();
+  await signIn(ben, "Ben");
+  await add("Fix the gangway");
+  await ben.getByLabel("Done").click();
+  await expect(ada.getByLabel("Done")).toBeChecked();
+
+  await relay.stop();
+  await add("Paint the hull");
+  await expect(ada.getByRole("status")).toContainText("1 unsent");
+  await ada.reload();
+  await expect(ada.getByRole("status")).toContainText("1 unsent");
+  await project.start(relay.command);
+  await ben.getByRole("listitem").filter({ hasText: "Paint the hull" }).getByRole("button", { name: "Delete" }).click();
+  await expect(ada.getByRole("listitem")).toHaveCount(1);
+
+  await app.stop();
+  await Promise.all([ada.goto("about:blank"), ben.goto("about:blank")]);
+  await follow(project, "editor");
+  const { url } = await project.start(app.command);
+  for (const tab of [ada, ben]) {
+    await tab.goto(url);
+    await tab.getByRole("button", { name: "Fix the gangway" }).click();
+  }
+  await ada.locator(".tiptap").click();
+  await ada.keyboard.type("It creaks");
+  await expect(ben.locator(".tiptap")).toContainText("It creaks");
+  await expect(ben.getByRole("article")).toContainText("Ada");
+  await expect(ada.locator("output")).toHaveText("saved");
+  await ben.context().close();
+
+  await ada.getByRole("button", { name: "Sign out" }).click();
+  await expect(ada.getByLabel("Name")).toBeVisible();
 });
