@@ -1,5 +1,6 @@
 //! Opens and closes documents for the core, which syncs them in the background.
 
+use driftwood_crdt::ordered::BTreeMap;
 use driftwood_crdt::VersionVector;
 use driftwood_sync::{DocumentName, Level};
 
@@ -17,22 +18,27 @@ impl<S: Shell> Driver<S> {
         client.on_upload_round();
         self.spawn(async move {
             let entries = client.outbox_entries().await;
-            let open = entries
+            let mut open = BTreeMap::<_, (_, usize)>::new();
+            for document in entries
                 .iter()
-                .filter_map(|it| client.document(&it.document));
-            let open: Vec<_> = open.collect();
+                .filter_map(|it| client.document(&it.document))
+            {
+                open.entry(document.name.clone()).or_insert((document, 0)).1 += 1;
+            }
             client.update(|core| core.outbox_read(entries));
-            for document in open {
-                // An open document uploads its own changes. But the entry may be for changes that another tab stored before it
-                // closed.
-                if document.has_outbox_entry() {
+            for (document, count) in open.values() {
+                // An open document uploads its own changes. Further entries are for changes that another tab stored before it
+                // closed, or that this one stored after closing the document.
+                if document.outbox.borrow().len() >= *count {
                     continue;
                 }
                 if document.is_stored() && document.owner.borrow().is_some() {
                     // It may also belong to a guest copy whose move has failed. The next round tries again.
                     let _ = client.read_own_copy(&document.name).await;
                 }
-                document.merge_stored().await;
+                if !document.merge_stored().await && !document.is_open() {
+                    client.update(Core::upload);
+                }
             }
             client.release();
         });

@@ -95,6 +95,8 @@ impl<S: Shell> Driver<S> {
             StorageEvent::Recovered => {
                 self.storage.retry_delay.take();
                 self.update(Core::storage_recovered);
+                // The documents that were closed meanwhile have their outbox entries now.
+                self.update(Core::upload);
                 self.emit_all(&Event::StorageRecovered(false));
             }
             StorageEvent::Disconnected => self.emit_all(&Event::Status),
