@@ -113,6 +113,8 @@ describe.each(Object.entries(validators))("with %s", (_name, schema) => {
       () => doc.transact(() => doc.map("meta").delete("title")),
       () => doc.transact(() => [doc.list("cards").move(0, 2), doc.list("cards").map(2).delete("name")]),
       () => doc.transact(() => [back.add(-5), doc.export()]),
+      () => doc.transact(() => [back.add(-5), doc.offline(true)]),
+      () => doc.transact(() => [back.add(-5), doc.setToken("other")]),
       () => doc.transact(() => [back.add(-5), doc.map("meta").set("title", 1)]),
       () => doc.list("ranks").move(0, 1),
       () => doc.transact(() => addCard(doc, 0)),

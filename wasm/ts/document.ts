@@ -406,11 +406,13 @@ export class DocumentFace implements Doc {
   }
 
   offline(off: boolean): void {
+    this.#session.guard?.checkpoint();
     this.#session.demand((raw) => raw.setOffline(off));
   }
 
   setToken(token: string): void {
     const login = parseToken(token);
+    this.#session.guard?.checkpoint();
     this.#session.demand((raw) => raw.setLogin(login, false));
   }
 
