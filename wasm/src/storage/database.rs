@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use js_sys::{Array, Object, Reflect};
+use js_sys::{Array, Object};
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::IdbKeyRange;
@@ -18,6 +18,15 @@ use crate::storage::indexeddb::{self, IndexedDb, Transaction, Update};
 /// The error code of a write that was aborted and must be repeated: another tab had deleted stored copies (see
 /// [`super::removal`]), or the page was hidden (see [`indexeddb::page_cache`]). Apps never see it.
 pub(crate) const FENCED: &str = "FENCED";
+
+#[wasm_bindgen]
+extern "C" {
+    type PlainRange;
+    #[wasm_bindgen(method, setter)]
+    fn set_lower(this: &PlainRange, key: &JsValue);
+    #[wasm_bindgen(method, setter)]
+    fn set_upper(this: &PlainRange, key: &JsValue);
+}
 
 /// A key and its new value. `None` deletes the key, which may then be a range.
 pub(crate) type Operation = (JsValue, Option<JsValue>);
@@ -207,9 +216,18 @@ pub(crate) fn between(lower: &JsValue, upper: &JsValue) -> Result<IdbKeyRange, F
         return IdbKeyRange::bound(lower, upper)
             .map_err(|error| Failure::thrown("STORAGE_FAILED", &error));
     }
-    // An adapter reads only these two properties of a range.
-    let range = Object::new();
-    let _ = Reflect::set(&range, &"lower".into(), lower);
-    let _ = Reflect::set(&range, &"upper".into(), upper);
-    Ok(range.unchecked_into())
+    Ok(plain_range(lower, upper))
+}
+
+/// The range of one key, for reading only. IndexedDB gets the bare key, which is cheaper than a range.
+pub(crate) fn only(key: &JsValue) -> IdbKeyRange {
+    plain_range(key, key)
+}
+
+/// An object with the two properties that an adapter reads of a range.
+fn plain_range(lower: &JsValue, upper: &JsValue) -> IdbKeyRange {
+    let range: PlainRange = Object::new().unchecked_into();
+    range.set_lower(lower);
+    range.set_upper(upper);
+    range.unchecked_into()
 }

@@ -104,10 +104,7 @@ impl IndexedDb {
         let (mut transaction, store) = self.connection().begin()?;
         let fence = fence.map(|key| Fence::new(&transaction.raw, &store, key));
         transaction.fence = fence.transpose().map_err(|error| failure(&error))?;
-        transaction.required = required
-            .iter()
-            .flat_map(|key| store.get_all_keys_with_key(key))
-            .collect();
+        transaction.required = required.iter().flat_map(|key| store.get(key)).collect();
         apply(&transaction.raw, &store, operations)?;
         if matches!(transaction.fence, Some(Fence::Read(_))) {
             abort_on_hiding(&transaction.raw);

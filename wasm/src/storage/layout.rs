@@ -39,7 +39,7 @@ use web_sys::IdbKeyRange;
 use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
-use crate::storage::database::{between, prefix, starting_with, Database, Operation, Rows};
+use crate::storage::database::{between, only, prefix, starting_with, Database, Operation, Rows};
 use crate::storage::loading::{Metadata, Records};
 use crate::storage::outbox_entry;
 
@@ -168,9 +168,8 @@ fn ranges(
 ) -> Result<Vec<IdbKeyRange>, Failure> {
     let range = |kind: &&str| {
         let key = Array::of2(&section(kind, owner).into(), &name.as_str().into());
-        // A range of one key takes half as many requests to read.
         match *kind {
-            DOCUMENTS | REVISIONS | ORIGINS => between(&key, &key),
+            DOCUMENTS | REVISIONS | ORIGINS => Ok(only(&key)),
             _ => starting_with(&key),
         }
     };
@@ -182,7 +181,8 @@ pub(crate) fn all_ranges(
     owner: Option<&str>,
     name: &DocumentName,
 ) -> Result<Vec<IdbKeyRange>, Failure> {
-    ranges(&ALL_SECTIONS, owner, name)
+    let range = |kind: &&str| prefix(&[&section(kind, owner), name.as_str()]);
+    ALL_SECTIONS.iter().map(range).collect()
 }
 
 /// One owner's stored copy of a document, without its journal.

@@ -5,7 +5,7 @@ use driftwood_sync::{DocumentName, WorkspaceEntry};
 use wasm_bindgen::JsValue;
 
 use crate::platform::error::Failure;
-use crate::storage::database::between;
+use crate::storage::database::only;
 use crate::storage::layout::bytes_of;
 use crate::storage::record::{self, Kind};
 use crate::storage::store::Store;
@@ -24,7 +24,7 @@ pub(crate) async fn read(
     store: &Store,
     key: &JsValue,
 ) -> Result<Option<Vec<WorkspaceEntry>>, Failure> {
-    let rows = store.database().read(&[between(key, key)?]).await?;
+    let rows = store.database().read(&[only(key)]).await?;
     Ok(rows
         .first()
         .and_then(|(_, value)| decode(&bytes_of(value)?)))

@@ -20,7 +20,7 @@ use js_sys::Uint8Array;
 use crate::platform::error::Failure;
 use crate::platform::{host, local_storage};
 use crate::setup::Owner;
-use crate::storage::database::{between, Database, Operation, Rows};
+use crate::storage::database::{only, Database, Operation, Rows};
 use crate::storage::layout::{bytes_of, part, Key};
 use crate::storage::loading::Metadata;
 use crate::storage::record::{self, Kind, Unreadable};
@@ -261,7 +261,7 @@ pub(crate) fn replay(database: &Database, name: &str) -> impl Future<Output = Re
     let queued = (!documents.is_empty()).then(|| {
         let mut ranges = vec![removal::range_from(0)?];
         for key in documents.iter().flat_map(Changes::keys) {
-            ranges.push(between(&key, &key)?);
+            ranges.push(only(&key));
         }
         Ok::<_, Failure>(database.update(&ranges, move |rows| {
             let mut operations = Vec::new();

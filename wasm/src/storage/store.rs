@@ -18,7 +18,7 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::setup::Owner;
 use crate::storage::copy_reads::CopyReads;
-use crate::storage::database::{between, Database, Loss, Operation, Rows, FENCED};
+use crate::storage::database::{only, Database, Loss, Operation, Rows, FENCED};
 use crate::storage::fence::Fence;
 use crate::storage::layout::{bytes_of, Key, StoredCopy};
 use crate::storage::removal::{self, Removal};
@@ -592,7 +592,7 @@ impl Store {
         owner: Option<&str>,
     ) -> Result<Option<Vec<u8>>, Failure> {
         let key = key.to_js(owner);
-        let found = self.database.read(&[between(&key, &key)?]).await?;
+        let found = self.database.read(&[only(&key)]).await?;
         Ok(found.first().and_then(|(_, value)| bytes_of(value)))
     }
 

@@ -5,14 +5,16 @@ import { store } from "./helpers";
 
 /** Aborts every transaction that reads the records of this document, until the page gets the event `readable`. */
 const breakReads = (tab: Tab, name: string): Promise<void> => tab.run((_, name) => {
-  const getAll = Reflect.get(IDBObjectStore.prototype, "getAll");
-  IDBObjectStore.prototype.getAll = function (this: IDBObjectStore, range?: IDBKeyRange) {
-    const request = getAll.call(this, range);
+  const method = "getAllRecords" in IDBObjectStore.prototype ? "getAllRecords" : "getAll";
+  const read = Reflect.get(IDBObjectStore.prototype, method) as (this: IDBObjectStore, query: unknown) => IDBRequest;
+  Reflect.set(IDBObjectStore.prototype, method, function (this: IDBObjectStore, query?: IDBKeyRange | { query: IDBKeyRange }) {
+    const request = read.call(this, query);
+    const range = query !== undefined && "query" in query ? query.query : query;
     const [section, document] = Array.isArray(range?.lower) ? (range.lower as unknown[]) : [];
     if (section === "rec" && document === name) this.transaction.abort();
     return request;
-  };
-  addEventListener("readable", () => { IDBObjectStore.prototype.getAll = getAll; });
+  });
+  addEventListener("readable", () => { Reflect.set(IDBObjectStore.prototype, method, read); });
 }, name);
 
 const repairReads = (tab: Tab): Promise<unknown> => tab.run(() => dispatchEvent(new Event("readable")));

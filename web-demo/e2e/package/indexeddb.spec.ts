@@ -99,16 +99,16 @@ test("a resumed page that cannot reread a document does not write under its old 
   await expect.poll(heldIds).toBe(0);
 
   await tab.run(async () => {
-    const getAll = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAll");
+    const getAllRecords = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAllRecords");
     await new Promise((resolve) => {
-      IDBObjectStore.prototype.getAll = function (range) {
-        if (!JSON.stringify(range.lower).includes("note")) return getAll.value.call(this, range);
+      IDBObjectStore.prototype.getAllRecords = function ({ query }) {
+        if (!JSON.stringify(query.lower).includes("note")) return getAllRecords.value.call(this, { query });
         setTimeout(resolve);
         throw new DOMException("lost", "UnknownError");
       };
       dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true }));
     });
-    Object.defineProperty(IDBObjectStore.prototype, "getAll", getAll);
+    Object.defineProperty(IDBObjectStore.prototype, "getAllRecords", getAllRecords);
   });
   await tab.write("c");
   await tab.reload();

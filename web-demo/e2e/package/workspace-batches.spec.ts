@@ -15,9 +15,9 @@ const appendToAll = (tab, names, text) => tab.run(async ([names, text]) => {
 const watchOpens = (tab) => tab.run(() => {
   window.opened = new Set();
   const { value: get } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "get");
-  IDBObjectStore.prototype.get = function (range) {
-    if (range.lower?.[0] === "rel") opened.add(range.lower[1]);
-    return get.call(this, range);
+  IDBObjectStore.prototype.get = function (key) {
+    if (key[0] === "rel") opened.add(key[1]);
+    return get.call(this, key);
   };
 });
 const opened = (tab) => tab.run(() => [...window.opened].sort((a, b) => a.localeCompare(b)));

@@ -18,13 +18,13 @@ const countWork = (tab) => tab.run(() => {
     sentFrames += 1;
     send.call(this, frame);
   };
-  const { value: getAll } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAll");
-  IDBObjectStore.prototype.getAll = function (range) {
-    if (range.lower[0] === "rec") {
-      reads.push(range.lower[1]);
+  const { value: getAllRecords } = Object.getOwnPropertyDescriptor(IDBObjectStore.prototype, "getAllRecords");
+  IDBObjectStore.prototype.getAllRecords = function ({ query }) {
+    if (query.lower[0] === "rec") {
+      reads.push(query.lower[1]);
       transactions.add(this.transaction);
     }
-    return getAll.call(this, range);
+    return getAllRecords.call(this, { query });
   };
 });
 

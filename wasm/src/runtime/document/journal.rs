@@ -14,7 +14,7 @@ use crate::platform::error::Failure;
 use crate::platform::host;
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::Document;
-use crate::storage::database::{between, Queued};
+use crate::storage::database::{only, Queued};
 use crate::storage::layout::{self, Key};
 use crate::storage::loading::{self, Records};
 use crate::storage::record::{self, Kind, Unreadable};
@@ -59,7 +59,7 @@ impl Document {
             let store = self.client.store();
             let store = store.filter(|_| !self.has_journal())?;
             let key = Key::Journal(self.name.clone()).to_js(store.owner(&self.name).as_deref());
-            let range = between(&key, &key).ok()?;
+            let range = only(&key);
             store.database().keys(&range).await.ok()?.pop()
         };
         read.await.is_some()

@@ -153,7 +153,7 @@ impl Transaction {
             ));
         }
         committed.set(committed.get().wrapping_add(1));
-        let is_there = |request| result(request).is_ok_and(|found| found.length() > 0);
+        let is_there = |request| result(request).is_ok_and(|found| !found.is_undefined());
         Ok(self.required.iter().all(is_there))
     }
 }

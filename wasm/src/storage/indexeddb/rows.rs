@@ -1,8 +1,8 @@
 //! Requests the rows of key ranges, and collects the results.
 
-use js_sys::Array;
+use js_sys::{Array, Object};
 use wasm_bindgen::prelude::*;
-use web_sys::{IdbFactory, IdbKeyRange, IdbObjectStore, IdbRequest};
+use web_sys::{IdbKeyRange, IdbObjectStore, IdbRequest};
 
 use crate::platform::error::Failure;
 use crate::platform::host;
@@ -13,6 +13,19 @@ use crate::storage::indexeddb::failure;
 extern "C" {
     #[wasm_bindgen(catch, js_name = structuredClone)]
     fn structured_clone(value: &JsValue) -> Result<JsValue, JsValue>;
+
+    // web-sys offers `getAllRecords` only with its unstable APIs enabled.
+    type RecordStore;
+    #[wasm_bindgen(method, catch, js_name = getAllRecords)]
+    fn get_all_records(this: &RecordStore, options: &RecordOptions) -> Result<IdbRequest, JsValue>;
+    type RecordOptions;
+    #[wasm_bindgen(method, setter)]
+    fn set_query(this: &RecordOptions, range: &IdbKeyRange);
+    type Record;
+    #[wasm_bindgen(method, getter)]
+    fn key(this: &Record) -> JsValue;
+    #[wasm_bindgen(method, catch, getter)]
+    fn value(this: &Record) -> Result<JsValue, JsValue>;
 }
 
 /// The keys of a range that is being read.
@@ -21,6 +34,8 @@ pub(super) enum Keys {
     /// The range has only this key.
     One(JsValue),
     Requested(IdbRequest),
+    /// The request for the values returns the keys too.
+    Included,
 }
 
 /// Requests the keys and the values of each range.
@@ -28,11 +43,19 @@ pub(super) fn request_rows(
     store: &IdbObjectStore,
     ranges: &[IdbKeyRange],
 ) -> Result<Vec<(Keys, IdbRequest)>, Failure> {
-    let factory: IdbFactory = host::global("indexedDB").unchecked_into();
+    // The records of a frame's `indexedDB` could not be cloned; see `result`.
+    let has_records = store.is_instance_of::<IdbObjectStore>()
+        && host::member(store, "getAllRecords").is_function();
     let request = |range: &IdbKeyRange| {
-        let first = range.lower()?;
-        if factory.cmp(&first, &range.upper()?)? == 0 {
-            return Ok((Keys::One(first), store.get(range)?));
+        if !range.is_instance_of::<IdbKeyRange>() {
+            let key = range.lower()?;
+            return store.get(&key).map(|value| (Keys::One(key), value));
+        }
+        if has_records {
+            let options: RecordOptions = Object::new().unchecked_into();
+            options.set_query(range);
+            let records = (store.unchecked_ref::<RecordStore>()).get_all_records(&options)?;
+            return Ok((Keys::Included, records));
         }
         let keys = Keys::Requested(store.get_all_keys_with_key(range)?);
         Ok((keys, store.get_all_with_key(range)?))
@@ -49,6 +72,12 @@ pub(super) fn rows(requests: &[(Keys, IdbRequest)]) -> Result<Rows, Failure> {
             Keys::One(_) if values.is_undefined() => {}
             Keys::One(key) => rows.push((key.clone(), values.into())),
             Keys::Requested(keys) => rows.extend(result(keys)?.iter().zip(values.iter())),
+            Keys::Included => {
+                for record in values.iter().map(JsCast::unchecked_into::<Record>) {
+                    let value = record.value().map_err(|error| failure(&error))?;
+                    rows.push((record.key(), value));
+                }
+            }
         }
     }
     Ok(rows)
