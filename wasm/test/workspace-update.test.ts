@@ -55,6 +55,18 @@ test("update keeps at most 64 documents open", async () => {
   expect(finished).toBe(300);
 });
 
+test("callbacks that wait do not hold up the other documents", async () => {
+  const [issues, names] = [await openIssues(), numbered(100)];
+  let onLast;
+  const last = new Promise((resolve) => { onLast = resolve; });
+  const { updated } = await issues.update(names, async (doc, name) => {
+    close(doc);
+    if (name === names.at(-1)) onLast();
+    if (names.indexOf(name) < 40) await last;
+  });
+  expect(updated).toEqual(names);
+});
+
 test("a failure affects only its own document, which keeps its earlier writes", async () => {
   const [issues, thrown] = [await openIssues(), new RangeError("no such state")];
   const { updated, failed } = await issues.update(["issues/0", "other/1", "issues/2", "issues/3"], (doc, name) => {

@@ -263,7 +263,7 @@ impl<S: Shell> Driver<S> {
 
     /// Returns whether closed documents can sync. A client without open documents may never become [`State::Online`], because
     /// the relay has nothing to answer.
-    pub(super) fn is_reachable(&self) -> bool {
+    pub fn is_reachable(&self) -> bool {
         self.may_reach_relay() && self.has_relay_link()
     }
 

@@ -58,11 +58,17 @@ thread_local! {
     static EDITED: RefCell<Vec<Weak<Document>>> = const { RefCell::new(Vec::new()) };
     /// One shared callback, because creating a closure costs more than an edit.
     static COMMIT: Closure<dyn FnMut()> = Closure::wrap(Box::new(|| {
-        for document in EDITED.take() {
+        let edited = EDITED.take();
+        // The first document would otherwise get a transaction of its own.
+        let first = edited.first().filter(|_| edited.len() > 1).and_then(Weak::upgrade);
+        let store = first.and_then(|it| it.client.store());
+        store.iter().for_each(|it| it.hold(true));
+        for document in edited {
             if let Some(document) = document.upgrade() {
                 document.commit();
             }
         }
+        store.iter().for_each(|it| it.hold(false));
     }));
 }
 

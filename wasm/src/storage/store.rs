@@ -122,6 +122,7 @@ pub(crate) struct Store {
     /// [`Fence::delays_commit`].
     uncommitted: RefCell<Vec<Batch>>,
     is_page_closing: Cell<bool>,
+    is_held: Cell<bool>,
     /// Whose copy of each document this store reads and writes.
     owners: RefCell<SortedMap<DocumentName, Owner>>,
     /// Documents that were removed since they were opened. Their late writes are ignored.
@@ -162,6 +163,7 @@ impl Store {
                 next: RefCell::default(),
                 uncommitted: RefCell::default(),
                 is_page_closing: Cell::new(false),
+                is_held: Cell::new(false),
                 owners: RefCell::default(),
                 removed: RefCell::default(),
                 removals: RefCell::default(),
@@ -343,9 +345,15 @@ impl Store {
     /// Starts a transaction with the queued records. If one is running or a retry is scheduled, the records go into the next
     /// transaction instead.
     pub(crate) fn commit(self: &Rc<Self>) {
-        if self.running.get() == 0 && self.last_failure.borrow().is_none() {
+        if self.running.get() == 0 && self.last_failure.borrow().is_none() && !self.is_held.get() {
             self.start();
         }
+    }
+
+    /// Postpones [`Self::commit`] while more records are about to be queued, or commits them.
+    pub(crate) fn hold(self: &Rc<Self>, is_held: bool) {
+        self.is_held.set(is_held);
+        self.commit();
     }
 
     /// Starts a transaction at once, even if another is running.

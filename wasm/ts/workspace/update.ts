@@ -3,10 +3,10 @@ import { checkedFunction, checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Doc } from "../types.js";
-import { forEachLimited, nextTask, SLICE_MS } from "./scheduling.js";
+import { forEachInGroups, nextTask, SLICE_MS } from "./scheduling.js";
 import type { UpdateOptions, UpdateResult } from "./types.js";
 
-/** The most documents that one call has open. They share their storage transactions and messages. */
+/** The most documents that one call has open. They form two groups, so that the page edits one while the database serves the other. */
 const OPEN_DOCUMENTS_MAX = 64;
 
 /** What an update needs from its workspace. */
@@ -63,7 +63,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
     }
     if (session.isDestroyed) throw new DriftwoodError("DESTROYED", `"${name}" was removed from this device during its edit`);
   };
-  const updateAll = (): Promise<void> => forEachLimited(all, OPEN_DOCUMENTS_MAX, async (name) => {
+  const updateAll = (): Promise<void> => forEachInGroups(all, OPEN_DOCUMENTS_MAX, OPEN_DOCUMENTS_MAX / 2, async (name) => {
     await updateOne(name).catch((error: unknown) => errors.set(name, error instanceof Error ? error : asDriftwoodError(error)));
     if (signal?.aborted && errors.has(name)) return;
     done += 1;

@@ -208,6 +208,14 @@ pub(crate) fn on_closing(document: &Document) {
             client.on_copy_written(name.as_str());
         }
     } else if document.unsaved(Level::Local) == 0 {
+        // The upload of a bulk edit continues in a background document, which closes later.
+        if !document.is_background()
+            && client.has_bulk_edit()
+            && document.has_unsent()
+            && client.is_reachable()
+        {
+            return;
+        }
         for workspace in client.workspaces().into_iter().map(Workspace) {
             let needs = workspace.listener.needs_copy(name.as_str());
             if let Some(copy) = needs.and_then(|it| workspace.describe_open(document, it)) {
