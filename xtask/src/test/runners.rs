@@ -33,6 +33,20 @@ const LOAD_TESTS: [&str; 8] = [
     "tui::notes_still_sync_beyond",
 ];
 
+/// The package's longest test files. Together they take more than half of its tests' time.
+const LONG_PACKAGE_TESTS: [&str; 10] = [
+    "editor-commands",
+    "editor-histories",
+    "intent",
+    "page-format-1",
+    "page-model",
+    "page-moves-histories",
+    "prosemirror",
+    "schema-rollback",
+    "tanstack-model",
+    "yjs-migration",
+];
+
 /// These two selections cover all native test binaries except that of the engine's unit tests.
 const INTEGRATION_TESTS: &[&str] = &["--test", "*", "--bins"];
 const UNIT_TESTS: &[&str] = &[
@@ -285,13 +299,12 @@ fn end_to_end_tests(workspace: &Workspace) -> Command {
     )
 }
 
-/// Runs a tenth of the trials of concurrent editor commands. The `vitest` step runs all of them, and the full scale.
+/// Runs the package's tests without the longest files. The `vitest` step runs all of them, and the full scale.
 pub(super) fn quick_vitest(workspace: &Workspace) -> Result<()> {
     let mut test = package_tests(workspace)?;
-    process::run(
-        test.env("INTENT_SCALE", "0.1")
-            .env_remove(system::FULL_SCALE),
-    )
+    test.arg("--");
+    test.args(LONG_PACKAGE_TESTS.map(|name| format!("--exclude=test/{name}.test.ts")));
+    process::run(test.env_remove(system::FULL_SCALE))
 }
 
 pub(super) fn vitest(workspace: &Workspace) -> Result<()> {

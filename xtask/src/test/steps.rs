@@ -105,7 +105,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "quick-vitest",
-        about: "tests of the npm package, including real editors in Chromium",
+        about: "tests of the npm package without the longest, including real editors in Chromium",
         tier: Tier::Quick,
         needs: &["browser", "binaries", "quick-package"],
         ahead: true,
@@ -270,7 +270,7 @@ pub(super) static STEPS: &[Step] = &[
     },
     Step {
         name: "vitest",
-        about: "the tests of the npm package again, with the released module",
+        about: "all tests of the npm package, with the released module",
         needs: &["browser", "binaries", "package"],
         run: runners::vitest,
         suites: Some(tally::vitest),
