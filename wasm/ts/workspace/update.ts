@@ -33,7 +33,7 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
   const [all, errors] = [[...new Set(names)], new Map<string, Error>()];
   const unstored = new Set<string>();
   let [done, busyMs, hasReported] = [0, 0, false];
-  let pause: Promise<void> | undefined;
+  let nextSlice: Promise<void> | undefined;
   const checkSignal = (): void => {
     if (signal?.aborted) throw new DriftwoodError("ABORTED", "the update was aborted before it reached this document", { cause: signal.reason });
   };
@@ -47,7 +47,8 @@ export async function update(host: UpdateHost, names: Iterable<string>, edit: (d
     let isEdited = false;
     try {
       // Many documents open in the same task, so slow callbacks would add up to one long task.
-      while (busyMs > SLICE_MS) await (pause ??= nextTask().then(() => { [busyMs, pause] = [0, undefined]; }));
+      while (busyMs > SLICE_MS) await nextSlice;
+      nextSlice ??= nextTask().then(() => { [busyMs, nextSlice] = [0, undefined]; });
       checkSignal();
       const startMs = performance.now();
       // A schema checks a transaction as a whole. Without one, it refuses only the invalid write and keeps those before it.
