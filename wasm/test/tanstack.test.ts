@@ -11,7 +11,8 @@ import { mapCollectionOptions, workspaceCollectionOptions } from "driftwood-sync
 
 const containers = { notes: "text", labels: "set", votes: "counter", place: "map" };
 const issue = { id: "a", title: "Crash", state: "open", notes: "one two three", labels: ["bug"], votes: 1, place: { x: 1, y: 1 } };
-const record = z.looseObject({ title: z.string().min(1), state: z.string(), notes: z.string().max(30).optional(), votes: z.number().min(0).optional() });
+const record = z.looseObject({ title: z.string().min(1), state: z.string(), notes: z.string().max(30).optional(), votes: z.number().min(0).optional(),
+  labels: z.array(z.string()).refine((labels) => labels[0] !== "pair" || labels.length === 2).optional() });
 
 let devices = 0;
 const isolated = () => ({ namespace: `device ${devices++}`, storage: "memory" });
@@ -60,6 +61,33 @@ describe.each([["a map", mapDevice], ["a workspace", workspaceDevice]])("a colle
     ben.doc.import(ann.doc.export());
     const merged = { id: "a", title: "Crash on start", state: "done", notes: "ONE two three four", labels: ["ui", "urgent"], votes: 3, place: { x: 2, y: 2 } };
     for (const { rows } of [ann, ben]) await eventually(() => contentOf(rows)).toEqual([merged]);
+  });
+
+  test.each([
+    ["LIMIT_VALUE", { extra: "x".repeat(600_000) }],
+    ["LIMIT_VALUE", { labels: ["x".repeat(600_000)] }],
+    ["LIMIT_KEY", { place: { ["x".repeat(5_000)]: 1 } }],
+    ["SPLIT_SURROGATE", { extra: "\ud83d" }],
+    ["SPLIT_SURROGATE", { notes: "one \ud83d" }],
+  ])("writes no field of a row if the engine refuses one with %s", async (code, fields) => {
+    const { doc, rows } = await device();
+    await expect(done(rows.insert({ ...issue, ...fields }))).rejects.toMatchObject({ code });
+    expect(doc.toJSON()).toEqual({});
+    await done(rows.insert(issue));
+    const before = doc.export();
+    await expect(done(rows.update("a", (row) => { Object.assign(row, { state: "done", ...fields }); }))).rejects.toMatchObject({ code });
+    expect(doc.export()).toEqual(before);
+  });
+
+  test("checks a set as it is stored, without repeated elements", async () => {
+    const [{ doc, fields, rows }, labels] = [await device({ isChecked: true }), ["pair", "pair"]];
+    await expect(done(rows.insert({ ...issue, labels }))).rejects.toMatchObject({ code: "INVALID_EDIT" });
+    expect(doc.toJSON()).toEqual({});
+    await done(rows.insert(issue));
+    const before = doc.export();
+    await expect(done(rows.update("a", (row) => { Object.assign(row, { state: "done", labels }); }))).rejects.toMatchObject({ code: "INVALID_EDIT" });
+    expect(() => fields.assign({ ...fields.toJSON(), state: "done", labels })).toThrow(expect.objectContaining({ code: "INVALID_EDIT" }));
+    expect(doc.export()).toEqual(before);
   });
 
   test("keeps a merged text edit that the row did not show yet", async () => {

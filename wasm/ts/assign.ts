@@ -3,6 +3,7 @@
  * can hold its new value is edited in place, so that concurrent edits inside it merge.
  */
 import { diffArrays } from "diff";
+import { checkedCharacters } from "./check.js";
 import { DriftwoodError } from "./error.js";
 import { ContainerNode } from "./node.js";
 import { isSameStored } from "./same-value.js";
@@ -36,6 +37,13 @@ export function own<T>(object: Readonly<Record<string, T>>, key: string): T | un
   return Object.hasOwn(object, key) ? object[key] : undefined;
 }
 
+/** Throws if the engine would refuse this key or value. */
+export function checkEntry(session: Session, key: string, value: unknown): void {
+  const isShort = (text: string): boolean => text.length <= 256 && !/[\ud800-\udfff]/.test(text);
+  const isScalar = value === null || typeof value === "number" || typeof value === "boolean" || (typeof value === "string" && isShort(value));
+  if (!isScalar || !isShort(key)) session.ask((raw) => raw.checkEntry(key, value));
+}
+
 export function planSet(set: DocSet, before: readonly Value[], after: readonly Value[]): Step[] {
   const without = (values: readonly Value[], others: readonly Value[]): Value[] => {
     const identical = new Set(others);
@@ -52,6 +60,8 @@ export function planCounter(counter: DocCounter, key: string, amount: number): S
 export class Assignment {
   /** Each step returns its `Write`. */
   readonly steps: Step[] = [];
+  /** Whether the map will equal the assigned object. A set drops repeated elements, and has its own order. */
+  isPredictable = true;
 
   constructor(private readonly session: Session) {}
 
@@ -72,7 +82,7 @@ export class Assignment {
 
   #childMap(map: DocMap, key: string, old: unknown, fields: Fields, depth: number): void {
     if (map.path().length >= DEPTH_MAX) throw new DriftwoodError("LIMIT_DEPTH", `containers can be nested at most ${DEPTH_MAX} deep`);
-    this.#check(key, null);
+    checkEntry(this.session, key, null);
     if (old !== undefined) this.steps.push(() => map.delete(key));
     const [child, planned] = [map.map(key), this.steps.length];
     this.map(child, {}, fields, depth);
@@ -85,8 +95,8 @@ export class Assignment {
     if (container.kind === "map" && isFields(after)) {
       this.map(container as DocMap, before as Fields, after, depth);
     } else if (container.kind === "text" && typeof after === "string") {
-      // A text has no limit on its length, so only its characters are checked.
-      this.#write("", /[\ud800-\udfff]/u.exec(after)?.[0] ?? null, () => container.update(after));
+      checkedCharacters(after, "the text");
+      this.steps.push(() => container.update(after));
     } else if (container.kind === "counter" && typeof after === "number") {
       add(planCounter(container, key, after - (before as number)));
     } else if (!Array.isArray(after)) {
@@ -94,7 +104,8 @@ export class Assignment {
     } else if (container.kind === "list") {
       this.#list(container as DocList, key, before as Value[], after as Value[]);
     } else if (container.kind === "set") {
-      for (const value of after) this.#check("", value);
+      for (const value of after) checkEntry(this.session, "", value);
+      this.isPredictable = false;
       add(planSet(container as DocSet, before as Value[], after as Value[]));
     } else if (container.kind === "tree") {
       throw new DriftwoodError("WRONG_KIND", `the key "${key}" holds a tree, which assign() cannot change; edit the tree itself`);
@@ -122,20 +133,14 @@ export class Assignment {
   }
 
   #splice(list: DocList, at: number, deleted: number, values: readonly Value[]): void {
-    for (const value of values) this.#check("", value);
+    for (const value of values) checkEntry(this.session, "", value);
     for (let done = 0; done < values.length; done += INSERT_MAX) this.steps.push(() => list.insert(at + done, ...values.slice(done, done + INSERT_MAX)));
     if (deleted > 0) this.steps.push(() => list.delete(at + values.length, deleted));
   }
 
   #write(key: string, value: unknown, step: Step): void {
-    this.#check(key, value);
+    checkEntry(this.session, key, value);
     this.steps.push(step);
-  }
-
-  #check(key: string, value: unknown): void {
-    const isShort = (text: string): boolean => text.length <= 256 && !/[\ud800-\udfff]/.test(text);
-    const isScalar = value === null || typeof value === "number" || typeof value === "boolean" || (typeof value === "string" && isShort(value));
-    if (!isScalar || !isShort(key)) this.session.ask((raw) => raw.checkEntry(key, value));
   }
 }
 

@@ -38,7 +38,7 @@ export class MapNode extends ContainerNode<MapSnapshot, MapChange> implements Do
     const write = (): void => { for (const step of steps) last = step() as Write; };
     const isWritten = (path: readonly PropertyKey[]) => !isSameValue(valueAt(before, path), valueAt(fields, path));
     if (this.session.guard === undefined) this.session.transact(write);
-    else this.session.guard.checkAndWrite(this, (asStored) => asStored(fields), isWritten, write);
+    else this.session.guard.checkAndWrite(this, (asStored) => asStored(fields), isWritten, write, plan.isPredictable);
     return last;
   }
 

@@ -192,10 +192,16 @@ export class Guard {
     else this.#check(set, others);
   }
 
-  /** Checks the combined result of several writes to a container, and then makes them as one transaction. */
-  checkAndWrite<T>(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten | undefined, write: () => T): T {
+  /**
+   * Checks the combined result of several writes to a container, and then makes them as one transaction. Unless that prediction
+   * is exact, the transaction's true result is checked too.
+   */
+  checkAndWrite<T>(node: AnyNode, result: (asStored: (value: unknown) => unknown) => unknown, isWritten: IsWritten | undefined, write: () => T, isExact = true): T {
     this.#check(node, () => result(asStored), isWritten);
-    return this.#writePrechecked(write, true);
+    return this.session.transact(() => {
+      if (!isExact) this.beginWrite();
+      return this.#writePrechecked(write, true);
+    });
   }
 
   #writePrechecked<T>(write: () => T, isUndone: boolean): T {

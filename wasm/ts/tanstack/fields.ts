@@ -1,8 +1,10 @@
 /** Turns a change of a row into the smallest writes to a map, so that concurrent changes to other fields, elements and characters merge. */
-import { type Fields, isFields, own, planCounter, planSet, type Step } from "../assign.js";
+import { checkEntry, type Fields, isFields, own, planCounter, planSet, type Step } from "../assign.js";
+import { checkedCharacters } from "../check.js";
 import { DriftwoodError } from "../error.js";
-import { ContainerNode } from "../node.js";
+import { type AnyNode, ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
+import type { Session } from "../session.js";
 import { diffText } from "../text-diff.js";
 import type { DocMap, DocText, Kind, Value } from "../types.js";
 
@@ -33,7 +35,9 @@ export function checkLossless(map: DocMap, before: Fields, after: Fields): void 
   }
 }
 
-/** `kinds` names the containers to create for fields that the map does not have yet. */
+const sessionOf = (map: DocMap): Session => (map as unknown as AnyNode).session;
+
+/** `kinds` names the containers to create for fields that the map does not have yet. It throws if the engine would refuse a step. */
 export function planFields(map: DocMap, before: Fields, after: Fields, kinds: FieldKinds = {}): Step[] {
   return Object.keys({ ...before, ...after }).flatMap((key) => planField(map, key, own(before, key), own(after, key), own(kinds, key)));
 }
@@ -51,6 +55,7 @@ function planField(map: DocMap, key: string, before: unknown, after: unknown, de
     throw new DriftwoodError("WRONG_KIND", `the field "${key}" is a ${kind}, which a collection cannot update; edit it through the document`);
   }
   const steps = kind && planContainer(map, key, kind, isNew ? undefined : before, after);
+  checkEntry(sessionOf(map), key, steps === undefined ? after : null);
   if (steps === undefined) return [() => map.set(key, after as Value)];
   if (!isNew) return steps;
   return [() => map.delete(key), ...(steps.length > 0 ? steps : [() => map.create(key, kind as "map")])];
@@ -59,10 +64,14 @@ function planField(map: DocMap, key: string, before: unknown, after: unknown, de
 /** Returns `undefined` if the container cannot hold the new value, such as `null`. */
 function planContainer(map: DocMap, key: string, kind: FieldKind, before: unknown, after: unknown): Step[] | undefined {
   if (kind === "text" && typeof after === "string") {
+    checkedCharacters(after, "the text");
     return before === undefined && after === "" ? [] : [() => editText(map.text(key), typeof before === "string" ? before : "", after)];
   }
   if (kind === "counter" && typeof after === "number") return planCounter(map.counter(key), key, after - (typeof before === "number" ? before : 0));
-  if (kind === "set" && Array.isArray(after)) return planSet(map.setOf(key), Array.isArray(before) ? before : [], after);
+  if (kind === "set" && Array.isArray(after)) {
+    for (const element of after) checkEntry(sessionOf(map), "", element);
+    return planSet(map.setOf(key), Array.isArray(before) ? before : [], after);
+  }
   if (kind === "map" && isFields(after)) return planFields(map.map(key), isFields(before) ? before : {}, after);
   return undefined;
 }

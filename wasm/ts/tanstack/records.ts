@@ -4,7 +4,7 @@ import { type AnyNode, ContainerNode } from "../node.js";
 import { isSameValue } from "../same-value.js";
 import type { Path } from "../schema/validator.js";
 import type { DocMap, Value } from "../types.js";
-import { type Fields, isFields, own, type Step } from "../assign.js";
+import { checkEntry, type Fields, isFields, own, type Step } from "../assign.js";
 import { checkLossless, checkStorable, type FieldKinds, isJson, planFields } from "./fields.js";
 import { isRandomId, RowSeeds } from "./row-seeds.js";
 
@@ -134,6 +134,7 @@ export function writeRecords(map: DocMap, mutations: readonly Mutation[], kinds:
     if (change === undefined) return [() => map.delete(key)];
     change.checkVacant(own(stored, key));
     const isPlainValue = map.has(key) && !(map.get(key) instanceof ContainerNode);
+    checkEntry((map as unknown as AnyNode).session, key, isPlainValue ? change.result : null);
     if (isPlainValue) return [() => map.set(key, change.result as Value)];
     const { before, after } = change;
     return mutation.type === "insert" && !isRandomId(key) ? seeds.plan(map.map(key), before, after) : planFields(map.map(key), before, after, kinds);
@@ -152,5 +153,6 @@ function commit(map: DocMap, steps: Step[], result: Result, isWritten: (path: Pa
   const node = map as unknown as AnyNode;
   const write = (): void => { for (const step of steps) step(); };
   if (node.session.guard === undefined) node.session.transact(write);
-  else node.session.guard.checkAndWrite(node, result, isWritten, write);
+  // A container can end up unlike its field: a set drops repeated elements, and a text or a count keeps changes that the row did not show.
+  else node.session.guard.checkAndWrite(node, result, isWritten, write, false);
 }
