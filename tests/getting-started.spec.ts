@@ -91,6 +91,9 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await signIn(ada, "Ada");
   await expect(ada.getByText("You are signed in.")).toBeVisible();
 
+  const data = await ada.request.get(new URL("driftwood-data/FORMAT", app.url).href);
+  expect(data.status()).toBe(403);
+
   await follow(project, "list");
   await expect(ada.getByText("No issues yet")).toBeVisible();
   const ben = await (await browser.newContext()).newPage();
@@ -123,6 +126,9 @@ test("the tutorial ends with an app that has sign-in, a shared list and an edito
   await expect(ada.locator("output")).toHaveText("saved");
   await ben.context().close();
 
+  const otherTab = await ada.context().newPage();
+  await otherTab.goto(url);
+  await expect(otherTab.getByRole("listitem")).toHaveCount(1);
   await ada.getByRole("button", { name: "Sign out" }).click();
-  await expect(ada.getByLabel("Name")).toBeVisible();
+  for (const tab of [ada, otherTab]) await expect(tab.getByLabel("Name")).toBeVisible();
 });
