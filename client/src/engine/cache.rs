@@ -378,9 +378,17 @@ impl Cache {
             return Err(Error::NotFound(name.clone()));
         }
         entry.sent = entry.sent.max(entry.version.ahead_of(since));
+        let is_catch_up = anchors.is_empty() && !since.is_empty();
         if let Some(replica) = &entry.replica {
             let doc = &replica.lock().doc;
-            if !doc.has_uncommitted() {
+            let mut durable = since.clone();
+            durable.merge(&entry.stored);
+            // Only the log tells which of the loaded changes arrived after the unsent ones.
+            let needs_log = is_catch_up
+                && !entry.is_removed
+                && !since.includes(doc.version())
+                && durable.includes(doc.version());
+            if !doc.has_uncommitted() && !needs_log {
                 return Ok((doc.version().clone(), encode(doc)));
             }
         }
@@ -389,7 +397,11 @@ impl Cache {
         if records.len() > 1 || !anchors.is_empty() {
             // Combine the deltas into one. If they were sent separately, an insertion above the relay's size limit would block a
             // later deletion of that content.
-            records = encode(&transaction.read(name)?);
+            records = encode(&if is_catch_up {
+                transaction.read_until_last_missing(name, since)?
+            } else {
+                transaction.read(name)?
+            });
         }
         Ok((VersionVector::new(), records))
     }

@@ -158,6 +158,22 @@ impl Transaction {
         self.load_as(name, ReplicaId::new(0))
     }
 
+    /// Loads a document as it was after the last stored change that `version` lacks.
+    ///
+    /// A delta lists all changes in its document as dependencies. With later downloads among them, its edits would seem to have been made
+    /// in view of those, and no receiver could detect that they were concurrent.
+    pub(crate) fn read_until_last_missing(
+        &self,
+        name: &DocumentName,
+        version: &VersionVector,
+    ) -> Result<Doc> {
+        let mut records = self.records_since(name, &VersionVector::new())?;
+        let is_known =
+            |bytes: &mut Arc<[u8]>| Delta::span(bytes).is_ok_and(|(_, to)| version.includes(&to));
+        while records.pop_if(is_known).is_some() {}
+        self.replay(name, ReplicaId::new(0), &records)
+    }
+
     /// Loads a document for editing. Keep the lease until you have appended the edits.
     ///
     /// # Errors
@@ -182,10 +198,23 @@ impl Transaction {
     }
 
     fn load_as(&self, name: &DocumentName, replica: ReplicaId) -> Result<Doc> {
+        self.replay(
+            name,
+            replica,
+            &self.records_since(name, &VersionVector::new())?,
+        )
+    }
+
+    fn replay(
+        &self,
+        name: &DocumentName,
+        replica: ReplicaId,
+        records: &[Arc<[u8]>],
+    ) -> Result<Doc> {
         let mut doc = Doc::new(replica);
         // Another process may store an edit after the erasure of its container.
         doc.keep_tombstones(true);
-        self.merge_records(name, &self.records_since(name, doc.version())?, &mut doc)?;
+        self.merge_records(name, records, &mut doc)?;
         Ok(doc)
     }
 

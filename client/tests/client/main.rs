@@ -18,4 +18,5 @@ mod shares;
 mod support;
 mod undo;
 mod update;
+mod uploads;
 mod workspace;
