@@ -127,7 +127,9 @@ fn describe(path: &Path, change: &ChangeKind, by: &[ReplicaId], doc: &Doc) -> Ve
                 Some(Item::Container(kind)) => format!("{name}.{key} is a {}", kind_name(kind)),
                 None => format!("{name}.{key} deleted"),
             };
-            let is_shown = |key: &&String| name != note::FILE || *key != note::SAVED_BY;
+            let is_shown = |key: &&String| {
+                name != note::FILE || !(*key == note::SAVE || key.starts_with(note::MISSING))
+            };
             keys.iter().filter(is_shown).map(line).collect()
         }
         ChangeKind::Tree(nodes) => {

@@ -27,10 +27,10 @@ const FILES: &str = "files";
 const CLAIMS: &str = "claims";
 /// The map that describes a document's file.
 pub(crate) const FILE: &str = "file";
-/// The key in [`FILE`] that a mirror sets to its name with each edit of a note.
-pub(crate) const SAVED_BY: &str = "savedBy";
-/// The key in [`FILE`] under which a mirror describes that edit to other mirrors.
+/// The key in [`FILE`] under which a mirror describes each of its edits to other mirrors.
 pub(crate) const SAVE: &str = "save";
+/// The prefix of the keys in [`FILE`] by which a mirror asks another for a conflict copy.
+pub(crate) const MISSING: &str = "missing:";
 const CONTENT: &str = "content";
 const ATTACHMENT_PREFIX: &str = "file-";
 const ATTACHMENT_DIGITS: usize = 32;

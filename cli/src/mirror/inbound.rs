@@ -9,11 +9,11 @@ use anyhow::{ensure, Result};
 use driftwood_client::{AttachmentRef, DocumentName};
 use driftwood_crdt::Doc;
 
-use super::crossing::{self, Receipt, Resolution, Unconfirmed};
+use super::crossing::{self, Resolution};
 use super::files::hash;
 use super::log::Log;
 use super::scanner::{Changes, Saved};
-use super::state::{Entries, Entry, State};
+use super::state::{Entries, Entry, Receipt, State, Unconfirmed};
 use super::{trash, Pass, Relay, Transfer};
 use crate::batch::{Batch, Claims, BATCH_NOTES};
 use crate::diff::{loses_text, skips_update};
@@ -99,8 +99,10 @@ pub(super) fn run(
         }
     }
     for document in crossed {
-        if let Some(entry) = inbound.syncable_entry(document) {
-            inbound.is_resolved(document, &entry.path);
+        let path = inbound.entry(document).map(|it| &it.path);
+        let path = path.or(inbound.layout.paths.get(document)).cloned();
+        if let Some(path) = path.filter(|_| inbound.is_editable(document)) {
+            inbound.is_resolved(document, &path);
         }
     }
     for document in &changes.deleted {
@@ -167,11 +169,15 @@ impl Inbound<'_, '_> {
         }
     }
 
+    fn is_editable(&self, document: &DocumentName) -> bool {
+        self.pass.relay.is_current(document) && !self.repaired.contains(document)
+    }
+
     /// Returns a file's entry, if its note is in sync with the relay and has everything that the base has.
     fn syncable_entry(&self, document: &DocumentName) -> Option<Entry> {
-        let entry = self.entry(document).filter(|_| {
-            self.pass.relay.is_current(document) && !self.repaired.contains(document)
-        })?;
+        let entry = self
+            .entry(document)
+            .filter(|_| self.is_editable(document))?;
         let version = self.batch.version(document).ok()?;
         entry.is_included_in(&version).then(|| entry.clone())
     }
@@ -190,9 +196,12 @@ impl Inbound<'_, '_> {
         document: &DocumentName,
         path: &str,
         base: String,
-        edit: Option<Receipt>,
+        edited: Option<&Doc>,
     ) {
         if !matches!(self.pass.relay, Relay::None) {
+            let edit = edited.map(|it| Receipt {
+                after: it.version().encode(),
+            });
             let path = path.to_owned();
             self.unconfirmed
                 .insert(document.clone(), Unconfirmed { path, base, edit });
@@ -232,7 +241,8 @@ impl Inbound<'_, '_> {
         receipt: &Receipt,
     ) -> Result<bool> {
         let (path, doc) = (&change.path, self.batch.load(document)?);
-        if receipt.is_untraceable(&doc, &self.batch.log(document)?) {
+        // Before format 4 of the state, an edit left no record by which to check it.
+        if !self.state.remembers_edits(document) && doc.version().encode() != receipt.after {
             let note = plain_text(&Markdown::of(&doc).render()).unwrap_or_default();
             let lines: BTreeSet<_> = note.lines().collect();
             let is_intact = |it: &str| it.lines().all(|line| lines.contains(line));
@@ -259,7 +269,7 @@ impl Inbound<'_, '_> {
     /// Returns whether the note needed a repair.
     fn repair(&mut self, document: &DocumentName, path: &str) -> Result<bool> {
         let mut doc = self.batch.load(document)?;
-        let Some(resolution) = Resolution::of(self.batch, document, &doc)? else {
+        let Some(resolution) = Resolution::of(self.batch, self.state, document, &doc)? else {
             return Ok(false);
         };
         if !resolution.rejected.is_empty() && !self.knows_copies_of(path) {
@@ -269,10 +279,19 @@ impl Inbound<'_, '_> {
             let cause = "two overlapping changes crossed on their way to the relay";
             self.keep_version(path, version, cause)?;
         }
-        let receipt = resolution.store(&mut doc, self.pass.claimant, self.pass.now_ms)?;
+        let note = Markdown::of(&doc).render();
+        if resolution.is_partial && !resolution.rejected.contains(&note) {
+            // The mirror that has the missing text may never return.
+            self.keep_in_trash(path, &note)?;
+        }
+        self.state
+            .remember_edit(document, &doc, [&note, &resolution.content])?;
+        resolution.store(&mut doc, self.pass.now_ms)?;
         self.batch.commit(document, &mut doc);
-        self.await_relay(document, path, String::new(), Some(receipt));
-        self.actions.push(("repaired", path.to_owned(), None));
+        self.await_relay(document, path, String::new(), Some(&doc));
+        if note != resolution.content {
+            self.actions.push(("repaired", path.to_owned(), None));
+        }
         Ok(true)
     }
 
@@ -422,8 +441,9 @@ impl Inbound<'_, '_> {
             if let Some(warning) = &file.warning {
                 self.log.warn(&entry.path, warning);
             }
-            let receipt = crossing::save(doc, &file, self.pass.claimant, self.pass.now_ms)?;
-            self.await_relay(document, &entry.path, hash(bytes), Some(receipt));
+            self.state.remember_edit(document, doc, [&note, &merged])?;
+            crossing::save(doc, &file, self.pass.now_ms)?;
+            self.await_relay(document, &entry.path, hash(bytes), Some(doc));
         }
         self.keep_overwritten(entry, &base, bytes)?;
         Ok(true)
@@ -543,7 +563,7 @@ impl Inbound<'_, '_> {
             "waiting for the note of this name to download"
         );
         let is_equal = if is_markdown(path) {
-            let resolution = Resolution::of(self.batch, &document, &doc)?;
+            let resolution = Resolution::of(self.batch, self.state, &document, &doc)?;
             let note = resolution.map_or_else(|| Markdown::of(&doc).render(), |it| it.content);
             markdown::has_same_text(&note, bytes)
         } else {

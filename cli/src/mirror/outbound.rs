@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{ensure, Context as _, Result};
+use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_client::DocumentName;
 use driftwood_crdt::VersionVector;
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::crossing::{self, Resolution};
+use super::crossing::Resolution;
 use super::files::hash;
 use super::log::Log;
 use super::scanner::Scanner;
@@ -205,15 +205,14 @@ impl Outbound {
             {
                 log.warn(path, warning);
             }
-            let bytes = match Resolution::of(batch, document, &doc)? {
-                Some(_)
-                    if old.is_some()
-                        && (crossing::is_saved_by(&doc, pass.claimant)
-                            || crossing::can_overrule(batch, document, &doc, pass.claimant)?) =>
-                {
+            let bytes = match Resolution::of(batch, state, document, &doc)? {
+                Some(resolution) if resolution.is_own => {
                     self.crossed.insert(document.clone());
                     return Ok(None);
                 }
+                Some(resolution) if resolution.is_partial => bail!(
+                    "edits on other computers have crossed; run the mirror on one of them, or save this file anywhere"
+                ),
                 Some(resolution) => resolution.content,
                 None => file.render(),
             };

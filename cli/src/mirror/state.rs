@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! .driftwood/state.json   the mirrored files, and the merges, writes and uploads in progress
-//! .driftwood/bases/       each note's last synced content (its merge base), named by its SHA-256
+//! .driftwood/bases/       each note's last synced content (its merge base) and last edit, named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
 //! .driftwood/displaced/   replaced notes, for as long as a program may still be writing to them
 //! .driftwood/incoming/    downloaded attachments that are not staged yet
@@ -16,10 +16,10 @@ use std::mem::take;
 use anyhow::{bail, ensure, Context as _, Result};
 use driftwood_client::storage::make_folder;
 use driftwood_client::DocumentName;
-use driftwood_crdt::{ReplicaId, VersionVector};
+use driftwood_crdt::{Doc, ReplicaId, VersionVector};
 use serde::{Deserialize, Serialize};
 
-use super::crossing::Unconfirmed;
+use super::crossing::{self, Memory, OwnEdit};
 use super::files::{hash, Files};
 use super::log::Log;
 use super::{displaced, trash};
@@ -34,9 +34,8 @@ const STATE: &str = ".driftwood/state.json";
 const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
-/// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames, and identifies an unconfirmed edit
-/// by its replica instead of its lines.
-const FORMAT: u32 = 3;
+/// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits`.
+const FORMAT: u32 = 4;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
 
@@ -79,6 +78,25 @@ pub(super) struct Guess {
     pub(super) from: String,
     pub(super) since_ms: u64,
 }
+
+/// A change that is stored, but that the relay may not have yet.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Unconfirmed {
+    pub(super) path: String,
+    /// The hash of the file that was merged or deleted. It is empty for a repair.
+    pub(super) base: String,
+    /// `None` if the file was deleted.
+    pub(super) edit: Option<Receipt>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Receipt {
+    /// The note's encoded version right after the edit.
+    pub(super) after: Vec<u8>,
+}
+
+/// The hashes of a note's file before and after each edit by this mirror that may still be one of its heads.
+type Edits = Vec<[String; 2]>;
 
 impl Entry {
     pub(super) fn new(path: &str, base: String, version: &VersionVector) -> Self {
@@ -141,6 +159,8 @@ struct StateFile<M> {
     writes: M,
     #[serde(default)]
     unconfirmed: BTreeMap<String, Unconfirmed>,
+    #[serde(default)]
+    edits: BTreeMap<String, Edits>,
 }
 
 pub(super) struct State {
@@ -153,6 +173,7 @@ pub(super) struct State {
     /// File writes in progress. After a crash, each may or may not have happened.
     writes: Entries,
     unconfirmed: BTreeMap<DocumentName, Unconfirmed>,
+    edits: BTreeMap<String, Edits>,
     /// The number of changes to this state, and the number that is saved.
     revision: u64,
     saved_revision: u64,
@@ -256,6 +277,7 @@ impl State {
             unconfirmed: (saved.unconfirmed.into_iter())
                 .map(|(key, change)| Ok((DocumentName::new(&key)?, change)))
                 .collect::<Result<_>>()?,
+            edits: saved.edits,
             revision: u64::from(saved.format < FORMAT),
             saved_revision: 0,
         })
@@ -279,6 +301,39 @@ impl State {
             Some(change) => self.unconfirmed.insert(document, change),
             None => self.unconfirmed.remove(&document),
         };
+    }
+
+    /// Remembers an edit that is about to be made to `doc`. The earlier ones stay while `doc` needs them, because a crash may
+    /// prevent this one.
+    pub(super) fn remember_edit(
+        &mut self,
+        document: &DocumentName,
+        doc: &Doc,
+        texts: [&[u8]; 2],
+    ) -> Result<()> {
+        texts.iter().try_for_each(|it| self.store_base(it))?;
+        let edits = self.edits.entry(document.to_string()).or_default();
+        edits.retain(|[_, after]| crossing::needs_text(doc, after));
+        edits.insert(0, texts.map(hash));
+        self.revision += 1;
+        Ok(())
+    }
+
+    pub(super) fn remembers_edits(&self, document: &DocumentName) -> bool {
+        self.edits.contains_key(document.as_str())
+    }
+
+    pub(super) fn memory(&self, document: &DocumentName) -> Memory {
+        let edits = self.edits.get(document.as_str()).into_iter().flatten();
+        let edits = edits.filter_map(|[before, after]| {
+            let (before, after) = self.base(before).zip(self.base(after))?;
+            Some(OwnEdit { before, after })
+        });
+        Memory {
+            edits: edits.collect(),
+            is_unconfirmed: (self.unconfirmed.get(document)).is_some_and(|it| it.edit.is_some()),
+            file: (self.entries.get(document)).and_then(|it| self.base(&it.base)),
+        }
     }
 
     /// Returns a number that grows with each change to the state.
@@ -326,6 +381,7 @@ impl State {
             unconfirmed: (self.unconfirmed.iter())
                 .map(|(key, change)| (key.to_string(), change.clone()))
                 .collect(),
+            edits: self.edits.clone(),
         };
         // The bases and staged files that the state refers to must be durable first.
         self.files
@@ -340,11 +396,19 @@ impl State {
 
     /// Deletes the bases and staged files that the state no longer refers to.
     pub(super) fn remove_unused(&mut self) -> Result<()> {
+        let count = self.edits.len();
+        self.edits.retain(|name, _| {
+            DocumentName::new(name).is_ok_and(|it| {
+                self.entries.contains_key(&it) || self.unconfirmed.contains_key(&it)
+            })
+        });
+        self.revision += u64::from(self.edits.len() != count);
         self.save()?;
         let entries = self.entries.values().chain(self.writes.values());
         let needed: BTreeSet<String> = entries
             .flat_map(|entry| entry.earlier.iter().chain([&entry.base]))
             .chain(self.unconfirmed.values().map(|it| &it.base))
+            .chain(self.edits.values().flatten().flatten())
             .map(|base| format!("{BASES}/{base}"))
             .chain(self.writes.keys().map(staged_path))
             .collect();
@@ -368,8 +432,12 @@ impl State {
 
     /// Stores a note's content for later three-way merges.
     pub(super) fn store_base(&self, bytes: &[u8]) -> Result<()> {
+        let name = hash(bytes);
+        if self.base(&name).is_some() {
+            return Ok(());
+        }
         self.files
-            .write(&format!("{BASES}/{}", hash(bytes)), bytes)
+            .write(&format!("{BASES}/{name}"), bytes)
             .context("cannot save the mirror's state")
     }
 

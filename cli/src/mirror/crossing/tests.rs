@@ -1,8 +1,8 @@
-use anyhow::Context as _;
+use driftwood_crdt::{Delta, ReplicaId};
 
 use super::*;
 
-/// A note with its log. Replicas from 10 upwards are not mirrors.
+/// A note with its log. Replicas from 10 upwards are apps.
 #[derive(Clone)]
 struct Note(Vec<Delta>);
 
@@ -20,27 +20,27 @@ impl Note {
         Ok(doc)
     }
 
-    fn edited(&self, replica: u64, text: &str) -> Result<Self> {
-        let (mut doc, file) = (self.doc(replica)?, Markdown::parse(text.as_bytes())?);
-        if replica < 10 {
-            save(&mut doc, &file, "mirror", 1)?;
-        } else {
-            let current = Markdown::of(&doc);
-            file.write(&mut doc.edit(1), &current)?;
-        }
+    fn changed(&self, replica: u64, change: impl FnOnce(&mut Doc) -> Result<()>) -> Result<Self> {
+        let mut doc = self.doc(replica)?;
+        change(&mut doc)?;
         Ok(Self([&self.0[..], &[doc.edit(1).commit()]].concat()))
     }
 
+    fn edited(&self, replica: u64, text: &str) -> Result<Self> {
+        let file = Markdown::parse(text.as_bytes())?;
+        self.changed(replica, |doc| {
+            if replica < 10 {
+                return save(doc, &file, 1);
+            }
+            let current = Markdown::of(doc);
+            Ok(file.write(&mut doc.edit(1), &current)?)
+        })
+    }
+
     /// Stores a repair, even if another mirror's repair has made it unnecessary.
-    fn repaired(&self, replica: u64) -> Result<Self> {
-        let mut doc = self.doc(replica)?;
-        let resolution = Resolution::from_log(&doc, &self.0).unwrap_or_else(|| Resolution {
-            content: Markdown::of(&doc).render(),
-            rejected: Vec::new(),
-            is_provisional: false,
-        });
-        resolution.store(&mut doc, "mirror", 1)?;
-        Ok(Self([&self.0[..], &[doc.edit(1).commit()]].concat()))
+    fn repaired(&self, replica: u64, memory: &Memory) -> Result<Self> {
+        let resolution = self.resolution(memory)?;
+        self.changed(replica, |doc| resolution.store(doc, 1))
     }
 
     fn with(mut self, other: &Self) -> Self {
@@ -50,17 +50,36 @@ impl Note {
         self
     }
 
-    /// Returns the content that mirrors show, followed by the conflict copies.
-    fn files(&self) -> Result<Vec<String>> {
+    fn compacted(&self) -> Result<Self> {
+        Ok(Self(vec![self.doc(0)?.whole()]))
+    }
+
+    fn resolution(&self, memory: &Memory) -> Result<Resolution> {
         let doc = self.doc(0)?;
-        let files = match Resolution::from_log(&doc, &self.0) {
-            Some(it) => [vec![it.content], it.rejected].concat(),
-            None => vec![Markdown::of(&doc).render()],
-        };
-        files
-            .into_iter()
-            .map(|it| Ok(String::from_utf8(it)?))
-            .collect()
+        let found = Resolution::find(&doc, History(&self.0), memory);
+        Ok(found.unwrap_or_else(|| Resolution::with_content(Markdown::of(&doc).render())))
+    }
+
+    /// Returns the content of the resolution, followed by the conflict copies.
+    fn files_with(&self, memory: &Memory) -> Result<Vec<String>> {
+        let found = self.resolution(memory)?;
+        let files = [vec![found.content], found.rejected].concat().into_iter();
+        files.map(|it| Ok(String::from_utf8(it)?)).collect()
+    }
+
+    /// Returns the files according to a mirror that has not edited the note.
+    fn files(&self) -> Result<Vec<String>> {
+        assert!(!self.resolution(&Memory::default())?.is_partial);
+        self.files_with(&Memory::default())
+    }
+}
+
+fn memory(before: &str, after: &str) -> Memory {
+    let [before, after] = [before, after].map(Vec::from);
+    Memory {
+        edits: vec![OwnEdit { before, after }],
+        is_unconfirmed: true,
+        file: None,
     }
 }
 
@@ -84,14 +103,19 @@ fn crossed_edits_end_as_offline_edits_do_in_either_order_of_arrival() -> Result<
     for [base, first, second] in PAIRS {
         let offline = markdown::merge(base.as_bytes(), second.as_bytes(), first.as_bytes());
         let expected = match offline {
-            Some(merged) => vec![String::from_utf8(merged)?],
-            None => vec![first.to_owned(), second.to_owned()],
+            Some(merged) => BTreeSet::from([String::from_utf8(merged)?]),
+            None => [first, second].map(str::to_owned).into(),
         };
         for other in [1, 11] {
             let note = Note::new(base)?;
             let (a, b) = (note.edited(other, first)?, note.edited(2, second)?);
-            assert_eq!(a.clone().with(&b).files()?, expected);
-            assert_eq!(b.with(&a).files()?, expected);
+            let files = a.clone().with(&b).files()?;
+            assert_eq!(b.with(&a).files()?, files);
+            assert!(
+                other == 1 || files.len() == 1 || files[0] == first,
+                "the app wins"
+            );
+            assert_eq!(BTreeSet::from_iter(files), expected);
         }
     }
     Ok(())
@@ -99,39 +123,42 @@ fn crossed_edits_end_as_offline_edits_do_in_either_order_of_arrival() -> Result<
 
 #[test]
 fn repairs_that_cross_each_other_come_to_an_end() -> Result<()> {
+    let none = Memory::default();
     for [base, first, second] in PAIRS {
         let note = Note::new(base)?;
         let mut note = note.edited(1, first)?.with(&note.edited(2, second)?);
         let content = note.files()?.remove(0);
         for _ in 0..2 {
-            note = note.repaired(1)?.with(&note.repaired(2)?);
+            note = note.repaired(1, &none)?.with(&note.repaired(2, &none)?);
             assert_eq!(note.files()?, [content.as_str()]);
         }
-        assert_eq!(Resolution::from_log(&note.doc(0)?, &note.0), None);
+        let (doc, memory) = (note.doc(0)?, memory(base, &content));
+        assert_eq!(Resolution::find(&doc, History(&[]), &memory), None);
     }
     Ok(())
 }
 
 #[test]
-fn repairs_of_different_subsets_do_not_change_the_result() -> Result<()> {
-    let note = Note::new("price 100\n")?;
-    let texts = ["price 150\n", "price 200\n", "price 109\n"];
-    for (third, winner) in [(3, texts[0]), (11, texts[2])] {
+fn repairs_of_different_subsets_keep_each_typed_text_and_no_other() -> Result<()> {
+    let note = Note::new("tea for 100 eur\n")?;
+    let texts = [
+        "tea for 150 eur\n",
+        "tea for 200 eur\n",
+        "tea for 109 eur\n",
+    ];
+    for third in [3, 11] {
         let (a, b) = (note.edited(1, texts[0])?, note.edited(2, texts[1])?);
         let c = note.edited(third, texts[2])?;
         let all = a.clone().with(&b).with(&c);
-        let expected = all.files()?;
-        assert_eq!((expected[0].as_str(), expected.len()), (winner, 3));
         let parts = [a.clone().with(&b), b.with(&c), c.with(&a)];
-        for subset in 1..8 {
-            let (mut note, mut copies) = (all.clone(), BTreeSet::new());
+        for subset in 0..8 {
+            let (mut note, mut files) = (all.clone(), BTreeSet::new());
             for (bit, part) in (0..).zip(&parts).filter(|it| subset >> it.0 & 1 == 1) {
-                copies.extend(part.files()?.split_off(1));
-                note = part.repaired(4 + bit)?.with(&note);
+                files.extend(part.files()?.split_off(1));
+                note = part.repaired(4 + bit, &Memory::default())?.with(&note);
             }
-            let mut missing = expected.clone();
-            missing.retain(|it| it == winner || !copies.contains(it));
-            assert_eq!(note.files()?, missing);
+            files.extend(note.files()?);
+            assert_eq!(files, texts.map(str::to_owned).into());
         }
     }
     Ok(())
@@ -139,67 +166,132 @@ fn repairs_of_different_subsets_do_not_change_the_result() -> Result<()> {
 
 #[test]
 fn saves_that_arrive_in_whole_states_are_merged() -> Result<()> {
-    let note = Note::new("price 100\n")?;
-    let mut crossed = note.edited(3, "price 109\n")?;
-    for (replica, text) in [(1, "price 150\n"), (2, "price 200\n")] {
+    let note = Note::new("tea for 100 eur\n")?;
+    let mut crossed = note.edited(3, "tea for 109 eur\n")?;
+    for (replica, text) in [(1, "tea for 150 eur\n"), (2, "tea for 200 eur\n")] {
         crossed.0.push(note.edited(replica, text)?.doc(0)?.whole());
     }
     assert_eq!(
         crossed.files()?,
-        ["price 150\n", "price 200\n", "price 109\n"]
+        [
+            "tea for 150 eur\n",
+            "tea for 200 eur\n",
+            "tea for 109 eur\n"
+        ]
     );
     Ok(())
 }
 
 #[test]
-fn repair_that_could_not_trace_a_crossing_is_overruled() -> Result<()> {
-    let note = Note::new("price 100\n")?;
-    let pair = note
-        .edited(1, "price 150\n")?
-        .with(&note.edited(2, "price 200\n")?);
-    let third = note.edited(3, "price 109\n")?;
-    let mut blind = third.clone();
-    blind.0.push(pair.doc(0)?.whole());
-    let mut blind = blind.repaired(3)?;
-    let mut informed = pair.with(&third);
-    informed.0.extend(blind.0.last().cloned());
-    assert_eq!(informed.files()?, ["price 150\n", "price 200\n"]);
-    blind.0.extend(informed.repaired(1)?.0.pop());
-    assert_eq!(blind.files()?, ["price 150\n"]);
+fn crossing_in_a_checkpoint_is_repaired_by_one_author_and_completed_by_the_other() -> Result<()> {
+    let [base, first, second] = [
+        "tea for 100 eur\n",
+        "tea for 150 eur\n",
+        "tea for 209 eur\n",
+    ];
+    let note = Note::new(base)?;
+    let note = note
+        .edited(1, first)?
+        .with(&note.edited(2, second)?)
+        .compacted()?;
+    let bystander = note.resolution(&Memory::default())?;
+    assert!(bystander.is_partial && !bystander.is_own);
+
+    let note = note.repaired(1, &memory(base, first))?.compacted()?;
+    assert_eq!(note.files()?, [first]);
+    let other = memory(base, second);
+    assert!(note.resolution(&other)?.is_own);
+    assert_eq!(note.files_with(&other)?, [first, second]);
+    assert_eq!(note.repaired(2, &other)?.files_with(&other)?, [first]);
     Ok(())
 }
 
 #[test]
-fn repair_that_is_uploaded_after_another_has_arrived_is_still_a_repair() -> Result<()> {
-    let note = Note::new("price 100\n")?;
+fn crossed_edits_of_different_lines_merge_without_a_log() -> Result<()> {
+    let note = Note::new("a 1\n\nb 1\n")?;
+    let own = memory("a 1\n\nb 1\n", "a 2\n\nb 1\n");
+    for other in [2, 11] {
+        let both = note
+            .edited(1, "a 2\n\nb 1\n")?
+            .with(&note.edited(other, "a 1\n\nb 3\n")?);
+        let repaired = both.compacted()?.repaired(1, &own)?.compacted()?;
+        assert_eq!(repaired.files()?, ["a 2\n\nb 3\n"]);
+        assert!(!record::has_missing(&repaired.doc(0)?));
+    }
+    Ok(())
+}
+
+#[test]
+fn unchecked_save_that_overlaps_an_app_in_a_checkpoint_is_a_conflict() -> Result<()> {
+    let [base, ours] = ["tea for 100 eur\n", "tea for 150 eur\n"];
+    let note = Note::new(base)?;
     let note = note
-        .edited(1, "price 200\n")?
-        .with(&note.edited(2, "price 159\n")?);
-    let mut first = note.repaired(1)?;
-    let both = note.repaired(2)?.with(&first).doc(0)?;
+        .edited(1, ours)?
+        .with(&note.edited(11, "tea for 109 eur\n")?)
+        .compacted()?;
+    let mut own = memory(base, ours);
+    assert_eq!(note.files_with(&own)?, [ours, "tea for 159 eur\n"]);
+    // After the check, an app that changed 150 to 159 is the likelier cause of this state.
+    own.is_unconfirmed = false;
+    assert_eq!(note.files_with(&own)?, ["tea for 159 eur\n"]);
+    Ok(())
+}
+
+#[test]
+fn save_that_is_uploaded_after_another_has_arrived_is_still_merged() -> Result<()> {
+    let note = Note::new("tea for 100 eur\n")?;
+    let mut first = note.edited(1, "tea for 200 eur\n")?;
+    let both = note.edited(2, "tea for 150 eur\n")?.with(&first).doc(0)?;
     first.0.push(both.delta_since(first.doc(0)?.version()));
-    assert_eq!(first.files()?, ["price 200\n"]);
+    assert_eq!(first.files()?, ["tea for 200 eur\n", "tea for 150 eur\n"]);
+    Ok(())
+}
+
+#[test]
+fn save_is_a_head_in_any_note_but_not_after_a_restore() -> Result<()> {
+    let plain = Note(Vec::new()).changed(10, |doc| {
+        doc.edit(1).text(crate::note::BODY).insert(0, "a\n")?;
+        Ok(())
+    })?;
+    let old = plain.changed(1, |doc| save(doc, &Markdown::of(doc), 1))?;
+    assert_eq!(Head::all(&old.doc(0)?).len(), 1);
+    let mut doc = old.edited(1, "b\n")?.doc(1)?;
+    doc.revert_to(&old.doc(0)?, 2)?;
+    assert!(Head::all(&doc).is_empty());
     Ok(())
 }
 
 #[test]
 fn series_of_saves_is_one_edit_and_wins_over_a_shorter_one() -> Result<()> {
-    let note = Note::new("price 100\n")?;
-    let short = note.edited(1, "price 150\n")?.edited(1, "price 151\n")?;
-    let long = note.edited(2, "price 200\n")?.edited(2, "price 201\n")?;
-    let long = long.edited(2, "price 202\n")?;
-    assert_eq!(short.with(&long).files()?, ["price 202\n", "price 151\n"]);
+    let note = Note::new("tea for 100 eur\n")?;
+    let short = note
+        .edited(1, "tea for 150 eur\n")?
+        .edited(1, "tea for 151 eur\n")?;
+    let long = note
+        .edited(2, "tea for 200 eur\n")?
+        .edited(2, "tea for 201 eur\n")?;
+    let long = long.edited(2, "tea for 202 eur\n")?;
+    assert_eq!(
+        short.with(&long).files()?,
+        ["tea for 202 eur\n", "tea for 151 eur\n"]
+    );
     Ok(())
 }
 
 #[test]
 fn edit_by_another_client_is_merged_from_the_version_that_it_saw() -> Result<()> {
-    let note = Note::new("price 100\n")?;
-    let continued = note.edited(1, "price 150\n")?.edited(11, "price 250\n")?;
-    let crossed = continued.with(&note.edited(12, "price 109\n")?);
+    let note = Note::new("tea for 100 eur\n")?;
+    let continued = note
+        .edited(1, "tea for 150 eur\n")?
+        .edited(11, "tea for 250 eur\n")?;
+    let crossed = continued.with(&note.edited(12, "tea for 109 eur\n")?);
     assert_eq!(
         crossed.files()?,
-        ["price 250\n", "price 150\n", "price 109\n"]
+        [
+            "tea for 250 eur\n",
+            "tea for 150 eur\n",
+            "tea for 109 eur\n"
+        ]
     );
     Ok(())
 }
@@ -224,22 +316,5 @@ fn edits_of_other_clients_that_cross_only_each_other_are_left_alone() -> Result<
         note.edited(12, "due 05-31\n")?,
     );
     assert_eq!(a.with(&b).files()?, ["due 06-31\n"]);
-    Ok(())
-}
-
-#[test]
-fn save_is_untraceable_only_after_a_checkpoint_with_other_changes() -> Result<()> {
-    let note = Note::new("a\n")?;
-    let mut doc = note.doc(1)?;
-    let receipt = save(&mut doc, &Markdown::parse(b"a\nb\n")?, "mirror", 1)?;
-    let saved = note.clone().with(&Note(vec![doc.edit(1).commit()]));
-    assert!(!receipt.is_untraceable(&doc, &[doc.whole()]));
-    let other = note.edited(11, "c\na\n")?;
-    let crossed = saved.with(&other);
-    let doc = crossed.doc(0)?;
-    assert!(!receipt.is_untraceable(&doc, &crossed.0));
-    assert!(receipt.is_untraceable(&doc, &[doc.whole()]));
-    let last = crossed.0.get(1).context("the save")?.clone();
-    assert!(receipt.is_untraceable(&doc, &[other.doc(0)?.whole(), last]));
     Ok(())
 }

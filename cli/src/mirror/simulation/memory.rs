@@ -210,6 +210,17 @@ impl Logs {
         }
     }
 
+    /// Adds what each document lacks in one delta, as a catch-up does.
+    pub(super) fn receive_combined(&mut self, store: &MemoryStore) -> Result<()> {
+        for (document, (version, _)) in &store.logs.borrow().0 {
+            let since = self.version(document);
+            if !since.includes(version) {
+                self.append(document, &store.load(document)?.delta_since(&since));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn receive(&mut self, other: &Self) {
         for (document, (version, deltas)) in &other.0 {
             if !self.version(document).includes(version) {
@@ -230,6 +241,22 @@ pub(super) struct MemoryStore {
     pub(super) is_replica_retired: Rc<Cell<bool>>,
     /// Each document as it was last loaded, with the number of its deltas. Replaying whole logs would take a quarter of a story's time.
     pub(super) loaded: Rc<RefCell<BTreeMap<DocumentName, (Doc, usize)>>>,
+}
+
+impl MemoryStore {
+    /// Replaces the deltas of each document with a checkpoint, except for the last `tail`.
+    pub(super) fn compact(&self, tail: usize) -> Result<()> {
+        self.loaded.borrow_mut().clear();
+        for (_, deltas) in self.logs.borrow_mut().0.values_mut() {
+            let mut doc = Doc::new(ReplicaId::new(0));
+            doc.keep_tombstones(true);
+            for delta in deltas.drain(..deltas.len().saturating_sub(tail).max(1)) {
+                doc.merge(&delta)?;
+            }
+            deltas.insert(0, doc.whole());
+        }
+        Ok(())
+    }
 }
 
 impl Store for MemoryStore {
