@@ -12,6 +12,7 @@
 mod computer;
 mod lines;
 mod memory;
+mod scenes;
 mod values;
 
 use std::collections::BTreeSet;
@@ -457,24 +458,6 @@ impl Story {
             .collect();
         self.lines.check(&notes, &conflicts, &kept, &unread)
     }
-}
-
-/// In this story, a mirror is killed after it has stored an edit to a deleted note, and before it lists the note again.
-#[test]
-fn edit_that_restores_a_deleted_note_is_not_repeated_after_a_crash() -> Result<()> {
-    Story::new(169).play()
-}
-
-/// In this story, a user renames a file and then replaces it with an editor's outdated buffer.
-#[test]
-fn renamed_file_is_recognised_by_the_text_of_an_earlier_version() -> Result<()> {
-    Story::new(328).play()
-}
-
-/// In this story, a user saves an outdated buffer and then extends a line that had just been ticked elsewhere.
-#[test]
-fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> Result<()> {
-    Story::new(139).play()
 }
 
 fn seeds() -> Range<u64> {

@@ -49,6 +49,10 @@ impl Lines {
         line
     }
 
+    pub(super) fn add_facts(&mut self, text: &str) {
+        self.written.extend(facts(text));
+    }
+
     pub(super) fn delete(&mut self, facts: BTreeSet<String>) {
         self.deleted.extend(facts);
     }

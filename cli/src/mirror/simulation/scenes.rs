@@ -1,0 +1,70 @@
+//! Fixed stories for cases that few random ones reach.
+
+use anyhow::Result;
+
+use super::Story;
+
+/// Returns a story in which every computer has the file `a.md`, with the text.
+fn with_note() -> Result<(Story, String)> {
+    let mut story = Story::new(1);
+    let text = story.new_text();
+    story.save(0, "a.md", &text);
+    story.settle()?;
+    Ok((story, text))
+}
+
+fn texts(story: &Story) -> Vec<String> {
+    story.computers[0].files().into_values().collect()
+}
+
+#[test]
+fn edit_that_restores_a_deleted_note_is_not_repeated_after_a_crash() -> Result<()> {
+    for writes in 0..8 {
+        let (mut story, text) = with_note()?;
+        let edited = text + &story.lines.new_line();
+        story.computers[0].is_online = false;
+        story.save(0, "a.md", &edited);
+        let disk = story.computers[1].folder.disk.clone();
+        disk.borrow_mut().nodes.remove("a.md");
+        for at in [0, 0, 1, 1, 1, 1] {
+            story.step(at, false)?;
+        }
+        story.computers[0].is_online = true;
+        story.computers[0].folder.lifetime.0.set(Some(writes));
+        story.step(0, false)?;
+        story.settle()?;
+        assert_eq!(texts(&story), [edited], "killed after {writes} writes");
+    }
+    Ok(())
+}
+
+#[test]
+fn renamed_file_is_recognised_by_the_text_of_an_earlier_version() -> Result<()> {
+    let (mut story, old) = with_note()?;
+    let new = story.new_text();
+    story.save(1, "a.md", &new);
+    story.settle()?;
+    let buffer = old + &story.lines.new_line();
+    let disk = story.computers[0].folder.disk.clone();
+    disk.borrow_mut().rename("a.md", "b.md")?;
+    disk.borrow_mut().write("b.md", buffer.as_bytes(), false);
+    story.settle()?;
+    let renamed = ("renamed", "a.md".to_owned(), Some("b.md".to_owned()));
+    assert!(story.computers[0].actions.contains(&renamed));
+    Ok(())
+}
+
+#[test]
+fn stale_save_that_is_edited_again_before_the_merge_leaves_a_conflict_copy() -> Result<()> {
+    let (mut story, old) = with_note()?;
+    let ticked = old.replacen("[ ]", "[x]", 1);
+    story.lines.add_facts(&ticked);
+    story.save(1, "a.md", &ticked);
+    story.settle()?;
+    let stale = old.replacen('\n', " e1n9\n", 1) + &story.lines.new_line();
+    story.lines.add_facts(&stale);
+    story.save(0, "a.md", &stale);
+    story.settle()?;
+    assert_eq!(texts(&story), [ticked, stale]);
+    Ok(())
+}
