@@ -66,6 +66,7 @@ pub(crate) struct Batch {
     now_ms: u64,
     /// The note names as of the last call of `store` or `refresh_names`.
     pub(crate) names: Names,
+    has_new_names: bool,
     notebook: Doc,
     deltas: BTreeMap<DocumentName, Delta>,
 }
@@ -86,6 +87,7 @@ impl Batch {
             store,
             now_ms,
             names: Names::of(&notebook),
+            has_new_names: false,
             notebook,
             deltas: BTreeMap::new(),
         })
@@ -111,7 +113,9 @@ impl Batch {
     }
 
     pub(crate) fn refresh_names(&mut self) {
-        self.names = Names::of(&self.notebook);
+        if std::mem::take(&mut self.has_new_names) {
+            self.names = Names::of(&self.notebook);
+        }
     }
 
     /// Chooses an unused document name for a new note.
@@ -194,10 +198,12 @@ impl Batch {
 
     /// Adds a note to the note list, in a way that wins over a concurrent deletion.
     pub(crate) fn list(&mut self, document: &DocumentName) -> Result<()> {
+        self.has_new_names |= !self.names.contains(document);
         Ok(note::relist(&mut self.notebook, document, self.now_ms)?)
     }
 
     pub(crate) fn list_as(&mut self, document: &DocumentName, name: &str) -> Result<()> {
+        self.has_new_names = true;
         if name != document.as_str() || self.names.recorded.contains_key(document) {
             note::record_name(&mut self.notebook.edit(self.now_ms), document, name)?;
         }
@@ -207,6 +213,7 @@ impl Batch {
     /// Removes a note from the note list. Its name stays recorded in the notebook, so that other devices do not reuse
     /// its document for a new file.
     pub(crate) fn unlist(&mut self, document: &DocumentName) -> Result<()> {
+        self.has_new_names = true;
         let mut edit = self.notebook.edit(self.now_ms);
         if !self.names.recorded.contains_key(document) {
             note::record_name(&mut edit, document, document.as_str())?;

@@ -1,5 +1,6 @@
 //! Updates the files after notes were created, edited, renamed or deleted. Files with unmerged changes are left alone.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure, Context as _, Result};
@@ -92,9 +93,9 @@ impl Outbound {
     ) -> Plan {
         let (file_system, listing) = (state.file_system, &scanner.listing);
         let mut plan = Plan::default();
-        let occupied = Occupied::of(state, listing);
+        let occupied = LazyCell::new(|| Occupied::of(state, listing));
         let has_notebook = pass.relay.is_current(&note::notebook());
-        let (mut waiting, mut versions) = (Vec::new(), BTreeMap::new());
+        let (mut waiting, mut changed) = (Vec::new(), BTreeSet::new());
         self.is_blocked = false;
 
         for (document, entry) in state.entries() {
@@ -126,7 +127,9 @@ impl Outbound {
                 }
                 Some(path) => waiting.push((document, entry, path)),
             }
-            versions.insert(document, version);
+            if !version.is_empty() && !self.is_rendered(document, entry, &version) {
+                changed.insert(document);
+            }
         }
 
         // Files that wait for each other's paths, as after a swap, step aside. A later pass moves them on.
@@ -141,25 +144,25 @@ impl Outbound {
                     occupied.is_free(it) && layout.owner(it).is_none()
                 });
                 plan.moves.push((document.clone(), aside));
-                versions.remove(document);
+                changed.remove(document);
             }
         }
 
         for (document, path) in &layout.paths {
             let entry = state.entries().get(document);
-            let version = match entry {
-                Some(_) => versions.remove(document),
-                None if listing.rules.excludes(path) => None,
-                None if occupied.is_free(path) => log.check(path, batch.version(document)),
+            let is_due = match entry {
+                Some(_) => changed.contains(document),
+                None if listing.rules.excludes(path) => false,
+                None if occupied.is_free(path) => {
+                    let version = log.check(path, batch.version(document));
+                    version.is_some_and(|it| !it.is_empty())
+                }
                 None => {
                     self.is_blocked = true;
-                    None
+                    false
                 }
             };
-            let Some(version) = version.filter(|it| !it.is_empty()) else {
-                continue;
-            };
-            if entry.is_some_and(|entry| self.is_rendered(document, entry, &version)) {
+            if !is_due {
                 continue;
             }
             let path = entry.map_or(path, |entry| &entry.path);

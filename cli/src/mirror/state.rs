@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! .driftwood/state.json   the mirrored files, and the merges, writes and uploads in progress
+//! .driftwood/recent.json  the changes to that file, so that a save does not rewrite the entries of all files
 //! .driftwood/bases/       each note's last synced content (its merge base) and last edit, named by its SHA-256
 //! .driftwood/staged/      new content before a write, and the displaced content after it
 //! .driftwood/displaced/   replaced notes, for as long as a program may still be writing to them
@@ -31,10 +32,14 @@ use crate::markdown::plain_text;
 
 pub(crate) const LOCK: &str = ".driftwood/lock";
 const STATE: &str = ".driftwood/state.json";
+const RECENT: &str = ".driftwood/recent.json";
+/// [`STATE`] is rewritten once more documents than this have changed.
+const RECENT_MAX: usize = 128;
 const BASES: &str = ".driftwood/bases";
 const STAGED: &str = ".driftwood/staged";
 const INCOMING: &str = ".driftwood/incoming";
-/// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits`.
+/// Format 2 adds attachments, and most fields that have defaults. Format 3 adds guessed renames. Format 4 adds `edits` and
+/// [`RECENT`].
 const FORMAT: u32 = 4;
 
 pub(super) type Entries = BTreeMap<DocumentName, Entry>;
@@ -148,9 +153,16 @@ impl Entry {
     }
 }
 
+/// The content of [`STATE`] or of [`RECENT`].
 #[derive(Default, Serialize, Deserialize)]
 struct StateFile<M> {
     format: u32,
+    /// Grows with each rewrite of [`STATE`]. [`RECENT`] applies only to a state with the same number.
+    #[serde(default)]
+    generation: u64,
+    /// In [`RECENT`], the documents for which it replaces `entries` and `edits`. It replaces the other fields whole.
+    #[serde(default)]
+    changed: BTreeSet<String>,
     /// When this folder's trash began to expire. Format 1 kept the trash forever.
     #[serde(default)]
     expiring_since_ms: Option<u64>,
@@ -161,6 +173,41 @@ struct StateFile<M> {
     unconfirmed: BTreeMap<String, Unconfirmed>,
     #[serde(default)]
     edits: BTreeMap<String, Edits>,
+}
+
+type SavedState = StateFile<BTreeMap<String, Entry>>;
+
+impl SavedState {
+    /// Also returns whether [`STATE`] must be rewritten before the next change is saved.
+    fn read(files: &dyn Files) -> Result<(Self, bool)> {
+        let parse = |path| -> Result<Option<Self>> {
+            let bytes = files.read_all(path)?;
+            Ok(bytes.map(|it| serde_json::from_slice(&it)).transpose()?)
+        };
+        let (mut state, recent) = match parse(STATE)? {
+            Some(state) => (state, parse(RECENT)?),
+            None => (Self::default(), parse(RECENT).unwrap_or_default()),
+        };
+        ensure!(
+            state.format <= FORMAT,
+            "a newer version of driftwood wrote it"
+        );
+        let latest = recent.as_ref().map_or(0, |it| it.generation);
+        if state.format < FORMAT || latest > state.generation {
+            state.generation = state.generation.max(latest);
+            return Ok((state, true));
+        }
+        let Some(mut recent) = recent.filter(|it| it.generation == state.generation) else {
+            return Ok((state, false));
+        };
+        for name in &recent.changed {
+            state.entries.remove(name);
+            state.edits.remove(name);
+        }
+        recent.entries.append(&mut state.entries);
+        recent.edits.append(&mut state.edits);
+        Ok((recent, false))
+    }
 }
 
 pub(super) struct State {
@@ -174,6 +221,10 @@ pub(super) struct State {
     writes: Entries,
     unconfirmed: BTreeMap<DocumentName, Unconfirmed>,
     edits: BTreeMap<String, Edits>,
+    generation: u64,
+    /// The documents whose entry or edits differ from those in [`STATE`].
+    changed: BTreeSet<String>,
+    needs_rewrite: bool,
     /// The number of changes to this state, and the number that is saved.
     revision: u64,
     saved_revision: u64,
@@ -257,14 +308,7 @@ impl State {
             });
             entries.collect()
         }
-        let saved: StateFile<BTreeMap<String, Entry>> = match files.read_all(STATE)? {
-            Some(bytes) => serde_json::from_slice(&bytes)?,
-            None => StateFile::default(),
-        };
-        ensure!(
-            saved.format <= FORMAT,
-            "a newer version of driftwood wrote it"
-        );
+        let (saved, needs_rewrite) = SavedState::read(&*files)?;
         Ok(Self {
             file_system: FileSystem {
                 ignores_case: files.metadata(&LOCK.replace("lock", "LOCK")).is_some(),
@@ -278,7 +322,10 @@ impl State {
                 .map(|(key, change)| Ok((DocumentName::new(&key)?, change)))
                 .collect::<Result<_>>()?,
             edits: saved.edits,
-            revision: u64::from(saved.format < FORMAT),
+            generation: saved.generation,
+            changed: saved.changed,
+            needs_rewrite,
+            revision: 0,
             saved_revision: 0,
         })
     }
@@ -315,6 +362,7 @@ impl State {
         let edits = self.edits.entry(document.to_string()).or_default();
         edits.retain(|[_, after]| crossing::needs_text(doc, after));
         edits.insert(0, texts.map(hash));
+        self.changed.insert(document.to_string());
         self.revision += 1;
         Ok(())
     }
@@ -343,7 +391,11 @@ impl State {
 
     /// Replaces a note's entry, or stops tracking its file.
     pub(super) fn set(&mut self, document: DocumentName, entry: Option<Entry>) {
-        self.revision += u64::from(self.entries.get(&document) != entry.as_ref());
+        if self.entries.get(&document) == entry.as_ref() {
+            return;
+        }
+        self.revision += 1;
+        self.changed.insert(document.to_string());
         match entry {
             Some(entry) => self.entries.insert(document, entry),
             None => self.entries.remove(&document),
@@ -369,28 +421,48 @@ impl State {
                 .map(|(key, entry)| (key.as_str(), entry))
                 .collect()
         }
-        if self.saved_revision == self.revision {
+        let is_whole = self.needs_rewrite || self.changed.len() > RECENT_MAX;
+        if self.saved_revision == self.revision && !is_whole {
             return Ok(());
         }
+        let (path, entries, edits) = if is_whole {
+            self.generation += 1;
+            self.changed.clear();
+            (STATE, by_name(&self.entries), self.edits.clone())
+        } else {
+            let entries = self.changed.iter().filter_map(|name| {
+                Some((
+                    name.as_str(),
+                    self.entries.get(&DocumentName::new(name).ok()?)?,
+                ))
+            });
+            let edits = self
+                .changed
+                .iter()
+                .filter_map(|name| Some((name.clone(), self.edits.get(name)?.clone())));
+            (RECENT, entries.collect(), edits.collect())
+        };
         let file = StateFile {
             format: FORMAT,
+            generation: self.generation,
+            changed: self.changed.clone(),
             expiring_since_ms: Some(self.expiring_since_ms),
-            entries: by_name(&self.entries),
+            entries,
             merges: by_name(&self.merges),
             writes: by_name(&self.writes),
             unconfirmed: (self.unconfirmed.iter())
                 .map(|(key, change)| (key.to_string(), change.clone()))
                 .collect(),
-            edits: self.edits.clone(),
+            edits,
         };
         // The bases and staged files that the state refers to must be durable first.
         self.files
             .sync_parents(&[&format!("{BASES}/*"), &format!("{STAGED}/*")])?;
         self.files
-            .write(STATE, &serde_json::to_vec(&file)?)
+            .write(path, &serde_json::to_vec(&file)?)
             .context("cannot save the mirror's state")?;
-        self.files.sync_parents(&[STATE])?;
-        self.saved_revision = self.revision;
+        self.files.sync_parents(&[path])?;
+        (self.saved_revision, self.needs_rewrite) = (self.revision, false);
         Ok(())
     }
 
@@ -402,7 +474,7 @@ impl State {
                 self.entries.contains_key(&it) || self.unconfirmed.contains_key(&it)
             })
         });
-        self.revision += u64::from(self.edits.len() != count);
+        self.needs_rewrite |= self.edits.len() != count || !self.changed.is_empty();
         self.save()?;
         let entries = self.entries.values().chain(self.writes.values());
         let needed: BTreeSet<String> = entries
@@ -494,7 +566,7 @@ impl State {
                     );
                 }
             }
-            self.entries.insert(document, entry);
+            self.set(document, Some(entry));
         }
         self.revision += 1;
         self.save()
@@ -536,6 +608,41 @@ mod tests {
             displaced::check(&state, log, u64::MAX)?;
             assert_eq!(folder.read("a (conflict).md")?, conflict.map(Vec::from));
             assert!(folder.children(".driftwood/displaced").is_empty());
+        }
+        Ok(())
+    }
+
+    #[test]
+    fn recent_changes_apply_only_to_the_state_that_they_follow() -> Result<()> {
+        let dir = tempfile::tempdir()?;
+        let folder = Folder::open(dir.path())?;
+        let load = || State::load(Box::new(folder.clone()), 0);
+        let set = |state: &mut State, name: usize, is_present: bool| {
+            let entry = Entry::new("a.md", String::new(), &VersionVector::new());
+            state.set(
+                DocumentName::new(&name.to_string())?,
+                is_present.then_some(entry),
+            );
+            anyhow::Ok(())
+        };
+        let mut state = load()?;
+        state.save()?;
+        (0..=RECENT_MAX).try_for_each(|name| set(&mut state, name, true))?;
+        state.save()?;
+        let whole = folder.read(STATE)?;
+        for (name, is_present) in [(0, false), (1_000, true)] {
+            set(&mut state, name, is_present)?;
+            state.save()?;
+            let saved = take(&mut state.entries);
+            state = load()?;
+            assert!(state.entries == saved && folder.read(STATE)? == whole);
+        }
+        folder.remove(STATE)?;
+        for _ in 0..3 {
+            let mut state = load()?;
+            assert!(state.entries.is_empty());
+            state.needs_rewrite = true;
+            state.save()?;
         }
         Ok(())
     }
