@@ -335,9 +335,13 @@ fn words(base: &str, ours: &str, theirs: &str) -> Option<String> {
     for pair in changes.windows(2) {
         let is_from = |side: &BTreeSet<_>| pair.iter().all(|it| side.contains(*it));
         let between = base.get(pair[0].1..pair[1].0)?.concat();
-        // Scripts without spaces have no separator to look for.
-        let is_one_value = between.chars().all(|c| c.is_ascii_graphic());
-        if is_one_value && !is_from(&ours) && !is_from(&theirs) {
+        let has_digits = |&(start, end, ref text): &(usize, usize, String)| {
+            (base[start..end].concat() + text)
+                .contains(|c: char| c.is_numeric() || "〇零一二三四五六七八九十百千万".contains(c))
+        };
+        let are_numbers = pair.iter().all(|it| has_digits(it));
+        let is_joined = || is_one_value(&base[..pair[0].0].concat(), &between, are_numbers);
+        if !is_from(&ours) && !is_from(&theirs) && is_joined() {
             return None;
         }
     }
@@ -348,6 +352,25 @@ fn words(base: &str, ours: &str, theirs: &str) -> Option<String> {
         at = *end;
     }
     Some(merged + &base[at..].concat())
+}
+
+/// Returns whether two changes in a line may be parts of one value, given the text `before` the first and `between` them.
+fn is_one_value(before: &str, between: &str, are_numbers: bool) -> bool {
+    /// In a script without spaces, the parts of a date or a number are at most this many characters apart.
+    const UNSPACED_GAP_MAX: usize = 3;
+    let is_checkbox = before.ends_with('[') && between.starts_with("] ");
+    let is_open = |(open, close): (&str, char)| {
+        let inside = before.rsplit_once(open);
+        inside.is_some_and(|it| !it.1.contains(close)) && !between.contains(close)
+    };
+    let is_in_link = [("[[", ']'), ("](", ')'), ("<", '>')].map(is_open);
+    let is_near = match between.split(char::is_whitespace).count() - 1 {
+        0 => between.is_ascii() || (are_numbers && between.chars().count() <= UNSPACED_GAP_MAX),
+        1 => !is_checkbox && !between.contains('|'),
+        2 => are_numbers && !between.contains('|'),
+        _ => false,
+    };
+    is_near || is_in_link.contains(&true)
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl<'a> Fence<'a> {
     }
 }
 
-fn strip_list_marker(text: &str) -> Option<&str> {
+pub(super) fn strip_list_marker(text: &str) -> Option<&str> {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_digit());
     let rest = if rest.len() < text.len() {
         rest.strip_prefix(['.', ')'])

@@ -4,21 +4,45 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::outline::Fence;
+use super::outline::{strip_list_marker, Fence};
 
 type Lines<'a> = &'a [&'a str];
 
 pub(super) fn is_intact(merged: Lines<'_>, sides: [Lines<'_>; 2]) -> bool {
-    keeps_code_blocks(merged, sides) && keeps_tables(merged, sides) && keeps_labels(merged, sides)
+    keeps_blocks(merged, sides) && keeps_tables(merged, sides) && keeps_labels(merged, sides)
 }
 
-/// The language of a code block is unknown, so the block must be one that a side wrote.
-fn keeps_code_blocks(merged: Lines<'_>, sides: [Lines<'_>; 2]) -> bool {
-    let known: BTreeSet<_> = sides.into_iter().flat_map(code_blocks).collect();
-    code_blocks(merged).iter().all(|it| known.contains(it))
+/// The language of a code block is unknown, so the block must be one that a side wrote. So must a definition of several lines.
+fn keeps_blocks(merged: Lines<'_>, sides: [Lines<'_>; 2]) -> bool {
+    let blocks = |lines| [code_blocks(lines), indented_blocks(lines)].concat();
+    let known: BTreeSet<_> = sides.into_iter().flat_map(blocks).collect();
+    blocks(merged).iter().all(|it| known.contains(it))
 }
 
-/// Returns the fenced blocks. A block that is never closed is represented by its first line.
+/// Returns the indented code blocks outside lists, and the definitions that continue on indented lines.
+fn indented_blocks(lines: Lines<'_>) -> Vec<Lines<'_>> {
+    let is_blank = |line: &&str| line.trim().is_empty();
+    let is_margin = |line: &&str| line.starts_with(|c: char| !c.is_whitespace());
+    let mut blocks = Vec::new();
+    for part in lines.chunk_by(|_, next| !is_margin(next)) {
+        let part = &part[..part
+            .iter()
+            .rposition(|it| !is_blank(it))
+            .map_or(0, |at| at + 1)];
+        match part {
+            [first, _, ..] if first.starts_with('[') && first.contains("]:") => blocks.push(part),
+            [first, blank, rest @ ..] if is_blank(blank) && strip_list_marker(first).is_none() => {
+                let is_code =
+                    |it: &&str| is_blank(it) || it.starts_with("    ") || it.starts_with('\t');
+                blocks.extend(rest.iter().all(is_code).then_some(rest));
+            }
+            _ => {}
+        }
+    }
+    blocks
+}
+
+/// Returns the fenced blocks. A block that is never closed runs to the end.
 fn code_blocks(mut lines: Lines<'_>) -> Vec<Lines<'_>> {
     let mut blocks = Vec::new();
     while let Some((start, opening)) =
@@ -26,7 +50,10 @@ fn code_blocks(mut lines: Lines<'_>) -> Vec<Lines<'_>> {
     {
         lines = &lines[start..];
         let closes = |line: &&str| Fence::of(line).is_some_and(|it| it.closes(&opening));
-        let end = lines[1..].iter().position(closes).map_or(1, |at| at + 2);
+        let end = lines[1..]
+            .iter()
+            .position(closes)
+            .map_or(lines.len(), |at| at + 2);
         blocks.push(&lines[..end]);
         lines = &lines[end..];
     }

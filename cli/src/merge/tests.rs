@@ -3,7 +3,7 @@ use std::process::Command;
 
 use fastrand::Rng;
 
-use super::{text, Kind};
+use super::{text, words, Kind};
 
 /// Merges texts in which `|` stands for a line break.
 fn merged(base: &str, ours: &str, theirs: &str) -> Option<String> {
@@ -311,4 +311,48 @@ fn edits_that_do_not_overlap_merge_as_in_git() -> anyhow::Result<()> {
         compared += 1;
     }
     Ok(())
+}
+
+#[test]
+fn changes_to_two_parts_of_a_value_with_spaces_or_of_a_link_conflict() {
+    for [base, ours, theirs] in [
+        ["10 May 2027", "10 June 2027", "31 May 2027"],
+        ["May 10, 2027", "June 10, 2027", "May 31, 2027"],
+        ["28 Feb 2028", "29 Feb 2028", "28 Feb 2029"],
+        ["10:30 am", "11:30 am", "10:30 pm"],
+        ["1 200 eur", "2 200 eur", "1 500 eur"],
+        ["5月10日", "6月10日", "5月31日"],
+        ["三百五十円", "四百五十円", "三百六十円"],
+        [
+            "<my docs/old pic.png>",
+            "<our docs/old pic.png>",
+            "<my docs/old img.png>",
+        ],
+        [
+            "[[Trip Plans/Day one]]",
+            "[[Work Plans/Day one]]",
+            "[[Trip Plans/Day two]]",
+        ],
+    ] {
+        assert_eq!(words(base, ours, theirs), None, "{base}");
+    }
+    let merged = words("- [ ] milk", "- [x] milk", "- [ ] oat milk");
+    assert_eq!(merged.as_deref(), Some("- [x] oat milk"));
+}
+
+#[test]
+fn indented_and_unclosed_blocks_are_never_combined() {
+    let merge = |base: &str, ours: &str, theirs: &str| text(base, ours, theirs, Kind::Prose);
+    for (base, is_code) in [
+        ("text\n\n    a=1\n    b=2\n    c=3\n", true),
+        ("~~~\na=1\nb=2\nc=3\n", true),
+        ("- item\n\n    a=1\n    b=2\n    c=3\n", false),
+    ] {
+        let merged = merge(base, &base.replace('1', "5"), &base.replace('3', "7"));
+        assert_eq!(merged.is_none(), is_code, "{base}");
+    }
+    for start in ["[^1]: Smith 2020,\n    page ", "[d]:\n  /"] {
+        let [ours, theirs] = ["12", "99"].map(|it| format!("a\n\n{start}{it}\n"));
+        assert_eq!(merge("a\n", &ours, &theirs), None, "{start}");
+    }
 }
