@@ -67,6 +67,8 @@ struct Inbound<'a, 'p> {
     repaired: BTreeSet<DocumentName>,
     /// The notes that this batch lists again, because their deletion crossed an edit.
     relisted: Vec<DocumentName>,
+    /// The paths of the conflict copies that this batch creates as notes.
+    new_copies: BTreeSet<String>,
 }
 
 /// Applies one batch of file changes to the notes, and repairs the `crossed` ones.
@@ -88,6 +90,7 @@ pub(super) fn run(
         unconfirmed: BTreeMap::new(),
         repaired: BTreeSet::new(),
         relisted: Vec::new(),
+        new_copies: BTreeSet::new(),
         pass,
         batch,
         state,
@@ -272,12 +275,13 @@ impl Inbound<'_, '_> {
         let Some(resolution) = Resolution::of(self.batch, self.state, document, &doc)? else {
             return Ok(false);
         };
-        if !resolution.rejected.is_empty() && !self.knows_copies_of(path) {
-            return Ok(true);
-        }
+        // The notebook is stored last, so a copy must be listed in an earlier batch than the repair that relies on it.
+        let mut has_copies = true;
         for version in &resolution.rejected {
-            let cause = "two overlapping changes crossed on their way to the relay";
-            self.keep_version(path, version, cause)?;
+            has_copies &= self.keep_as_note(path, version)?;
+        }
+        if !has_copies {
+            return Ok(true);
         }
         let note = Markdown::of(&doc).render();
         if resolution.is_partial && !resolution.rejected.contains(&note) {
@@ -293,6 +297,35 @@ impl Inbound<'_, '_> {
             self.actions.push(("repaired", path.to_owned(), None));
         }
         Ok(true)
+    }
+
+    /// Returns whether `path` has a conflict copy with this content. Otherwise creates its note, once all copies are downloaded.
+    ///
+    /// Each author of a crossing does this at the same moment. A file would be imported once per mirror, but they all choose one document.
+    fn keep_as_note(&mut self, path: &str, bytes: &[u8]) -> Result<bool> {
+        let (content, first) = (hash(bytes), paths::conflict_copy(path, |_| true));
+        let name = format!("{}~{}", shorten(to_name(&first)), &content[..12]);
+        let copies = (self.layout.paths.iter()).filter(|(document, copy)| {
+            copy.starts_with(to_name(&first)) || document.as_str().starts_with(&name)
+        });
+        let mut are_known = true;
+        for (document, copy) in copies {
+            if (self.batch.load(document)).is_ok_and(|it| self.has_content(&it, copy, &content)) {
+                return Ok(true);
+            }
+            are_known &= self.pass.relay.is_current(document);
+        }
+        if are_known {
+            let (document, file) = (self.batch.allocate(&name), Markdown::parse(bytes)?);
+            let copy = paths::conflict_copy(path, |it| self.is_free(it));
+            self.batch
+                .seed(&document, |edit| file.write(edit, &Markdown::default()))?;
+            self.batch.list_as(&document, to_name(&copy))?;
+            let cause = "two overlapping changes crossed on their way to the relay";
+            self.log.conflict(path, &copy, cause);
+            self.new_copies.insert(copy);
+        }
+        Ok(false)
     }
 
     /// Unlists the note of a deleted file. A note that was edited or renamed meanwhile stays, and gets a new file.
@@ -520,7 +553,9 @@ impl Inbound<'_, '_> {
     }
 
     fn is_free(&self, path: &str) -> bool {
-        self.state.is_free(path) && self.layout.owner(path).is_none()
+        self.state.is_free(path)
+            && self.layout.owner(path).is_none()
+            && !self.new_copies.contains(path)
     }
 
     fn create(&mut self, path: &str, saved: &Saved, bytes: &[u8]) -> Result<Synced> {
@@ -620,8 +655,7 @@ impl Inbound<'_, '_> {
         if matches!(self.pass.relay, Relay::None) {
             return Ok(Some(document));
         }
-        // Mirrors that repair one crossing make different conflict copies at the same moment, and a relay that loses its data also
-        // loses their claims.
+        // Mirrors often make different conflict copies at the same moment, and a relay that loses its data also loses their claims.
         let (mut is_claimed, mut is_contested) = (false, paths::is_conflict_copy(name));
         for (claimant, claimed) in self.claims.get(&document).into_iter().flatten() {
             is_claimed |= claimant == self.pass.claimant && claimed == content;
