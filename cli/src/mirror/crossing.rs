@@ -27,6 +27,7 @@ use self::record::{digest, Head};
 use super::state::State;
 use crate::batch::Batch;
 use crate::markdown::{self, Markdown};
+use crate::note::{BODY, META, TAGS};
 
 /// How deep the search for a merge base follows earlier crossings. Beyond that, different texts conflict.
 const BASE_DEPTH_MAX: usize = 8;
@@ -55,7 +56,7 @@ impl Memory {
 
 /// Makes `file` the content of a note that needs no repair.
 pub(super) fn save(doc: &mut Doc, file: &Markdown, now_ms: u64) -> Result<()> {
-    record::write(doc, file, &[], now_ms)
+    record::write(doc, file, None, now_ms)
 }
 
 /// Returns whether the text with this hash is that of a head, or is marked as missing.
@@ -93,7 +94,7 @@ impl Resolution {
             [only] => only.version == *doc.version(),
             _ => false,
         };
-        if is_plain && !record::has_missing(doc) {
+        if is_plain && !record::has_missing(doc, &VersionVector::new()) {
             return Ok(None);
         }
         let log = batch.log(document)?;
@@ -108,7 +109,7 @@ impl Resolution {
             }
         }
         let file = Markdown::parse(&self.content)?;
-        record::write(doc, &file, &self.rejected, now_ms)
+        record::write(doc, &file, Some(&self.rejected), now_ms)
     }
 
     fn find(doc: &Doc, history: History<'_>, memory: &Memory) -> Option<Self> {
@@ -121,7 +122,11 @@ impl Resolution {
                 found.supplied.push(digest);
             }
         }
-        let mut kept: BTreeSet<_> = note.heads.iter().flat_map(|it| it.kept.clone()).collect();
+        let mut kept: BTreeSet<_> = note
+            .heads
+            .iter()
+            .flat_map(|it| it.kept.clone().unwrap_or_default())
+            .collect();
         kept.insert(digest(&found.content));
         found.rejected.retain(|it| kept.insert(digest(it)));
 
@@ -149,7 +154,7 @@ impl Resolution {
 
 /// A note at its current version, or at the base of a merge.
 struct Note<'a> {
-    version: &'a VersionVector,
+    doc: &'a Doc,
     /// The character-by-character merge.
     text: Vec<u8>,
     heads: Vec<Head>,
@@ -161,7 +166,7 @@ struct Note<'a> {
 impl<'a> Note<'a> {
     fn new(doc: &'a Doc, history: History<'a>, memory: &'a Memory, depth: usize) -> Self {
         Self {
-            version: doc.version(),
+            doc,
             text: Markdown::of(doc).render(),
             heads: Head::all(doc),
             history,
@@ -207,7 +212,7 @@ impl<'a> Note<'a> {
     }
 
     fn covers(&self, version: &VersionVector) -> bool {
-        version.includes(self.version)
+        version.includes(self.doc.version())
     }
 
     fn version_of_heads(&self) -> VersionVector {
@@ -222,8 +227,12 @@ impl<'a> Note<'a> {
         (self.merge(&own.before, &own.after, &rest)? == self.text).then_some(rest)
     }
 
-    /// Returns whether the CRDT has combined this mirror's edit and another head as the three-way merge would. This needs no log.
+    /// Returns whether the CRDT has combined this mirror's save and another head as the three-way merge would. This needs no log.
     fn is_merge_of(&self, own: &Head, other: &Head) -> bool {
+        // The text before a repair is no merge base, and a repair that lacked a text has not deleted its changes.
+        if own.kept.is_some() || record::has_missing(self.doc, &own.version) {
+            return false;
+        }
         let rest = self
             .memory
             .edit(&own.content)
@@ -260,7 +269,11 @@ impl<'a> Note<'a> {
         let content = content.or_else(|| self.memory.file.clone());
         found.content = content.unwrap_or_else(|| self.text.clone());
         if !self.covers(&covered) && self.add_apps(&mut found, &covered).is_none() {
-            found.rejected.push(self.text.clone());
+            let changes = self.doc.changes_since(&covered).containers;
+            let mut paths = changes.iter().map(|it| it.0.to_string());
+            if paths.any(|it| [BODY, META, TAGS].contains(&&*it)) {
+                found.rejected.push(self.text.clone());
+            }
             found.is_partial = true;
         }
         found.is_partial |= !found.missing.is_empty();
@@ -285,7 +298,9 @@ impl<'a> Note<'a> {
     }
 
     fn base_at(&self, version: &VersionVector) -> Option<Vec<u8>> {
-        let doc = (self.depth < BASE_DEPTH_MAX).then(|| self.history.doc_at(version))??;
+        // A repair that lacked a text has not deleted its changes, although it would seem so against a base that has them.
+        let is_usable = self.depth < BASE_DEPTH_MAX && !record::has_missing(self.doc, version);
+        let doc = is_usable.then(|| self.history.doc_at(version))??;
         let log = self.history.0.iter().filter(|it| version.includes(it.to()));
         let (log, memory): (Vec<_>, _) = (log.cloned().collect(), Memory::default());
         let base = Note::new(&doc, History(&log), &memory, self.depth + 1).resolve();

@@ -19,8 +19,8 @@ struct Record {
     /// The note's version after the edit and before this record, in Base64.
     version: String,
     content: String,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    kept: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    kept: Option<Vec<String>>,
 }
 
 /// A save or a repair that no later one has seen.
@@ -30,8 +30,8 @@ pub(super) struct Head {
     pub(super) version: VersionVector,
     /// The [`digest`] of the note's file at that version.
     pub(super) content: String,
-    /// The digests of the texts that a repair has kept as conflict copies.
-    pub(super) kept: Vec<String>,
+    /// The digests of the texts that a repair has kept as conflict copies, or `None` for a save.
+    pub(super) kept: Option<Vec<String>>,
 }
 
 impl Head {
@@ -67,14 +67,19 @@ pub(super) fn digest(bytes: &[u8]) -> String {
 }
 
 /// Makes `file` the content of a note, and this edit its only head. The `kept` texts must have their conflict copies.
-pub(super) fn write(doc: &mut Doc, file: &Markdown, kept: &[Vec<u8>], now_ms: u64) -> Result<()> {
+pub(super) fn write(
+    doc: &mut Doc,
+    file: &Markdown,
+    kept: Option<&[Vec<u8>]>,
+    now_ms: u64,
+) -> Result<()> {
     let current = Markdown::of(doc);
     file.write(&mut doc.edit(now_ms), &current)?;
     let record = serde_json::to_string(&Record {
         format: FORMAT,
         version: BASE64.encode(doc.version().encode()),
         content: digest(&file.render()),
-        kept: kept.iter().map(|it| digest(it)).collect(),
+        kept: kept.map(|it| it.iter().map(|it| digest(it)).collect()),
     })?;
     doc.edit(now_ms).map(FILE).set(SAVE, record.as_str())?;
     Ok(())
@@ -85,9 +90,12 @@ pub(super) fn is_missing(doc: &Doc, digest: &str) -> bool {
     doc.map(FILE).has(&format!("{MISSING}{digest}"))
 }
 
-pub(super) fn has_missing(doc: &Doc) -> bool {
+/// Returns whether a repair outside `version` has marked a text as missing.
+pub(super) fn has_missing(doc: &Doc, version: &VersionVector) -> bool {
     let keys = doc.map(FILE).keys();
-    keys.iter().any(|it| it.starts_with(MISSING))
+    let keys = keys.iter().filter(|it| it.starts_with(MISSING));
+    let mut marks = keys.flat_map(|it| doc.map(FILE).conflicts(it));
+    marks.any(|it| !version.contains(it.dot))
 }
 
 pub(super) fn set_missing(

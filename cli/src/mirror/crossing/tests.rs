@@ -123,13 +123,15 @@ fn crossed_edits_end_as_offline_edits_do_in_either_order_of_arrival() -> Result<
 
 #[test]
 fn repairs_that_cross_each_other_come_to_an_end() -> Result<()> {
-    let none = Memory::default();
+    let bystander = Memory::default();
     for [base, first, second] in PAIRS {
         let note = Note::new(base)?;
         let mut note = note.edited(1, first)?.with(&note.edited(2, second)?);
         let content = note.files()?.remove(0);
         for _ in 0..2 {
-            note = note.repaired(1, &none)?.with(&note.repaired(2, &none)?);
+            note = note
+                .repaired(1, &bystander)?
+                .with(&note.repaired(2, &bystander)?);
             assert_eq!(note.files()?, [content.as_str()]);
         }
         let (doc, memory) = (note.doc(0)?, memory(base, &content));
@@ -207,6 +209,60 @@ fn crossing_in_a_checkpoint_is_repaired_by_one_author_and_completed_by_the_other
 }
 
 #[test]
+fn change_outside_the_file_does_not_make_the_character_merge_a_conflict_copy() -> Result<()> {
+    let [base, ours] = ["tea for 100 eur\n", "tea for 150 eur\n"];
+    let note = Note::new(base)?;
+    let note = note
+        .edited(1, ours)?
+        .with(&note.edited(2, "tea for 200 eur\n")?);
+    let note = note.changed(11, |doc| {
+        doc.edit(1).map("other").set("key", true)?;
+        Ok(())
+    })?;
+    assert_eq!(note.compacted()?.files_with(&memory(base, ours))?, [ours]);
+    let typed = note.edited(11, "tea for 250 eur\nmilk\n")?.compacted()?;
+    assert_eq!(typed.files_with(&memory(base, ours))?.len(), 2);
+    Ok(())
+}
+
+#[test]
+fn repair_that_lacked_a_text_does_not_undo_it_in_a_later_save() -> Result<()> {
+    let [base, first, second] = [
+        "a 1\n\nb 1\n\nc 1\n",
+        "a 2\n\nb 1\n\nc 1\n",
+        "a 2\n\nb 2\n\nc 1\n",
+    ];
+    let note = Note::new(base)?;
+    let (saved, other) = (note.edited(1, first)?, "a 3\n\nb 1\n\nc 1\n");
+    let blind = saved.clone().with(&note.edited(2, other)?);
+    let repair = blind
+        .compacted()?
+        .repaired(2, &memory(base, other))?
+        .0
+        .pop();
+    let mut all = saved.edited(1, second)?.with(&blind);
+    all.0.extend(repair);
+    let files = BTreeSet::from_iter(all.files_with(&memory(first, second))?);
+    assert_eq!(files, [second, other].map(str::to_owned).into());
+    Ok(())
+}
+
+#[test]
+fn repairs_that_delete_different_copies_of_a_doubled_line_keep_one() -> Result<()> {
+    let note = Note::new("a\n")?;
+    let note = note.edited(1, "a\nb\n")?.with(&note.edited(2, "a\nb\n")?);
+    let repair = |replica, line: usize| {
+        note.changed(replica, |doc| {
+            doc.edit(1).text(BODY).delete(line * 2..line * 2 + 2)?;
+            Resolution::with_content(b"a\nb\n".into()).store(doc, 1)
+        })
+    };
+    let both = repair(1, 1)?.with(&repair(2, 2)?);
+    assert_eq!(both.files_with(&memory("a\nb\nb\n", "a\nb\n"))?, ["a\nb\n"]);
+    Ok(())
+}
+
+#[test]
 fn crossed_edits_of_different_lines_merge_without_a_log() -> Result<()> {
     let note = Note::new("a 1\n\nb 1\n")?;
     let own = memory("a 1\n\nb 1\n", "a 2\n\nb 1\n");
@@ -216,7 +272,10 @@ fn crossed_edits_of_different_lines_merge_without_a_log() -> Result<()> {
             .with(&note.edited(other, "a 1\n\nb 3\n")?);
         let repaired = both.compacted()?.repaired(1, &own)?.compacted()?;
         assert_eq!(repaired.files()?, ["a 2\n\nb 3\n"]);
-        assert!(!record::has_missing(&repaired.doc(0)?));
+        assert!(!record::has_missing(
+            &repaired.doc(0)?,
+            &VersionVector::new()
+        ));
     }
     Ok(())
 }
@@ -250,7 +309,7 @@ fn save_that_is_uploaded_after_another_has_arrived_is_still_merged() -> Result<(
 #[test]
 fn save_is_a_head_in_any_note_but_not_after_a_restore() -> Result<()> {
     let plain = Note(Vec::new()).changed(10, |doc| {
-        doc.edit(1).text(crate::note::BODY).insert(0, "a\n")?;
+        doc.edit(1).text(BODY).insert(0, "a\n")?;
         Ok(())
     })?;
     let old = plain.changed(1, |doc| save(doc, &Markdown::of(doc), 1))?;

@@ -68,7 +68,7 @@ impl Story {
                 ..MemoryStore::default()
             },
             relay: MemoryStore::default(),
-            combines: seed % 4 != 0,
+            combines: !seed.is_multiple_of(4),
             has_command: seed % 4 < 2,
             typed: [(0, 0, 100), (0, 1, 100), (1, 0, 100), (1, 1, 100)].into(),
             replaced: BTreeSet::new(),
