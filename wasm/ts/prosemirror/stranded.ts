@@ -82,15 +82,19 @@ export class Stranded {
     }
     const nearLosers = new Set([...this.losing].flatMap((link) => byLink.get(link)!.map(({ line }) => line)));
     let [line, id, last]: [StoredLine?, string?, Atom?] = [];
+    let wasUnderMark = false;
     for (const atom of all) {
-      [line, id] = [atom.line, markerIdOf(atom.attributes) ?? (atom.line === line ? id! : "")];
+      const isUnderMark = movesOver(atom).length > 0;
+      // Text that follows the deletion mark in the same line is from a later block, which the mover has joined to an earlier one.
+      const continuesBlock: boolean = atom.line === line && (isUnderMark || !wasUnderMark || idOf(line.descriptor) === id);
+      [line, id, wasUnderMark] = [atom.line, markerIdOf(atom.attributes) ?? (continuesBlock ? id! : ""), isUnderMark];
       // Text that is typed at the start of a line precedes the deletion mark if other lines were inserted there too.
       const isStray = (this.homes.get(id)?.[0]!.line ?? line) !== line && idOf(line.descriptor) !== id;
       if (atom.copy && (losers.has(atom) || this.losing.has(atom.copy.link))) continue;
       if (idOf(line.descriptor) === id) this.inOwnLine.add(atom);
       // Another mark of the same name may hide the move's mark from the end of a word.
       const isContinued = last !== undefined && !last.isTerminator && last.at + last.length === atom.at && formatDot(plus(last, last.count)) === formatDot(atom);
-      if (isContinued || movesOver(atom).length > 0 || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
+      if (isContinued || isUnderMark || ((isStray || nearLosers.has(line)) && !atom.copy?.link.line)) this.candidates.add((last = atom));
     }
     this.placeCandidates();
   }
