@@ -77,17 +77,24 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
     log.push(`sync ${who} and ${other} -> ${linesOf(user.view.state.doc)}`);
   }
   await sync(...users);
-  const page = current.nodeOf(schema, users[0].text);
+  const problems = problemsOf(users, written, deleted, restored);
+  if (!(await collected(users[0])).eq(current.nodeOf(schema, users[0].text))) problems.push("collecting tombstones changes the page");
+  // Each of these edits first stores the page as it is displayed.
+  for (const { view } of users.slice(0, 2)) view.dispatch(view.state.tr.insertText("!", 1));
+  await sync(...users);
+  return [[...problems, ...problemsOf(users, written, deleted, restored)], [...log, linesOf(users[0].view.state.doc)]];
+}
+
+function problemsOf(users: readonly Editor[], written: ReadonlyMap<string, unknown>, deleted: ReadonlySet<string>, restored: ReadonlySet<string>): string[] {
+  const [page, third] = [current.nodeOf(schema, users[0]!.text), users[2]!.binding];
   // An older client can carry a word to the other side of its space.
   const shown = third === current ? wordsOf(page) : (linesOf(page).match(/w\d+x/g) ?? []).map((word) => `${word} `);
-  const problems = [
+  return [
     ...users.slice(0, 2).flatMap(({ errors, view }) => (view.state.doc.eq(page) ? errors : "an editor differs from the stored page")),
     ...[...written.keys()].flatMap((word) => (shown.includes(word) || deleted.has(word) ? [] : `${word}is lost`)),
     // An undone deletion of words has no link.
     ...shown.flatMap((word, i) => (third === current && shown.indexOf(word) < i && !restored.has(word) ? `${word}is doubled` : [])),
-    ...((await collected(users[0])).eq(page) ? [] : ["collecting tombstones changes the page"]),
   ];
-  return [problems, [...log, linesOf(page)]];
 }
 
 async function expectNoProblems(third: typeof current): Promise<void> {

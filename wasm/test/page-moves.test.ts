@@ -29,6 +29,18 @@ const list = (...items: string[]): Node => node("list", ...items.map((text) => n
 const drag = (words: string, target: string): Edit => edit(words, (tr, from, to) => tr.delete(from, to).insertText(words, positionOf(tr.doc, target) + target.length));
 const read = ({ doc }: { readonly doc: Doc }): Node => nodeOf(schema, doc.text("page"));
 
+/** Two editors of a page, once with each order of their replica IDs. That order breaks the ties of a merge. */
+async function* inBothOrders(blocks: readonly Node[]): AsyncGenerator<[Editor, Editor]> {
+  const orders = new Set<boolean>();
+  for (let seed = 1; orders.size < 2; seed += 1) {
+    seedRandomness(seed);
+    const [ada, bob] = await editors(blocks);
+    const order = ada.doc.replica < bob.doc.replica;
+    if (!orders.has(order)) yield [ada, bob];
+    orders.add(order);
+  }
+}
+
 /** Syncs, and checks that all editors display the stored page, also after each of them has tidied it. */
 async function merged(...users: Editor[]): Promise<Node> {
   await sync(...users);
@@ -61,14 +73,29 @@ test.each<[string, Edit, Edit, string]>([
   ["a word that the mover has deleted and typed again", all(remove("10"), typeAfter("pay ", "10"), move("pay")), remove("10"), "top|end|pay 10 euros"],
   ["a deletion that was undone", move("pay"), all(remove("10"), undo), "top|end|pay 10 euros"],
   ["the deletion of the whole block, which survives", move("pay"), removeBlock("pay"), "top|end|pay 10 euros"],
+  ["typing at its start, after the mover has joined the blocks around it", all(move("pay", 0), join("end")), typeBefore("pay", "do "), "do pay 10 euros|topend"],
   ["new lines beside the block, which stay", move("pay"), all(typeAfter("top", "A"), split("A"), typeBefore("end", "B")), "top|A|Bend|pay 10 euros"],
 ])("a move merges with %s", async (_, first, second, lines) => {
-  for (const seed of SEEDS) {
-    seedRandomness(seed);
-    const [ada, bob] = await editors(THREE);
+  for await (const [ada, bob] of inBothOrders(THREE)) {
     first(ada);
     second(bob);
-    expect(linesOf(await merged(ada, bob)), `seed ${seed}`).toBe(lines);
+    expect(linesOf(await merged(ada, bob))).toBe(lines);
+  }
+});
+
+test.each<[string, Edit, Edit]>([
+  ["join two blocks", all(move("bbb"), removeBlock("eee"), removeBlock("ccc"), join("aaa")), all(move("bbb"), join("eee"), typeBefore("eee", "rrr "))],
+  ["reorder words", all(join("ccc"), move("aaa"), move("bbb", 1), split("bbb"), join("aaa")), all(move("ddd"), move("ddd", 0))],
+])("two users keep every word once if storing the page as displayed would %s", async (_, first, second) => {
+  for await (const [ada, bob] of inBothOrders([p("top"), p("aaa bbb "), p("ccc ddd "), p("eee fff ")])) {
+    first(ada);
+    second(bob);
+    await sync(ada, bob);
+    const letters = (): string[] => Array.from(read(ada).textContent).sort();
+    const before = letters();
+    for (const user of [ada, bob]) all(typeAfter("top", "!"), remove("!"))(user);
+    await sync(ada, bob);
+    expect(letters(), linesOf(read(ada))).toEqual(before);
   }
 });
 

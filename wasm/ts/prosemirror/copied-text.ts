@@ -18,8 +18,24 @@ interface Dropped {
   readonly parts: (Source & { readonly text: string })[];
 }
 
-/** Sets `copied` in the runs of the edited lines. */
-export function findCopiedText({ old, edited, replaced, moved }: Matching): void {
+const copiesOf = (run: Run, { parts }: Dropped): Run[] => parts.map(({ source, at, text }) => ({ ...run, text, copied: { source, at } }));
+
+/** The part `from..to` of a dropped text. */
+function slice({ line, text, parts }: Dropped, from: number, to: number): Dropped {
+  let start = 0;
+  const within = parts.flatMap((part) => {
+    const [first, last] = [Math.max(0, from - start), Math.max(0, to - start)];
+    start += part.text.length;
+    return first < Math.min(last, part.text.length) ? { ...part, at: part.at + first, text: part.text.slice(first, last) } : [];
+  });
+  return { line, text: text.slice(from, to), parts: within };
+}
+
+/**
+ * Sets `copied` in the runs of the edited lines. A repair only puts text back where it was displayed, so it also links a part of a deleted
+ * text, and text that stays in its block.
+ */
+export function findCopiedText({ old, edited, replaced, moved }: Matching, isRepair: boolean): void {
   const isNew = ({ kept, copied, text }: Run): boolean => !kept && !copied && text.length >= LENGTH_MIN;
   const lines = [...edited].filter(([line, runs]) => !moved.has(line) && runs.some(isNew));
   if (lines.length === 0) return;
@@ -41,12 +57,19 @@ export function findCopiedText({ old, edited, replaced, moved }: Matching): void
   const dropped = new Set(all.filter(({ text }) => text.trim().length >= LENGTH_MIN).sort((a, b) => b.text.length - a.text.length));
   if (dropped.size * lines.length > COMPARISONS_MAX) return;
   const divide = (line: Block, run: Run): Run[] => {
-    const found = isNew(run) ? [...dropped].find((one) => one.line !== old.get(line) && run.text.includes(one.text)) : undefined;
+    const whole = isRepair && isNew(run) && [...dropped].find((one) => one.text.includes(run.text));
+    if (whole) {
+      const from = whole.text.indexOf(run.text);
+      const to = from + run.text.length;
+      dropped.delete(whole);
+      for (const rest of [slice(whole, 0, from), slice(whole, to, Infinity)]) if (rest.text.length >= LENGTH_MIN) dropped.add(rest);
+      return copiesOf(run, slice(whole, from, to));
+    }
+    const found = isNew(run) ? [...dropped].find((one) => (isRepair || one.line !== old.get(line)) && run.text.includes(one.text)) : undefined;
     if (!found) return run.node.isText && run.text === "" ? [] : [run];
     dropped.delete(found);
     const index = run.text.indexOf(found.text);
-    const copies = found.parts.map(({ source, at, text }) => ({ ...run, text, copied: { source, at } }));
-    return [...divide(line, { ...run, text: run.text.slice(0, index) }), ...copies, ...divide(line, { ...run, text: run.text.slice(index + found.text.length) })];
+    return [...divide(line, { ...run, text: run.text.slice(0, index) }), ...copiesOf(run, found), ...divide(line, { ...run, text: run.text.slice(index + found.text.length) })];
   };
   for (const [line, runs] of lines) edited.set(line, runs.flatMap((run) => divide(line, run)));
 }

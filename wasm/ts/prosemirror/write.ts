@@ -40,21 +40,34 @@ export function write(page: Page, doc: Node, hunks: readonly Hunk[], newId = ran
   const shown = page.doc;
   tidy(page);
   if (page.hasCopies) linkWinners(page, newId);
-  if (page.doc !== shown) hunks = narrow(page.doc, doc, [changedRange(page.doc, doc)]);
+  if (page.doc !== shown) {
+    // Tidying can change how entangled lines are displayed. Mixed with the edit, their repair would be stored as new words.
+    (page.text as TextNode).session.transact(() => repair(page, shown, newId), false);
+    if (page.doc.eq(shown)) page.adopt(shown);
+    else hunks = narrow(page.doc, doc, [changedRange(page.doc, doc)]);
+  }
   // What is hidden of a losing copy depends on the text of the winner, so any edit deletes it.
   if (page.hasCopies || !writeInline(page, doc, hunks)) writeBlocks(page, doc, hunks, newId);
   page.refresh();
-  // After a merge, the reader may display lines otherwise than they are stored, and an edit nearby can change how it does.
-  // Such lines are then stored as displayed: first around the difference, and if that is not enough, in the whole page.
+  if (!repair(page, doc, newId) && page.doc.textContent !== doc.textContent) {
+    throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
+  }
+}
+
+/**
+ * After a merge, the reader may display lines otherwise than they are stored, and an edit nearby can change how it does. Such lines are then
+ * stored as `doc` has them: first around the difference, and if that is not enough, in the whole page. Returns whether that has succeeded.
+ */
+function repair(page: Page, doc: Node, newId: NewId): boolean {
   for (const margin of [1, Infinity]) {
-    if (hasSameBlocks(page.doc, doc)) return;
+    if (hasSameBlocks(page.doc, doc)) return true;
     tidy(page);
     const range = changedRange(page.doc, doc);
     const [first, last] = [doc.resolve(range.fromB).index(0) - margin, doc.resolve(range.toB).index(0) + margin];
     new Writer(page, wholePage(page, doc), narrow(page.doc, doc, [range]), newId, [first, doc.childCount - last]).write();
     page.refresh();
   }
-  if (page.doc.textContent !== doc.textContent) throw new DriftwoodError("EDIT_CONFLICT", "an edit could not be stored as it was made; check the page and repeat the edit");
+  return hasSameBlocks(page.doc, doc);
 }
 
 /**
@@ -124,14 +137,14 @@ class Writer {
     private readonly scope: Scope,
     hunks: readonly Hunk[],
     private readonly newId: NewId,
-    /** Stores all top-level blocks as displayed, but for so many at the start and at the end. */
-    private readonly normalize: readonly [start: number, end: number] = [Infinity, 0],
+    /** Makes the write a repair, which stores all top-level blocks as displayed, but for so many at the start and at the end. */
+    private readonly normalize?: readonly [start: number, end: number],
     /** Lines to write anew. */
     renewed: readonly Block[] = [],
   ) {
     this.blocks = scope.after;
     this.matching = match(scope.before, this.blocks, hunks, new Set([...renewed, ...this.misplacedLines()]));
-    findCopiedText(this.matching);
+    findCopiedText(this.matching, normalize !== undefined);
     this.unknown = unknownContainers(scope.before, this.blocks, this.matching);
     this.edits = new Edits(page.schema, page.text, page.random);
   }
@@ -149,8 +162,9 @@ class Writer {
   }
 
   private isNormalized(block: Block): boolean {
-    const { parent, index } = block;
-    return parent?.parent ? this.isNormalized(parent) : index >= this.normalize[0] && index <= (parent?.children.length ?? 0) - this.normalize[1];
+    const [{ parent, index }, { normalize }] = [block, this];
+    if (!normalize) return false;
+    return parent?.parent ? this.isNormalized(parent) : index >= normalize[0] && index <= (parent?.children.length ?? 0) - normalize[1];
   }
 
   /** The lines to normalize that are stored out of document order. */
