@@ -16,7 +16,6 @@ const CEILINGS: Record<Anomaly, number> = {
   "deleted with its row or column": 0.06,
   "missing from a restored row or column": 0.004,
   "doubled by an undone deletion": 0.004,
-  "doubled by two rewrites": 0.004,
   "back through another user's undo": 0.05,
   "back with a block that was deleted while it moved": 0.14,
   "back through a concurrent rewrite": 0.01,

@@ -9,7 +9,6 @@ export type Anomaly =
   | "deleted with its row or column"
   | "missing from a restored row or column"
   | "doubled by an undone deletion"
-  | "doubled by two rewrites"
   | "back through another user's undo"
   | "back with a block that was deleted while it moved"
   | "back through a concurrent rewrite";
@@ -19,6 +18,8 @@ interface Change {
   readonly kind: "deletion" | "block deletion" | "undone deletion" | "move" | "undone move" | "rewrite";
   /** Whether it stored the word again without a link. */
   readonly isUnlinked: boolean;
+  /** Whether it stored the word's whole line again. */
+  readonly isWholeLine: boolean;
   /** The users who have received it. */
   readonly knownTo: Set<User>;
   /** The earlier changes that its author had not received. */
@@ -41,12 +42,13 @@ interface History {
 }
 
 interface Stored {
-  readonly copies: Map<string, { readonly identity: string; readonly isLinked: boolean; readonly block: string; readonly slots: readonly string[] }[]>;
+  readonly copies: Map<string, { readonly identity: string; readonly link: Link; readonly block: string; readonly slots: readonly string[] }[]>;
   /** The keys of all rows and columns. */
   readonly slots: Set<string>;
   readonly blocks: Set<string | undefined>;
 }
 
+type Link = readonly unknown[] | undefined;
 type Descriptor = { ids?: string[]; more?: { slot?: string[] }[] } | undefined;
 
 const wordsOf = (doc: Node): string[] => doc.textBetween(0, doc.content.size, " ").match(WORD) ?? [];
@@ -54,7 +56,7 @@ const countOf = (words: readonly string[], word: string): number => words.filter
 
 function stored({ text }: User): Stored {
   const result: Stored = { copies: new Map(), slots: new Set(), blocks: new Set() };
-  const linked: boolean[] = [];
+  const links: Link[] = [];
   let [line, start] = ["", 0];
   const endLine = (descriptor: Descriptor): void => {
     // A moved row or column is known by its first key, so that its move does not count as a deletion.
@@ -64,15 +66,14 @@ function stored({ text }: User): Stored {
     for (const { 0: word, index } of line.matchAll(WORD)) {
       // A cursor is a flag byte, eight bytes of replica ID, and the sequence number as a varint.
       const bytes = atob(text.cursor(start + index, "right"));
-      const copy = { identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11), isLinked: linked[start + index]!, block: descriptor?.ids?.at(-1) ?? "", slots };
+      const copy = { identity: bytes.slice(1, bytes.charCodeAt(9) < 0x80 ? 10 : 11), link: links[start + index], block: descriptor?.ids?.at(-1) ?? "", slots };
       result.copies.set(word, [...(result.copies.get(word) ?? []), copy]);
     }
     [line, start] = ["", start + line.length];
   };
   for (const { insert, attributes } of text.toDelta()) {
     line += typeof insert === "string" ? insert : "\ufffc";
-    const link = attributes?.["block:copy"] as string[] | undefined;
-    while (linked.length < start + line.length) linked.push(link !== undefined);
+    while (links.length < start + line.length) links.push(attributes?.["block:copy"] as Link);
     if (attributes?.["block"]) endLine(attributes["block"] as Descriptor);
   }
   endLine(undefined);
@@ -102,7 +103,9 @@ export class Ledger {
       const written = description.startsWith("paste") ? countOf(after, word) : 1;
       this.words.set(word, { author: user, deleters: new Set(), formerDeleters: new Set(), slots: new Set(), formerBlocks: new Set(), changes: [], written });
     }
-    const blocks = new Set([...now.copies.values()].flat().map(({ block }) => block));
+    // A block that is only emptied keeps its line, and one that is joined keeps its words.
+    const kept = new Set([...now.blocks, ...after.flatMap((word) => old.copies.get(word) ?? []).map(({ block }) => block)]);
+    const isDeletedWhole = (block: string): boolean => old.blocks.has(block) && !kept.has(block);
     for (const [word, { author, deleters, formerDeleters, slots, formerBlocks, changes }] of this.words) {
       const [was, is] = [old.copies.get(word) ?? [], now.copies.get(word) ?? []];
       const growth = countOf(after, word) - countOf(before, word);
@@ -112,13 +115,13 @@ export class Ledger {
       for (const copy of [...was, ...is]) for (const slot of copy.slots) slots.add(slot);
       const copy = is.find(({ identity }) => !was.some((other) => other.identity === identity));
       const add = (kind: Change["kind"]): unknown =>
-        changes.push({ kind, isUnlinked: copy?.isLinked === false, knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
+        changes.push({ kind, isUnlinked: copy !== undefined && !copy.link, isWholeLine: Boolean(copy?.link?.[4]), knownTo: new Set([user]), concurrent: changes.filter(({ knownTo }) => !knownTo.has(user)) });
       // A block that survives its deletion also has the words that were deleted from it before.
-      if (was.length === 0 && [...formerBlocks].some((block) => old.blocks.has(block) && !now.blocks.has(block))) add("block deletion");
+      if (was.length === 0 && [...formerBlocks].some(isDeletedWhole)) add("block deletion");
       if (growth < 0) for (const { block } of was) formerBlocks.add(block);
-      if (growth < 0) add(was.some(({ block }) => blocks.has(block)) ? "deletion" : "block deletion");
+      if (growth < 0) add(was.some(({ block }) => isDeletedWhole(block)) ? "block deletion" : "deletion");
       else if (copy && isUndo) add(growth > 0 && formerDeleters.has(user) ? "undone deletion" : "undone move");
-      else if (copy && was.length > 0) add(copy.isLinked ? "move" : "rewrite");
+      else if (copy && was.length > 0) add(copy.link ? "move" : "rewrite");
     }
     return description;
   }
@@ -155,12 +158,11 @@ const isDeletion = ({ kind }: Change): boolean => kind === "deletion" || kind ==
 const isRewrite = ({ kind }: Change): boolean => kind === "rewrite";
 
 function causeOfDouble(changes: readonly Change[]): Anomaly | undefined {
-  if (changes.some(({ kind }) => kind === "undone deletion") && races(changes, isDeletion, () => true)) return "doubled by an undone deletion";
-  return races(changes, isRewrite, (other) => !isDeletion(other)) ? "doubled by two rewrites" : undefined;
+  return changes.some(({ kind }) => kind === "undone deletion") && races(changes, isDeletion, () => true) ? "doubled by an undone deletion" : undefined;
 }
 
 function causeOfReturn(changes: readonly Change[]): Anomaly | undefined {
-  if (races(changes, ({ kind }) => kind === "block deletion", ({ kind }) => kind.endsWith("move"))) return "back with a block that was deleted while it moved";
+  if (races(changes, ({ kind }) => kind === "block deletion", ({ kind, isWholeLine }) => kind.endsWith("move") && isWholeLine)) return "back with a block that was deleted while it moved";
   if (races(changes, isDeletion, isRewrite)) return "back through a concurrent rewrite";
   return changes.some(({ kind }) => kind.startsWith("undone")) ? "back through another user's undo" : undefined;
 }
