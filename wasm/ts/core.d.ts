@@ -351,6 +351,7 @@ export class RawDocument {
   /** The visible runs in order, flat: `[UTF-16 length, replica, first sequence number, characters, time]*`. */
   textDots(handle: Handle): (number | string)[];
   textRuns(handle: Handle, start: number, end: number): string;
+  textGap(handle: Handle, offset: number): string;
   textLineage(handle: Handle, dot: string): [offset?: number, isAlive?: boolean, first?: number, parent?: string, isRight?: boolean];
   /** Flat: `[name, value, start, is right, end, is right]*`. */
   textGapMarks(handle: Handle, start: number, end: number): unknown[];

@@ -63,6 +63,24 @@ impl<'a> TextRef<'a> {
         Ok(runs)
     }
 
+    /// Returns the tombstones at an offset in UTF-16 code units, in order.
+    ///
+    /// # Errors
+    /// See [`Self::slice`].
+    #[doc(hidden)]
+    pub fn gap_runs(&self, offset: usize) -> Result<Vec<DotRun>, EditError> {
+        let Some(text) = self.text() else {
+            return Ok(Vec::new());
+        };
+        let before = text
+            .chars
+            .resolve(Unit::Utf16, offset)?
+            .chars
+            .checked_sub(1);
+        let left = before.and_then(|index| text.chars.dot_at(index));
+        Ok(text.chars.gap_after(left).collect())
+    }
+
     /// Describes a character or tombstone. Returns `None` if the text has neither.
     #[doc(hidden)]
     pub fn lineage(&self, dot: Dot) -> Option<Lineage> {
@@ -147,9 +165,10 @@ impl TextEdit<'_> {
 
 impl Doc {
     /// Returns the characters that `delta` inserts as linked copies of characters which this replica has deleted. Call it
-    /// before merging the delta, and pass the result to [`Self::delete_characters`] afterwards.
+    /// before merging the delta, and pass the result to [`Self::delete_characters`] afterwards. `pending` holds the earlier
+    /// results that have not been passed there yet.
     #[doc(hidden)]
-    pub fn deleted_copies(&self, delta: &Delta) -> DotSet {
+    pub fn deleted_copies(&self, delta: &Delta, pending: &DotSet) -> DotSet {
         let (state, seen) = (self.inner.store(), self.version());
         let (mut found, mut ids) = (DotSet::new(), Vec::new());
         for (number, items) in &delta.items.bodies {
@@ -167,21 +186,27 @@ impl Doc {
                 }
             }
             if let Some(Body::Text(text)) = ids[*number as usize].map(|id| &state.get(id).body) {
-                text.find_deleted_copies(items, seen, &mut found);
+                text.find_deleted_copies(items, seen, pending, &mut found);
             }
         }
         found
     }
 
-    /// Deletes the live characters among `dots`, in an edit that is left uncommitted. Returns the events.
+    /// Deletes the live characters among `dots`, and erases those whose originals are erased. The edit is left uncommitted.
+    /// Returns the events.
     #[doc(hidden)]
     pub fn delete_characters(&mut self, dots: &DotSet, now_ms: u64) -> Changes {
         let state = self.inner.store();
-        let mut parts = Vec::new();
+        let (mut parts, mut erased) = (Vec::new(), DotSet::new());
         for (run, id) in dots.runs().flat_map(|run| state.dot_index.of(run)) {
             if let Body::Text(text) = &state.get(id).body {
                 for part in text.chars.alive_in(run) {
                     parts.push((state.containers.path(id), part));
+                }
+                if state.has_erasures() {
+                    let copies = text.copies(false);
+                    let deleted = copies.of(state.erased_dots()).intersection(dots);
+                    erased.extend(&copies.family(&deleted).difference(state.erased_dots()));
                 }
             }
         }
@@ -193,6 +218,7 @@ impl Doc {
                 let _ = text.delete(at.chars..at.chars + part.len as usize);
             }
         }
+        edit.erase_dots(&erased);
         edit.into_changes()
     }
 

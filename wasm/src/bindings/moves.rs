@@ -41,6 +41,19 @@ impl RawDocument {
         Ok(runs)
     }
 
+    /// The dots of the tombstones at an offset.
+    ///
+    /// # Errors
+    /// `OUT_OF_RANGE`, `SPLIT_SURROGATE`.
+    #[wasm_bindgen(js_name = textGap)]
+    pub fn text_gap(&self, handle: Handle, offset: usize) -> Result<String, Failure> {
+        let mut runs = String::new();
+        for run in self.read(handle, Kind::Text, |node| node.as_text().gap_runs(offset))?? {
+            push_run(&mut runs, run);
+        }
+        Ok(runs)
+    }
+
     /// A [`driftwood_crdt::Lineage`] as `[offset, is alive, first, parent?, is right?]`. It is empty for an unknown dot.
     ///
     /// # Errors

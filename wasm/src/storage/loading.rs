@@ -195,7 +195,7 @@ fn merge_all(
                 .to()
                 .iter()
                 .any(|(replica, _)| held.get(replica) > delta.from().get(replica));
-            let copies = doc.deleted_copies(delta);
+            let copies = doc.deleted_copies(delta, deleted_copies);
             let mut result = doc.merge(delta).map(|_| deleted_copies.extend(&copies));
             if overlaps {
                 result = result.and_then(|()| doc.restore_tombstones(delta).map(drop));

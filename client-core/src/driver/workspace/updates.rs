@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use driftwood_crdt::{Delta, Doc};
+use driftwood_crdt::{Delta, Doc, DotSet};
 use driftwood_sync::{deletion, DocumentName, Level};
 
 use super::{DownloadResult, Workspace};
@@ -65,7 +65,7 @@ impl<S: Shell> Workspace<S> {
             }
             let decoded = Delta::decode(&delta).ok()?;
             // An open document repeats its own deletions in a block that another user has moved.
-            let needs_edit = !doc.deleted_copies(&decoded).is_empty();
+            let needs_edit = !doc.deleted_copies(&decoded, &DotSet::new()).is_empty();
             if needs_edit || deletion::may_change_state(&to) || Delta::is_erasing(&delta) {
                 return None;
             }

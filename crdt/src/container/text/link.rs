@@ -1,7 +1,8 @@
 //! The links of the page format, which tie the characters of a moved line to their originals.
 //!
-//! `docs/editors/page-model.md` specifies them. The editor binding writes and displays them. The engine only finds the
-//! deletions that a move has missed, because only a merge can tell those from the deletions of the move itself.
+//! `docs/internals/page-format.md` specifies them. The editor binding writes and displays them. The engine finds the
+//! deletions that a move has missed, because only a merge can tell those from the deletions of the move itself. Undo and
+//! erasure follow links too.
 
 use super::{TextBody, TextPayload};
 use crate::limits::SEQ_MAX;
@@ -79,6 +80,34 @@ fn translate(part: DotRun, from: Dot, to: Dot) -> DotRun {
     }
 }
 
+/// Each run of copies in a text, with the dot of its first original.
+pub(crate) struct Copies(Vec<(DotRun, Dot)>);
+
+impl Copies {
+    /// Returns the copies of `originals`, alive or deleted.
+    pub(crate) fn of(&self, originals: &DotSet) -> DotSet {
+        let mut copies = DotSet::new();
+        for &(own, start) in &self.0 {
+            for part in originals.parts_in(DotRun { start, ..own }) {
+                copies.insert_run(translate(part, start, own.start));
+            }
+        }
+        copies
+    }
+
+    /// Returns `dots`, their originals, and all copies of these.
+    pub(crate) fn family(&self, dots: &DotSet) -> DotSet {
+        let mut family = dots.clone();
+        for &(own, start) in &self.0 {
+            for part in dots.parts_in(own) {
+                family.insert_run(translate(part, own.start, start));
+            }
+        }
+        family.extend(&self.of(&family));
+        family
+    }
+}
+
 impl TextPayload {
     fn new_links<'a>(&'a self, seen: &'a VersionVector) -> impl Iterator<Item = Link<'a>> {
         let is_new = |name: &str, dot| name == COPY && !seen.contains(dot);
@@ -94,14 +123,38 @@ impl TextPayload {
 }
 
 impl TextBody {
-    /// Adds to `found` the new copies in `items` whose originals this text has deleted. Call it before merging `items`.
+    /// Reads the links of the live copies, and those that deletion marks keep for deleted ones.
+    pub(crate) fn copies(&self, with_terminators: bool) -> Copies {
+        let mut copies = Vec::new();
+        for (span, register) in self.marks.iter() {
+            for value in register.siblings().iter().map(|sibling| &sibling.value) {
+                let kept = value.as_map().filter(|_| span.name.starts_with(DELETED));
+                let kept = kept.and_then(|map| map.get("links")?.as_list());
+                let own = (span.name == COPY).then_some(value);
+                for value in kept.unwrap_or_default().iter().chain(own) {
+                    let Some(mut link) = Link::parse(value) else {
+                        continue;
+                    };
+                    if let Some((last, _)) = link.line.and(link.copies.last_mut()) {
+                        last.len -= u64::from(!with_terminators);
+                    }
+                    copies.extend(link.copies.into_iter().filter(|(run, _)| run.len > 0));
+                }
+            }
+        }
+        Copies(copies)
+    }
+
+    /// Adds to `found` the new copies in `items` whose originals this text has deleted. The copies in `pending` count as
+    /// deleted. Call it before merging `items`.
     pub(crate) fn find_deleted_copies(
         &self,
         items: &TextPayload,
         seen: &VersionVector,
+        pending: &DotSet,
         found: &mut DotSet,
     ) {
-        let (copied, moved_unlinked) = self.survey_moves();
+        let (copied, moved_unlinked) = self.survey_moves(pending);
         for link in items.new_links(seen) {
             let is_outdated = link.revivals.iter().any(|run| !seen.contains(run.start));
             let is_moved = |id| {
@@ -141,14 +194,15 @@ impl TextBody {
         }
     }
 
-    /// Returns the originals that have a live copy, and the IDs of the lines that were moved without a link.
-    fn survey_moves(&self) -> (DotSet, Vec<&Value>) {
+    /// Returns the originals that have a live copy outside `pending`, and the IDs of the lines that were moved without a link.
+    fn survey_moves(&self, pending: &DotSet) -> (DotSet, Vec<&Value>) {
         let (mut copied, mut moved_unlinked) = (DotSet::new(), Vec::new());
         for (span, register) in self.marks.iter() {
             for value in register.siblings().iter().map(|sibling| &sibling.value) {
                 if span.name == COPY {
                     for &(own, original) in Link::parse(value).iter().flat_map(|it| &it.copies) {
-                        for part in self.chars.alive_in(own) {
+                        let alive: DotSet = self.chars.alive_in(own).into_iter().collect();
+                        for part in alive.difference(pending).runs() {
                             copied.insert_run(translate(part, own.start, original));
                         }
                     }

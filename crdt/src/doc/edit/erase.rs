@@ -245,11 +245,19 @@ impl TextEdit<'_> {
         let (start, _) = text::text(&self.0)
             .chars
             .resolve_range(unit, range.clone())?;
+        // The deletion drops the links that cover nothing else.
+        let copies = text::text(&self.0).copies(true);
         self.replace_in(unit, range, "")?;
-        let before = start.chars.checked_sub(1);
-        let gap = dead_after(&text::text(&self.0).chars, before);
+        let chars = &text::text(&self.0).chars;
+        let mut dead = dead_after(chars, start.chars.checked_sub(1));
+        // A page's moved characters are erased at their former places too. The tombstones of a line that has only moved
+        // away are spared, because undoing the move must restore them.
+        let family = copies.family(&dead).difference(&dead);
+        dead.extend(&family.dots().filter(|&dot| chars.knows(dot)).collect());
+        let spared = copies.family(&self.0.state.living_of(&family));
+        let dead = dead.difference(&spared);
         self.0
-            .erased(first, gap.difference(self.0.state.erased_dots()))?;
+            .erased(first, dead.difference(self.0.state.erased_dots()))?;
         Ok(())
     }
 }

@@ -229,7 +229,14 @@ impl NodeEdit<'_> {
 
 /// Returns the write's surviving dots that its inverse removes, or `None` if another replica has overwritten the write.
 pub(super) fn removable(body: &Body, part: &ContainerWrite, names: &Aliases) -> Option<DotSet> {
-    let alive = body.alive_of(&names.dots(&part.made));
+    let mut made = names.dots(&part.made);
+    let mut alive = body.alive_of(&made);
+    if let (Body::Text(text), true) = (body, alive.len() < made.len()) {
+        // The characters may have been moved with their line of a page. Its terminator stays, because the line has a
+        // new neighbour now.
+        made.extend(&part.made);
+        alive.extend(&body.alive_of(&text.copies(false).of(&made)));
+    }
     let overwritten = alive.is_empty() && !part.made.is_empty();
     match (body, &part.lost) {
         (Body::Map(_) | Body::Set(_), _) if overwritten => None,

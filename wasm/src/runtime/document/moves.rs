@@ -33,6 +33,9 @@ impl Document {
         let changes = (self.doc.borrow_mut()).delete_characters(&dots, host::now_ms());
         if self.doc.borrow().has_uncommitted() {
             self.commit_soon();
+            if self.doc.borrow().has_erasures() {
+                self.forget_erased();
+            }
             self.emit_changes(&changes);
         }
     }
