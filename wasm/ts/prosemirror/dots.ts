@@ -119,6 +119,12 @@ export function runsIn(text: DocText, from: number, to: number): DotRun[] {
   return parseRuns(session.ask((raw) => raw.textRuns(handle, from, to)));
 }
 
+/** The dots of the tombstones at an offset, in order. */
+export function tombstonesAt(text: DocText, offset: number): DotRun[] {
+  const { session, handle } = text as TextNode;
+  return parseRuns(session.ask((raw) => raw.textGap(handle, offset)));
+}
+
 /** Returns `undefined` for a dot that the text never had, or has collected. */
 export function lineageOf(text: DocText, dot: Dot): Lineage | undefined {
   const { session, handle } = text as TextNode;

@@ -5,12 +5,17 @@
  * names the same originals, so two characters are the same exactly if their originals are. crdt/src/container/text/link.rs reads links too.
  */
 import type { DeltaInsert, DocText, Value } from "../types.js";
-import { DotMap, edgeOfCursor, formatRuns, lineageOf, parseRuns, plus, runsIn } from "./dots.js";
-import type { Dot, DotRun } from "./dots.js";
+import { DotMap, edgeOfCursor, formatRuns, lineageOf, parseRuns, plus, runsIn, tombstonesAt } from "./dots.js";
+import type { Dot, DotRun, Lineage } from "./dots.js";
 import { COPY, deletionsIn } from "./format.js";
 
 /** A longer link is not written, and the move is then read like that of an older client. */
 const LINK_LENGTH_MAX = 100_000;
+
+/** How many deleted characters a cursor passes on its way to a live one. Forged links can form a cycle. */
+const HOPS_MAX = 16;
+
+type Located = Lineage & { readonly dot: Dot };
 
 export interface Link {
   /** The value of a link's mark. */
@@ -96,18 +101,47 @@ export class Links {
     return joinAncestries([{ originals, clock: 1, revivals: [] }, ...[...links].map(({ clock, revivals }) => ({ originals: [], clock: clock + 1, revivals }))]);
   }
 
-  /** The offset of a valid cursor whose character was deleted by a move, if a link tells where it went. */
+  /** The offset of a valid cursor whose character is deleted, if a link tells where it or the rest of its line went. */
   follow(text: DocText, cursor: string): number | undefined {
     const edge = edgeOfCursor(cursor);
     if (!edge || lineageOf(text, edge.dot)?.isAlive) return undefined;
-    const clock = this.byCopy.find(edge.dot)[0]?.[0].link.clock ?? 0;
-    const copies = this.byOriginal.find(this.originalOf(edge.dot)).sort(([a], [b]) => b.link.clock - a.link.clock).flatMap(([part, index]) => {
+    let copy = this.newerCopy(text, edge.dot);
+    if (copy?.isAlive) return copy.offset + (edge.isRight ? String.fromCodePoint(text.toString().codePointAt(copy.offset)!).length : 0);
+    // A character that was deleted before its line moved has no copy. The next moved character stands in for it.
+    for (let hop = 0; hop < HOPS_MAX && !copy?.isAlive; hop += 1) {
+      const next = this.copyAfter(text, copy?.dot ?? edge.dot);
+      if (!next) break;
+      copy = next;
+    }
+    return copy?.offset;
+  }
+
+  /** A live copy of a deleted character, or else the latest one that is newer than the character. */
+  private newerCopy(text: DocText, dot: Dot): Located | undefined {
+    const clock = this.byCopy.find(dot)[0]?.[0].link.clock ?? 0;
+    const copies = this.byOriginal.find(this.originalOf(dot)).sort(([a], [b]) => b.link.clock - a.link.clock).flatMap(([part, index]) => {
       const found = lineageOf(text, plus(part, index));
-      return found ? { ...found, isNewer: part.link.clock > clock } : [];
+      return found && (found.isAlive || part.link.clock > clock) ? { ...found, dot: plus(part, index) } : [];
     });
-    const alive = copies.find(({ isAlive }) => isAlive);
-    if (!alive) return copies.find(({ isNewer }) => isNewer)?.offset;
-    return alive.offset + (edge.isRight ? String.fromCodePoint(text.toString().codePointAt(alive.offset)!).length : 0);
+    return copies.find(({ isAlive }) => isAlive) ?? copies[0];
+  }
+
+  /** The copy of the first moved tombstone after a deleted character, if the two lie between lines. */
+  private copyAfter(text: DocText, dot: Dot): Located | undefined {
+    const offset = lineageOf(text, dot)?.offset;
+    if (offset === undefined || (offset > 0 && text.toString()[offset - 1] !== "\n")) return undefined;
+    let hasPassed = false;
+    for (const run of tombstonesAt(text, offset)) {
+      const isOwn: boolean = run.replica === dot.replica && run.seq <= dot.seq && dot.seq < run.seq + run.count;
+      hasPassed ||= isOwn;
+      for (let done = isOwn ? dot.seq - run.seq + 1 : 0; hasPassed && done < run.count; ) {
+        const next = plus(run, done);
+        const copy = this.newerCopy(text, next);
+        if (copy) return copy;
+        done += this.byOriginal.uniform({ ...this.originalOf(next), count: this.byCopy.uniform({ ...next, count: run.count - done }) });
+      }
+    }
+    return undefined;
   }
 }
 
