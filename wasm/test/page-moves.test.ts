@@ -1,4 +1,4 @@
-/** Edits that meet a move: one example for each rule of docs/editors/page-model.md. */
+/** Edits that meet a move: one example for each rule of docs/internals/page-format.md. */
 import { once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";
 import { Schema, type Node } from "prosemirror-model";
@@ -39,6 +39,15 @@ async function* inBothOrders(blocks: readonly Node[]): AsyncGenerator<[Editor, E
     if (!orders.has(order)) yield [ada, bob];
     orders.add(order);
   }
+}
+
+/** The URL of a server that never answers, and so grants no access. */
+async function silentRelay(): Promise<string> {
+  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  vi.stubGlobal("WebSocket", WebSocket);
+  return `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
 /** Syncs, and checks that all editors display the stored page, also after each of them has tidied it. */
@@ -136,6 +145,96 @@ test("a word that an undo restores is not deleted again by a replica that has se
   expect(linesOf(await merged(ada, bob))).toBe("top|end|pay 10 euros");
 });
 
+describe("undo reverts the last edit after another user has moved its block", () => {
+  test("typing, and nothing that was typed before it", async () => {
+    const [ada, bob] = await editors(THREE);
+    all(typeAfter("top", " up"), typeAfter("euros", " now"))(bob);
+    await sync(ada, bob);
+    move("pay")(ada);
+    await sync(ada, bob);
+    undo(bob);
+    expect(linesOf(read(bob))).toBe("top up|end|pay 10 euros");
+    redo(bob);
+    expect(linesOf(await merged(ada, bob))).toBe("top up|end|pay 10 euros now");
+  });
+
+  test("concurrent typing, also after the page was edited again", async () => {
+    const [ada, bob] = await editors(THREE);
+    move("pay")(ada);
+    typeAfter("euros", " now")(bob);
+    await sync(ada, bob);
+    typeAfter("end", "!")(ada);
+    await sync(ada, bob);
+    undo(bob);
+    expect(linesOf(read(bob))).toBe("top|end!|pay 10 euros");
+  });
+
+  test("a concurrent deletion, which can be redone", async () => {
+    const [ada, bob] = await editors(THREE);
+    move("pay")(ada);
+    remove("10 ")(bob);
+    for (const step of [undo, redo]) {
+      await sync(ada, bob);
+      step(bob);
+    }
+    expect(linesOf(await merged(ada, bob))).toBe("top|end|pay euros");
+  });
+
+  test("but a split does not join the moved half to its new neighbour", async () => {
+    const [ada, bob] = await editors(THREE);
+    split("euros")(bob);
+    await sync(ada, bob);
+    move("pay", 0)(ada);
+    await sync(ada, bob);
+    undo(bob);
+    expect(linesOf(await merged(ada, bob))).toBe("pay 10 |top|euros|end");
+  });
+});
+
+test("a deletion that waits for write access follows a second move", async () => {
+  const storage = fileStorage(temporaryFolder());
+  const [ada, bob] = await editors(THREE);
+  const version = ada.doc.version();
+  move("pay")(ada);
+  remove("10 ")(bob);
+  const first = ada.doc.export({ since: version });
+  ada.doc.import(bob.doc.export());
+  const between = ada.doc.version();
+  move("pay", 0)(ada);
+  const reader = await open("waiting", { storage, relay: await silentRelay() });
+  for (const delta of [bob.doc.export(), first, ada.doc.export({ since: between })]) {
+    reader.import(delta);
+    await reader.saved();
+  }
+  await reader.close();
+  const doc = await open("waiting", { storage });
+  await sync(ada, { doc });
+  expect(linesOf(read(ada))).toBe("pay euros|top|end");
+  await doc.close();
+});
+
+test.each([["at its end", typeAfter("two", "\nthree"), "one\ntwo\nthree"], ["in its middle", typeAfter("one", "\nhalf"), "one\nhalf\ntwo"]])("a new line %s stays in moved code", async (_, type, code) => {
+  for await (const [ada, bob] of inBothOrders([p("top"), node("heading", "one\ntwo"), p("end")])) {
+    move("one")(ada);
+    type(bob);
+    await sync(ada, bob);
+    const expected = node("doc", p("top"), p("end"), node("heading", code)).toString();
+    expect(read(ada).toString()).toBe(expected);
+    all(typeAfter("top", "!"), remove("!"))(ada);
+    expect(read(ada).toString()).toBe(expected);
+  }
+});
+
+test("typing and a cursor follow an empty heading", async () => {
+  for await (const [ada, bob] of inBothOrders([p("top"), node("heading"), p("end")])) {
+    const cursor = cursorAt(schema, bob.text, 6);
+    ada.view.dispatch(ada.view.state.tr.delete(5, 7).insert(10, node("heading")));
+    bob.view.dispatch(bob.view.state.tr.insertText("Title", 6));
+    await sync(ada, bob);
+    expect([read(bob).toString(), positionAt(schema, bob.text, cursor)]).toEqual([node("doc", p("top"), p("end"), node("heading", "Title")).toString(), 16]);
+  }
+});
+
 describe("edits made offline follow a move that arrives after a reload", () => {
   const moved = node("doc", p("top"), p("end"), node("list", schema.node("item", { done: true }, p("buy oat ", schema.text("milk", [schema.mark("style")]), " eggs"))));
 
@@ -160,12 +259,7 @@ describe("edits made offline follow a move that arrives after a reload", () => {
 
 test("a client without write access displays the typing, and writes nothing", async () => {
   const [ada, bob] = await editors(THREE);
-  // A server that never answers grants no access.
-  const server = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1");
-  onTestFinished(() => void server.close());
-  await once(server, "listening");
-  vi.stubGlobal("WebSocket", WebSocket);
-  const reader = await editor(current, await open("reader", { relay: `ws://127.0.0.1:${(server.address() as AddressInfo).port}` }));
+  const reader = await editor(current, await open("reader", { relay: await silentRelay() }));
   move("pay")(ada);
   all(typeAfter("euros", " now"), remove("10 "))(bob);
   for (const { doc } of [bob, ada]) reader.doc.import(doc.export());
@@ -185,6 +279,32 @@ test("erased text does not return through a move, or through the undo of one", a
   expect(linesOf(read(ada))).toBe("top|end|the word");
   undo(ada);
   expect(linesOf(await merged(ada, bob))).toBe("top|the word|end");
+});
+
+test.each([["after two moves", true], ["concurrently with them", false]])("text that is erased %s leaves the mover's undo stack and journal", async (_, isSynced) => {
+  const [ada, bob] = await editors([p("top"), p("the secret word"), p("end")]);
+  await ada.doc.keepJournal();
+  const versions: Uint8Array[] = [];
+  for (const index of [3, 0]) {
+    move("secret", index)(ada);
+    await Promise.resolve();
+    versions.push(ada.doc.version());
+  }
+  if (isSynced) await sync(ada, bob);
+  bob.text.erase(bob.text.toString().indexOf("secret"), "secret ".length);
+  await sync(ada, bob);
+  for (const step of [undo, undo, ...versions.map((version): Edit => ({ doc }) => doc.revert(version))]) {
+    step(ada);
+    expect(linesOf(read(ada))).toContain("the word");
+  }
+});
+
+test("erasing the words beside a moved block's old place does not keep an undo from restoring it", async () => {
+  const [ada] = await editors(THREE);
+  move("pay", 0)(ada);
+  ada.doc.transact(() => ada.text.erase(ada.text.toString().indexOf("end"), 1), { undo: false });
+  undo(ada);
+  expect(linesOf(read(ada))).toBe("top|pay 10 euros|nd");
 });
 
 test(`a link stays below 300 bytes after ${MOVES} moves`, async () => {
@@ -224,6 +344,21 @@ describe("a position", () => {
       await sync(ada, bob);
       expect([tracked(), positionAt(schema, ada.text, cursor)]).toEqual(["ros", "euros"].map((words) => positionOf(ada.view.state.doc, words)));
     }
+  });
+
+  test.each([
+    ["the first word", all(remove("pay "), move("10")), "10 ", "10 "],
+    ["a word in the middle", all(remove("10 "), move("pay")), "euros", "euros"],
+    ["a word in a copy", all(move("pay"), remove("10 "), move("pay", 0)), "euros", "euros"],
+    ["a word, and then the next in a copy", all(remove("10 "), move("pay"), remove("eu"), move("pay", 0)), "euros", "ros"],
+  ])("follows its block although %s before it is deleted", async (_, change, words, rest) => {
+    const [ada, bob] = await editors(THREE);
+    const at = positionOf(ada.view.state.doc, words);
+    const [tracked, cursor] = [trackPosition(ada.view, at), cursorAt(schema, ada.text, at)];
+    change(bob);
+    await sync(ada, bob);
+    const expected = positionOf(ada.view.state.doc, rest);
+    expect([tracked(), positionAt(schema, ada.text, cursor)]).toEqual([expected, expected]);
   });
 
   test("outside the page is refused", async () => {

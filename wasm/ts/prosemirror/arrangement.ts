@@ -7,7 +7,7 @@ import type { Attributes, DeltaInsert, DocText, Side, Value } from "../types.js"
 import type { Atom, Atoms } from "./atoms.js";
 import { bisect } from "./blocks.js";
 import { gapMarksIn, lineageOf } from "./dots.js";
-import { BLOCK, COPY, DELETED, ROOT, START, decodeDescriptor, deletionsIn, idOf, isRegister, markerIdOf, moveOf, parseRegisterName } from "./format.js";
+import { BLOCK, COPY, DELETED, ROOT, START, VERBATIM, decodeDescriptor, deletionsIn, idOf, isRegister, markerIdOf, moveOf, parseRegisterName } from "./format.js";
 import type { Register } from "./format.js";
 import { lengthOf, newer, piecesOf } from "./lines.js";
 import type { StoredLine } from "./lines.js";
@@ -27,7 +27,7 @@ export interface Part {
   /** The marks to display. */
   attributes: Attributes;
   readonly line: StoredLine;
-  readonly isTerminator: boolean;
+  isTerminator: boolean;
   /** How it must be written anew, if it must: as a linked copy, or as a character of its own. */
   rewrite?: "copy" | "new";
   place?: Place | undefined;
@@ -128,6 +128,8 @@ export function arrange(text: DocText, lines: readonly StoredLine[], atoms: Atom
       hidden.push(part);
       continue;
     }
+    // Code that is typed in a moved block loses the mark that it inherited, without which its line breaks would end the block.
+    if (part.place && !startsLine && !part.attributes[BLOCK] && shown.at(-1)!.attributes[VERBATIM]) [part.attributes, part.isTerminator] = [{ ...part.attributes, [VERBATIM]: true }, false];
     if (isLosingEnd) part.rewrite = "new";
     else if (part.place || renewed.has(part.line)) part.rewrite = "copy";
     const startsBlock = startsLine || !part.place || (!part.place.isAfter && markerIdOf(part.attributes) === idOf(hostOf(parts, part.place).line.descriptor));

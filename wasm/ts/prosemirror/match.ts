@@ -7,6 +7,7 @@
 import { oldPosition } from "./align.js";
 import { endOffset, startOffset } from "./blocks.js";
 import type { Block, Blocks } from "./blocks.js";
+import { plainType } from "./codec.js";
 import { matchRuns, storedRuns } from "./runs.js";
 import type { Run, StoredRun } from "./runs.js";
 import { mergedCells } from "./table-merges.js";
@@ -124,8 +125,8 @@ function matchMoves(before: Blocks, after: Blocks, hunks: readonly Change[], { o
     busy.add(block);
     block.children.forEach((child, i) => pair(child, other.children[i]!));
   };
-  // One empty paragraph is like any other.
-  const isEmpty = ({ node }: Block): boolean => node.inlineContent && node.childCount === 0;
+  // One empty paragraph without an ID is like any other.
+  const isEmpty = ({ node }: Block): boolean => node.childCount === 0 && node.type === plainType(node.type.schema) && typeof node.attrs["id"] !== "string";
   for (const [cell, { children: copies }] of merged) {
     for (const other of cell.children) {
       const copy = other.source?.stored && !busy.has(other) && !isEmpty(other) && copies.find((block) => !busy.has(block) && block.node.eq(other.node));
