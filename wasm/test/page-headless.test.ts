@@ -30,7 +30,10 @@ async function replica(...blocks: Node[]): Promise<Replica> {
 }
 
 const list = (...items: string[]): Node => node("list", ...items.map((text) => node("item", p(text))));
-const read = ({ text }: Replica): string => nodeOf(schema, text).toString();
+/** With a schema of its own, `nodeOf` reads the stored text instead of the page that the writing calls keep. */
+const twin = new Schema(schema.spec);
+const stored = ({ text }: Replica): Node => schema.nodeFromJSON(nodeOf(twin, text).toJSON());
+const read = (one: Replica): string => stored(one).toString();
 const begin = ({ text }: Replica): Transform => new Transform(nodeOf(schema, text));
 const shows = (...blocks: Node[]): string => node("doc", ...blocks).toString();
 
@@ -39,7 +42,7 @@ describe("applyToPage", () => {
     const one = await replica(p("ebb flow"));
     const { tr } = EditorState.create({ doc: nodeOf(schema, one.text) });
     const page = applyToPage(one.doc, one.text, tr.split(4).addMark(1, 4, schema.mark("link", { href: "x" })));
-    expect([page.toJSON(), nodeOf(schema, one.text).toJSON()]).toEqual([tr.doc.toJSON(), tr.doc.toJSON()]);
+    expect([page.toJSON(), stored(one).toJSON()]).toEqual([tr.doc.toJSON(), tr.doc.toJSON()]);
   });
 
   test("rebases a transform over what was typed since it began", async () => {
@@ -57,6 +60,16 @@ describe("applyToPage", () => {
       one.text.insert(2, "ac");
       return transform;
     }, "EDIT_CONFLICT"],
+    ["sets the markup of a block whose type has changed", (one) => {
+      const transform = begin(one).setNodeMarkup(0, null, { align: "right" });
+      applyToPage(one.doc, one.text, begin(one).setNodeMarkup(0, schema.nodes["heading"]));
+      return transform;
+    }, "EDIT_CONFLICT"],
+    ["is already stored in part", (one) => {
+      const transform = begin(one).insert(1, schema.text("a "));
+      applyToPage(one.doc, one.text, transform);
+      return transform.insert(1, schema.text("b "));
+    }, "INVALID_ARGUMENT"],
     ["has a value that is too large", (one) => begin(one).insert(1, schema.text("a")).insert(1, schema.node("icon", { src: "x".repeat(600_000) })), "LIMIT_VALUE"],
     ["is not a transform", () => PAGE as unknown as Transform, "INVALID_ARGUMENT"],
   ])("writes nothing of an edit that %s", async (_, edit, code) => {
@@ -207,7 +220,7 @@ describe("updatePage", () => {
     updatePage(one.doc, one.text, schema, PAGE.toJSON() as object);
     const version = one.doc.version();
     updatePage(one.doc, one.text, schema, PAGE.toJSON() as object);
-    expect([nodeOf(schema, one.text).toJSON(), one.doc.version()]).toEqual([PAGE.toJSON(), version]);
+    expect([stored(one).toJSON(), one.doc.version()]).toEqual([PAGE.toJSON(), version]);
   });
 
   test("keeps what others type in the words that it leaves", async () => {
@@ -242,7 +255,7 @@ describe("a line that is inserted as plain text", () => {
     for (let at = 0; at <= 22; at += 1) {
       const one = await replica(...blocks);
       one.text.insert(at, at % 2 === 0 ? "X\n" : "\nX");
-      const page = nodeOf(schema, one.text);
+      const page = stored(one);
       expect(`${page.textBetween(0, page.content.size, "\n")}\n`, `offset ${at}`).toBe(one.text.toString());
     }
   });
@@ -270,7 +283,7 @@ describe("the cost of an edit", () => {
     meet(one, two);
     const remote = current(two);
     expect(copies.mock.calls.length).toBeLessThan(50);
-    expect([page.eq(remote), page.eq(nodeOf(schema, two.text)), page.eq(pages.get(one.doc)!)]).toEqual([true, true, false]);
+    expect([page.eq(remote), page.eq(stored(two)), page.eq(pages.get(one.doc)!)]).toEqual([true, true, false]);
   });
 
   test("does not grow with a long line: only the changed part is read, and the result equals a full read", async () => {
@@ -287,7 +300,7 @@ describe("the cost of an edit", () => {
       if (step % 3 > 0) continue;
       meet(one, two);
       [one, two].forEach((each, i) => (pages[i] = applyToPage(each.doc, each.text, new Transform(pages[i]!))));
-      for (const page of pages) expect(page.eq(nodeOf(schema, one.text)), `step ${step}`).toBe(true);
+      for (const page of pages) expect(page.eq(stored(one)), `step ${step}`).toBe(true);
     }
     const lengths = reads.flatMap(({ mock }) => mock.calls).flatMap(([start, end]) => (start === undefined ? [] : end! - start));
     expect(Math.max(...lengths)).toBeLessThan(100);

@@ -23,6 +23,9 @@ const pages = new WeakMap<DocText, { readonly page: Page; readonly stop: Unsubsc
 /** For the result of each rebased transform: the page that was stored instead, and how their tokens correspond. */
 const rebased = new WeakMap<Node, readonly [page: Node, pairs: Pairing]>();
 
+/** For each transform that was applied: the text, and how many steps it had. */
+const applied = new WeakMap<Transform, readonly [text: DocText, steps: number]>();
+
 function pageOf(schema: Schema, text: DocText): Page {
   const known = pages.get(text);
   if (known?.page.schema === schema) {
@@ -34,6 +37,9 @@ function pageOf(schema: Schema, text: DocText): Page {
   pages.set(text, { page, stop: (text as TextNode).watchPatches((patches) => page.invalidate(patches)) });
   return page;
 }
+
+/** Implements `nodeOf`. */
+export const read = (schema: Schema, text: DocText): Node => remember(pages.get(text)?.page.schema === schema ? pageOf(schema, text) : Page.read(schema, text));
 
 function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): Node {
   if (!page.doc.eq(edited)) doc.transact(() => store(page, edited, maps, refuse));
@@ -55,10 +61,15 @@ export function applyTransform(doc: Doc, text: DocText, transform: Transform): N
   } catch (cause) {
     throw new DriftwoodError("INVALID_ARGUMENT", `the edited page does not fit its schema: ${(cause as Error).message}`, { cause });
   }
+  const [target, count = 0] = applied.get(transform) ?? [];
+  if (target === text && count < transform.steps.length) {
+    throw new DriftwoodError("INVALID_ARGUMENT", "the first steps of this transform are already stored; begin a new transform from the page that applyToPage returned");
+  }
   const page = pageOf(transform.doc.type.schema, text);
   if (page.doc.eq(transform.before)) page.adopt(transform.before);
   const [edit, pairs] = page.doc === transform.before ? [transform] : relocate(transform, page.doc, pairWithPage(transform.before, page));
   const stored = commit(doc, page, edit.doc, edit.mapping.maps);
+  if (transform.docChanged) applied.set(transform, [text, transform.steps.length]);
   // Storing may complete the result, for example with the missing cells of a table.
   const completed = stored === edit.doc ? undefined : keptBy(mapBetween(edit.doc, stored));
   if (transform.docChanged && (pairs || completed)) rebased.set(transform.doc, [stored, pairs && completed ? compose(pairs, completed) : (pairs ?? completed)!]);

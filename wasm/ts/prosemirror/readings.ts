@@ -4,7 +4,7 @@
  * Content alone cannot do that, because two blocks may hold the same words. Blocks are found by their stored IDs, and characters through
  * the changes to the text.
  */
-import type { Node, Schema } from "prosemirror-model";
+import type { Node } from "prosemirror-model";
 import { StepMap } from "prosemirror-transform";
 
 import { diffText } from "../text-diff.js";
@@ -14,7 +14,7 @@ import { spell } from "./align.js";
 import { tokenOf } from "./blocks.js";
 import type { Block } from "./blocks.js";
 import { startOf } from "./lines.js";
-import { Page } from "./page.js";
+import type { Page } from "./page.js";
 import { END, compose, find, invert, keptBy, pairing, within } from "./pairing.js";
 import type { Pair, Pairing } from "./pairing.js";
 
@@ -82,9 +82,6 @@ export function remember(page: Page, equal = page.doc): Node {
   history.readings.set(page.doc, history.latest).set(equal, history.latest);
   return page.doc;
 }
-
-/** Implements `nodeOf`. */
-export const read = (schema: Schema, text: DocText): Node => remember(Page.read(schema, text));
 
 /** Pairs the tokens of `doc`, an earlier state of the page, with those of the page. A token that is in doubt stays unpaired. */
 export function pairWithPage(doc: Node, page: Page): Pairing {

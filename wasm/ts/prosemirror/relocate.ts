@@ -90,6 +90,7 @@ class Locator {
         if (stepType.startsWith("replace")) this.checkTable(this.before.resolve(from), this.after.resolve(start));
         if (stepType !== "replaceAround") return { from: start, to: end };
         if ((from < gapFrom && find(this.pairs, from, gapFrom - from) === undefined) || (gapTo < to && find(this.pairs, gapTo, to - gapTo) === undefined)) conflict();
+        this.checkMarkup(from, gapFrom, start);
         return { from: start, to: end, gapFrom: start + gapFrom - from, gapTo: end - (to - gapTo) };
       }
       default:
@@ -106,6 +107,14 @@ class Locator {
     const isInline = $from.parent.inlineContent && to <= $from.end();
     if (isInline ? textOf(before, from, to) !== textOf(after, start, end) : !before.slice(from, to).eq(after.slice(start, end))) conflict();
     return [start, end];
+  }
+
+  /** A step that replaces the opening tokens `from..to`, as `setNodeMarkup` does, must not revert a type or an attribute that it has not seen. */
+  private checkMarkup(from: number, to: number, start: number): void {
+    for (let pos = from; pos < to; pos += 1) {
+      const [old, now] = [this.before.nodeAt(pos), this.after.nodeAt(start + pos - from)];
+      if (old?.isBlock && !(now && old.sameMarkup(now))) conflict();
+    }
   }
 
   /** A range to mark or wrap. Its inside may have been edited, but nothing may have moved in or out. */
