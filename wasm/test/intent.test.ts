@@ -22,7 +22,7 @@ const SCALE = Number(process.env["INTENT_SCALE"] ?? 1);
 /** The results of y-prosemirror do not change with Driftwood's code, so only the full tier measures them. */
 const RUNS_PEER = process.env["DRIFTWOOD_FULL_SCALE"] === "1";
 
-/** docs/editors/page-model.md lists these. */
+/** docs/internals/page-format.md lists these. */
 const KNOWN_ANOMALIES = [
   // Splitting an item while it is indented, which "wrap in list" also does.
   /wrong nesting: (?=.*Enter( and type)? at "mno")(?=.*(indent|wrap in list) at "mno")/,

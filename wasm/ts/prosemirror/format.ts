@@ -1,5 +1,5 @@
 /**
- * The marks that store a page's structure in a text. docs/editors/page-model.md describes the model and its merge rules.
+ * The marks that store a page's structure in a text. docs/internals/page-format.md specifies them.
  *
  * Each leaf block is one line. Its "\n", the terminator, carries a descriptor: the ID and properties of the block and its ancestors.
  * Later changes to a property are also written as registers, which are keyed by ID and override every descriptor.

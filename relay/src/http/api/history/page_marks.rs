@@ -1,4 +1,4 @@
-//! Keeps the bookkeeping of the page format out of a diff. `docs/editors/page-model.md` lists its marks.
+//! Keeps the bookkeeping of the page format out of a diff. `docs/internals/page-format.md` lists its marks.
 
 use driftwood_crdt::{PathStep, Value, VersionChange, VersionOp};
 
