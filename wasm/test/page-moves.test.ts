@@ -449,6 +449,20 @@ describe.each([["IDs", true], ["unique texts", false]])("updatePage matches task
   });
 });
 
+test("typing follows a block that updatePage both moves and gives another type", async () => {
+  const block = { group: "block", content: "text*", attrs: { id: { default: null } } };
+  const blocks = new Schema({ nodes: { doc: { content: "block+" }, paragraph: block, heading: block, text: {} } });
+  const pageOf = (...lines: [type: string, words: string][]): Node => blocks.node("doc", null, lines.map(([type, words]) => blocks.node(type, { id: words[0] }, blocks.text(words))));
+  const [server, user] = [await openPage(), await openPage()];
+  updatePage(server, server.text("page"), blocks, pageOf(["paragraph", "pay"], ["paragraph", "top"], ["paragraph", "end"]));
+  await sync({ doc: server }, { doc: user });
+  updatePage(server, server.text("page"), blocks, pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay"]));
+  user.text("page").insert("pay".length, " now");
+  await sync({ doc: server }, { doc: user });
+  expect(nodeOf(blocks, user.text("page")).toJSON()).toEqual(pageOf(["paragraph", "top"], ["paragraph", "end"], ["heading", "pay now"]).toJSON());
+  for (const doc of [server, user]) await doc.close();
+});
+
 describe.skipIf(!hasHistory)("with the released binding of format 3 (needs the git history)", () => {
   test.each(["pay", "euros"])("both halves remain if it splits a block and moves the half with %s, while the whole block is moved", async (half) => {
     const released = await releasedBinding(RELEASES["format 3"]);

@@ -98,6 +98,11 @@ function gapAt(doc: Node, position: number, end: number): [number, number] {
 export function movingStage(before: Node, after: Node, range: Hunk): Node | undefined {
   const { all, moved } = matchBlocks(before, after, range);
   const isInside = (part: Part, outer: Part): boolean => part.pos >= outer.pos && part.pos < endOf(outer);
-  const changed = moved.filter(({ a, b }) => a.node.type === b.node.type && !a.node.eq(b.node) && all.every((other) => isInside(other.a, a) === isInside(other.b, b)));
+  const fits = ({ a, b }: Match): boolean => {
+    if (a.node.type === b.node.type) return true;
+    const $pos = after.resolve(b.pos);
+    return a.node.isTextblock && b.node.isTextblock && $pos.parent.canReplaceWith($pos.index(), $pos.index() + 1, a.node.type, a.node.marks);
+  };
+  const changed = moved.filter(fits).filter(({ a, b }) => !a.node.eq(b.node) && all.every((other) => isInside(other.a, a) === isInside(other.b, b)));
   return changed.length > 0 ? changed.reduceRight((doc, { a, b }) => doc.replace(b.pos, endOf(b), new Slice(Fragment.from(a.node), 0, 0)), after) : undefined;
 }
