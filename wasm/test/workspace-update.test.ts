@@ -57,8 +57,8 @@ test("update keeps at most 64 documents open", async () => {
 
 test("callbacks that wait do not hold up the other documents", async () => {
   const [issues, names] = [await openIssues(), numbered(100)];
-  let onLast;
-  const last = new Promise((resolve) => { onLast = resolve; });
+  let onLast = (): void => undefined;
+  const last = new Promise<void>((resolve) => { onLast = resolve; });
   const { updated } = await issues.update(names, async (doc, name) => {
     close(doc);
     if (name === names.at(-1)) onLast();
