@@ -28,8 +28,8 @@ pub use payload::DeltaPayload;
 pub(crate) use payload::{BodyPayload, TableEntry};
 pub(crate) use payload_view::{EntriesView, PayloadView, RunsView};
 pub(crate) use text::mark_positions::MarkPositions;
+pub(crate) use text::{names_dots, TextBody, TextPayload, EMBED, EMBED_CHAR};
 pub use text::{Expand, Segment};
-pub(crate) use text::{TextBody, TextPayload, EMBED, EMBED_CHAR};
 pub(crate) use tree::hierarchy::Hierarchy;
 pub(crate) use tree::TreeBody;
 

@@ -12,6 +12,7 @@
 mod link;
 pub(super) mod mark_positions;
 mod marks;
+mod relink;
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -26,6 +27,7 @@ use crate::types::{LwwMap, MapItem, Text};
 use crate::util::ordered::{BTreeMap, BTreeSet};
 use crate::util::plain;
 use marks::AnchorIndex;
+pub(crate) use relink::names_dots;
 
 /// The name of the marks that turn a character into an embedded object, such as an image. No other mark may have this name.
 pub(crate) const EMBED: &str = "";

@@ -9,10 +9,10 @@ use crate::limits::SEQ_MAX;
 use crate::model::{Dot, DotRun, DotSet, ReplicaId, Value, VersionVector};
 
 /// The name of the mark that holds a link.
-const COPY: &str = "block:copy";
+pub(super) const COPY: &str = "block:copy";
 
 /// The prefix of the marks that cover deleted lines.
-const DELETED: &str = "block:deleted:";
+pub(super) const DELETED: &str = "block:deleted:";
 
 struct Link<'a> {
     /// Each run of copies, with the dot of its first original.
@@ -24,7 +24,7 @@ struct Link<'a> {
 }
 
 /// Parses runs such as `1f:7+3,20+1`. A run without a replica has that of the previous one.
-fn parse_runs(value: &Value) -> Option<Vec<DotRun>> {
+pub(super) fn parse_runs(value: &Value) -> Option<Vec<DotRun>> {
     let (mut runs, mut replica) = (Vec::new(), None);
     for mut run in value.as_str()?.split_terminator(',') {
         if let Some((id, rest)) = run.split_once(':') {

@@ -3,10 +3,10 @@
 use super::text::text;
 use super::{Edit, NodeEdit};
 use crate::causal::DotStore as _;
-use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody};
+use crate::container::{Body, Cell, ChangeKind, ListBody, RestoreOp, TextBody, TextPatch};
 use crate::doc::Doc;
 use crate::model::{Dot, DotRun, DotSet, EditError, Kind};
-use crate::sequence::RestorePoint;
+use crate::sequence::{Extent, RestorePoint};
 use crate::state::{EventLog, ROOT};
 
 #[doc(hidden)]
@@ -83,12 +83,19 @@ impl NodeEdit<'_> {
         Ok(())
     }
 
-    /// Reinserts the characters of `then` whose tombstones this text has, each before its tombstone. It emits no events.
-    pub(super) fn reinsert_at_tombstones(&mut self, then: &TextBody) -> Result<(), EditError> {
+    /// Reinserts the characters of `then` whose tombstones this text has, each before its tombstone. `only` selects some of them.
+    pub(super) fn reinsert_at_tombstones(
+        &mut self,
+        then: &TextBody,
+        only: Option<&DotSet>,
+    ) -> Result<(), EditError> {
         let mut before = None;
         for (start, chars) in then.chars.shown() {
             let len = chars.chars().count() as u64;
             for mut dead in text(self).chars.dead_in(DotRun { start, len }) {
+                if only.is_some_and(|it| !it.contains(dead.start)) {
+                    continue;
+                }
                 while dead.len > 0 {
                     let (dot, len) = (dead.start, text(self).chars.side_by_side(dead));
                     let content = then.chars.shown_in(DotRun { start: dot, len });
@@ -97,10 +104,16 @@ impl NodeEdit<'_> {
                         let Body::Text(text) = body else {
                             unreachable!("the container is a text")
                         };
-                        let content = content.as_str().into();
-                        text.chars
-                            .restore_element(at(dot), content, &mut before, change);
-                        Ok(((), ChangeKind::none(Kind::Text)))
+                        let chars = content.as_str().into();
+                        let new = text
+                            .chars
+                            .restore_element(at(dot), chars, &mut before, change);
+                        let patch = TextPatch {
+                            at: text.chars.offset_of(new).unwrap_or_default(),
+                            deleted: Extent::default(),
+                            inserted: content,
+                        };
+                        Ok(((), ChangeKind::Text(vec![patch])))
                     })?;
                     (dead.start, dead.len) = (dot.plus(len), dead.len - len);
                 }

@@ -3,13 +3,15 @@
 //! Dots that are live in both states are untouched. Newer content is deleted, and deleted content
 //! is reinserted under new dots. List elements and tree nodes keep their IDs.
 
+use std::ops::Range;
+
 use super::list::ListEdit;
 use super::text::{text, TextEdit};
 use super::tree::TreeEdit;
 use super::unordered::{CounterEdit, MapEdit, SetEdit};
 use super::{Edit, NodeEdit};
+use crate::container::{names_dots, RestoreOp, Segment, TextBody, TextPatch, TreeBody, EMBED};
 use crate::container::{Body, Cell, ChangeKind, Element, Expand, Hierarchy, ListBody, ListPatch};
-use crate::container::{RestoreOp, Segment, TextBody, TextPatch, TreeBody, EMBED};
 use crate::doc::read::NodeRef;
 use crate::doc::Doc;
 use crate::limits::Limit;
@@ -299,17 +301,44 @@ impl NodeEdit<'_> {
             Some(Body::Text(text)) => text,
             _ => &nothing,
         };
+        let has_links = then.has_links();
         if purpose == Purpose::Recover {
-            self.reinsert_at_tombstones(then)?;
+            self.reinsert_at_tombstones(then, None)?;
+        } else if has_links {
+            // In a page, text that was typed in a moved line finds its place through its tombstone.
+            let mut missing = DotSet::new();
+            for (was, is) in self.differing(then).into_iter().rev() {
+                let (old, now) = self.contents(then, was.clone(), is.clone())?;
+                if old != now {
+                    missing.extend(&then.dots_in(Unit::Chars, was));
+                    TextEdit(self.again()).replace(is, "")?;
+                }
+            }
+            self.reinsert_at_tombstones(then, Some(&missing))?;
         }
         self.restore_chars(then)?;
+        if let Some(changes) = has_links.then(|| text(self).marks_unlike(then)).flatten() {
+            self.write(|body, change| {
+                let Body::Text(text) = body else {
+                    unreachable!("the container is a text")
+                };
+                text.change_marks(changes, change);
+                Ok((
+                    (),
+                    ChangeKind::Text(TextPatch::of_marks(text.whole()).into()),
+                ))
+            })?;
+        }
         for (name, ranges) in self.unlike(then) {
-            self.restore_marks(then, &name, ranges)?;
+            if !(has_links && names_dots(&name)) {
+                self.restore_marks(then, &name, ranges)?;
+            }
         }
         Ok(())
     }
 
-    fn restore_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
+    /// Returns the ranges between the characters that both texts have, in `then` and in this text.
+    fn differing(&self, then: &TextBody) -> Vec<(Range<usize>, Range<usize>)> {
         let now = &text(self).chars;
         // The text ranges that exist in both states, as (old offset, new offset, length).
         let mut both = Vec::new();
@@ -336,14 +365,28 @@ impl NodeEdit<'_> {
             }
             (was, is) = (was_at + len, is_at + len);
         }
-        for (was, is) in differ.into_iter().rev() {
-            let (start, end) = then.chars.resolve_range(Unit::Chars, was)?;
-            let old = then.chars.slice(start, end);
-            let now = &text(self).chars;
-            let (start, end) = now.resolve_range(Unit::Chars, is.clone())?;
+        differ
+    }
+
+    fn contents(
+        &self,
+        then: &TextBody,
+        was: Range<usize>,
+        is: Range<usize>,
+    ) -> Result<(String, String), EditError> {
+        let (start, end) = then.chars.resolve_range(Unit::Chars, was)?;
+        let old = then.chars.slice(start, end);
+        let now = &text(self).chars;
+        let (start, end) = now.resolve_range(Unit::Chars, is)?;
+        Ok((old, now.slice(start, end)))
+    }
+
+    fn restore_chars(&mut self, then: &TextBody) -> Result<(), EditError> {
+        for (was, is) in self.differing(then).into_iter().rev() {
+            let (old, now) = self.contents(then, was, is.clone())?;
             // An earlier revert may have reinserted the same text under new dots, so compare the strings and
             // replace only the difference.
-            let (old, at, end) = unlike(&old, &now.slice(start, end));
+            let (old, at, end) = unlike(&old, &now);
             TextEdit(self.again()).replace(is.start + at..is.start + end, old)?;
         }
         Ok(())
