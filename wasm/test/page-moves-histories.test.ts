@@ -2,6 +2,7 @@
 import type { Node } from "prosemirror-model";
 import { expect, test, vi } from "vitest";
 
+import { open } from "driftwood-sync";
 import * as current from "driftwood-sync/prosemirror";
 import { dice } from "./dice.js";
 import { p, schema } from "./intent/commands.js";
@@ -50,6 +51,28 @@ async function collected({ doc: source }: Editor): Promise<Node> {
   return page;
 }
 
+/** Remembers a page. The returned function merges later edits, deletes the whole text, and reverts after each of the two. */
+async function reverting(source: Editor): Promise<() => Promise<string[]>> {
+  const doc = await open("page", { namespace: `journal ${Math.random()}`, storage: "memory", journal: true });
+  const [text, read] = [doc.text("page"), (): Node => current.nodeOf(schema, doc.text("page"))];
+  doc.import(source.doc.export());
+  doc.journal.name("merged");
+  const page = read();
+  return async () => {
+    const edits = { "later edits": () => doc.import(source.doc.export()), "a deletion": () => text.delete(0, text.length) };
+    const problems = Object.entries(edits).flatMap(([name, edit]) => {
+      edit();
+      doc.revert("merged");
+      const version = doc.version().join();
+      doc.revert("merged");
+      if (doc.version().join() !== version) return `a repeated revert after ${name} writes`;
+      return read().eq(page) ? [] : `a revert after ${name} gives ${linesOf(read())}, not ${linesOf(page)}`;
+    });
+    await doc.close();
+    return problems;
+  };
+}
+
 /** Returns what is wrong at the end of a history, and its steps. */
 async function runHistory(third: typeof current, seed: number): Promise<[problems: string[], log: string[]]> {
   seedRandomness(seed);
@@ -79,9 +102,11 @@ async function runHistory(third: typeof current, seed: number): Promise<[problem
   await sync(...users);
   const problems = problemsOf(users, written, deleted, restored);
   if (!(await collected(users[0])).eq(current.nodeOf(schema, users[0].text))) problems.push("collecting tombstones changes the page");
+  const revert = third === current ? await reverting(users[0]) : undefined;
   // Each of these edits first stores the page as it is displayed.
   for (const { view } of users.slice(0, 2)) view.dispatch(view.state.tr.insertText("!", 1));
   await sync(...users);
+  problems.push(...((await revert?.()) ?? []));
   return [[...problems, ...problemsOf(users, written, deleted, restored)], [...log, linesOf(users[0].view.state.doc)]];
 }
 
@@ -106,7 +131,7 @@ async function expectNoProblems(third: typeof current): Promise<void> {
   expect(failures.join("\n\n")).toBe("");
 }
 
-test("current clients lose and double no word, and collecting tombstones changes nothing", () => expectNoProblems(current), 20_000 * RUNS);
+test("current clients lose and double no word, collecting tombstones changes nothing, and a revert restores the page", () => expectNoProblems(current), 20_000 * RUNS);
 
 test.skipIf(!hasHistory).each(Object.entries(RELEASES))("a client of %s among them loses no word (needs the git history)", async (_, commit) => {
   await expectNoProblems(await releasedBinding(commit));

@@ -512,3 +512,33 @@ test("stranded text keeps its place when tombstones are collected", async () => 
   expect(linesOf(read(ada))).toBe("pay in 15 euros now|top|end");
   await doc.close();
 });
+
+test("typing follows a block that an undo manager moves back, without an editor", async () => {
+  const [[bob], doc] = [await editors(THREE), await openPage()];
+  onTestFinished(() => doc.close());
+  await sync(bob, { doc });
+  const manager = doc.undoManager();
+  updatePage(doc, doc.text("page"), schema, node("doc", THREE[0], THREE[2], THREE[1]));
+  manager.undo();
+  typeAfter("10", "0")(bob);
+  await sync(bob, { doc });
+  expect(linesOf(read({ doc }))).toBe("top|pay 100 euros|end");
+});
+
+test("a revert restores the edits that had followed a move, and other replicas keep them", async () => {
+  const doc = await open("page", { namespace: "revert after a move", storage: "memory", journal: true });
+  onTestFinished(() => doc.close());
+  const [ada, bob] = await editors(THREE);
+  move("pay")(ada);
+  all(typeAfter("10", "0"), format("euros"))(bob);
+  await sync(ada, bob, { doc });
+  doc.journal.name("merged");
+  const merged = read({ doc }).toJSON();
+  for (const change of [typeAfter("top", "!"), remove("pay "), move("pay", 0), removeBlock("pay")]) {
+    change(bob);
+    await sync(ada, bob, { doc });
+    doc.revert("merged");
+    await sync(ada, bob, { doc });
+    for (const one of [ada, bob, { doc }]) expect(read(one).toJSON()).toEqual(merged);
+  }
+});

@@ -41,6 +41,8 @@ export class Session {
   readonly observers: Observers = new Observers(this);
   /** Called once subscribers and observers know of a change, and when the document has closed. */
   readonly settled = new Listeners<[undefined]>();
+  /** By text, what must run around each undo and redo. A page links the lines that they restore. */
+  readonly aroundUndo = new Map<object, (step: () => boolean) => boolean>();
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;

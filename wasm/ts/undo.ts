@@ -76,12 +76,14 @@ export class UndoFace implements UndoManager {
   }
 
   #step(type: "undo" | "redo", call: (raw: RawDocument) => [string, Changes] | undefined): boolean {
-    const data = this.session.checked(() => this.session.observers.labelled({ undo: type }, () => {
+    let data: string | undefined;
+    const take = (): boolean => this.session.checked(() => this.session.observers.labelled({ undo: type }, () => {
       this.session.guard?.beginReversal();
       const done = this.session.demand(call);
       if (done !== undefined) this.session.take("local", done[1]);
-      return done?.[0];
+      return (data = done?.[0]) !== undefined;
     }));
+    [...this.session.aroundUndo.values()].reduce((inner: () => boolean, around) => () => around(inner), take)();
     if (data !== undefined) {
       this.session.settle();
       this.#onPop?.(data === "" ? undefined : (JSON.parse(data) as Value), type);

@@ -18,12 +18,11 @@ import type { Doc, DocText, Side, Unsubscribe } from "../types.js";
 import { mapBetween } from "./align.js";
 import { anchorAt, positionOf, wasMoved } from "./anchors.js";
 import type { Anchor } from "./anchors.js";
+import { watchUndos } from "./headless.js";
 import { Page } from "./page.js";
-import { traceRestored } from "./restored.js";
+import { revertInEditor } from "./reverting.js";
 import { rebase, showIn } from "./show.js";
 import { store } from "./store.js";
-import { keepSurvivors, traceLines } from "./survivors.js";
-import { tidy } from "./tidy.js";
 import { renewRepeatedIds } from "./unique-ids.js";
 
 /** The local transactions that changed the document since the last view update. */
@@ -176,16 +175,7 @@ class Binding implements PluginView {
   revert(revert: () => boolean): boolean {
     this.isReverting = true;
     try {
-      return this.doc.transact(() => {
-        const former = traceLines(this.current(), () => {
-          const [isDone, link] = traceRestored(this.page, revert);
-          this.doc.transact(link, { undo: false });
-          tidy(this.current());
-          return isDone;
-        });
-        this.doc.transact(() => keepSurvivors(this.current(), former), { undo: false });
-        return former.isDone;
-      });
+      return revertInEditor(this.doc, () => this.current(), revert);
     } finally {
       this.isReverting = false;
     }
@@ -260,6 +250,7 @@ class Binding implements PluginView {
     if (!isCurrent && batch.length > 1) return batch.forEach((one) => this.writeBatch([one]));
     const edits: readonly Transform[] = isCurrent ? batch : [rebase(transaction, page.doc, failed)];
     if (!edits[0]!.docChanged) return;
+    watchUndos(this.doc, page);
     store(page, edits.at(-1)!.doc, edits.flatMap(({ mapping }) => mapping.maps), (error) => {
       if (!this.isShowing) this.showSoon();
       this.report(error);

@@ -14,6 +14,7 @@ import { compose, find, keptBy, within } from "./pairing.js";
 import type { Pairing } from "./pairing.js";
 import { pairWithPage, remember } from "./readings.js";
 import { relocate } from "./relocate.js";
+import { completeUndos } from "./reverting.js";
 import { parsePage } from "./seed.js";
 import { store } from "./store.js";
 
@@ -41,7 +42,11 @@ function pageOf(schema: Schema, text: DocText): Page {
 /** Implements `nodeOf`. */
 export const read = (schema: Schema, text: DocText): Node => remember(pages.get(text)?.page.schema === schema ? pageOf(schema, text) : Page.read(schema, text));
 
+/** Call it when a page is edited. The edit may be undone after its editor has closed. */
+export const watchUndos = (doc: Doc, { schema, text }: Page): void => completeUndos(doc, text, () => pageOf(schema, text));
+
 function commit(doc: Doc, page: Page, edited: Node, maps: readonly StepMap[]): Node {
+  watchUndos(doc, page);
   if (!page.doc.eq(edited)) doc.transact(() => store(page, edited, maps, refuse));
   page.refresh();
   return remember(page, page.doc.eq(edited) ? edited : page.doc);

@@ -1,0 +1,47 @@
+/** Completes an undo or a redo in a page, so that concurrent edits follow the lines that it restores. */
+import type { TextNode } from "../text.js";
+import type { Doc, DocText } from "../types.js";
+import type { Page } from "./page.js";
+import { traceRestored } from "./restored.js";
+import { keepSurvivors, traceLines } from "./survivors.js";
+import { tidy } from "./tidy.js";
+
+/** Whether an editor's command is running the undo, and completes it with the editor's own page. */
+let isInEditor = false;
+
+/** `current` returns the page, brought up to date. */
+function complete(doc: Doc, current: () => Page, revert: () => boolean): boolean {
+  let isChanged = false;
+  const stop = (current().text as TextNode).watchPatches(() => { isChanged = true; });
+  try {
+    return doc.transact(() => {
+      const former = traceLines(current(), () => {
+        const [isDone, link] = traceRestored(current(), revert);
+        if (!isChanged) return isDone;
+        doc.transact(link, { undo: false });
+        tidy(current());
+        return isDone;
+      });
+      if (isChanged) doc.transact(() => keepSurvivors(current(), former), { undo: false });
+      return former.isDone;
+    });
+  } finally {
+    stop();
+  }
+}
+
+export function revertInEditor(doc: Doc, current: () => Page, revert: () => boolean): boolean {
+  return complete(doc, current, () => {
+    isInEditor = true;
+    try {
+      return revert();
+    } finally {
+      isInEditor = false;
+    }
+  });
+}
+
+/** Completes the steps that the app takes through an undo manager, with or without an editor. */
+export function completeUndos(doc: Doc, text: DocText, current: () => Page): void {
+  (text as TextNode).session.aroundUndo.set(text, (step) => (isInEditor ? step() : complete(doc, current, step)));
+}
