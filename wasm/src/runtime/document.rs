@@ -62,13 +62,14 @@ thread_local! {
         // The first document would otherwise get a transaction of its own.
         let first = edited.first().filter(|_| edited.len() > 1).and_then(Weak::upgrade);
         let store = first.and_then(|it| it.client.store());
-        store.iter().for_each(|it| it.hold(true));
+        let hold = |is_held| store.as_ref().map(|it| it.hold(is_held));
+        hold(true);
         for document in edited {
             if let Some(document) = document.upgrade() {
                 document.commit();
             }
         }
-        store.iter().for_each(|it| it.hold(false));
+        hold(false);
     }));
 }
 
