@@ -3,6 +3,9 @@
 //! A checkpoint keeps every tombstone. The relay acknowledges a delta without merging it, so it cannot detect in
 //! time that the delta references a dropped tombstone, and the author may never reconnect. Clients can collect
 //! tombstones, and a first download can omit them, because the relay has them all.
+//!
+//! The log of an encrypted document cannot be merged. Its checkpoint is a [bundle](sealed::bundle) of the records that no newer
+//! state covers.
 
 pub(crate) mod catch_up;
 pub(crate) mod job;
@@ -10,6 +13,7 @@ pub(crate) mod missing;
 
 use std::sync::Arc;
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Doc, ImportError, ReplicaId, VersionVector};
 use driftwood_sync::deletion::removes_stored_content;
 
@@ -38,6 +42,9 @@ const CHECKPOINT_RECORDS_MAX: u64 = 16 << 10;
 
 /// The estimated size of a record in addition to its delta.
 const RECORD_OVERHEAD_BYTES: u64 = 64;
+
+/// The reason why [`document`] refuses a log with a sealed record. Such a log is intact.
+pub(crate) const ENCRYPTED: &str = "it is encrypted, so only a client with its key can merge it";
 
 /// Whether a log needs a checkpoint. `records` and `bytes` count the appends since the last checkpoint. The appends must normally
 /// exceed a quarter of that checkpoint's size, or slow typing would rewrite a large document again and again.
@@ -97,6 +104,17 @@ pub(crate) fn document<'a>(log: impl IntoIterator<Item = &'a [u8]>) -> Result<Do
 pub(crate) fn merge<'a>(
     log: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<StoredDelta, &'static str> {
+    let log: Vec<&[u8]> = log.into_iter().collect();
+    if log.iter().any(|it| sealed::is_sealed(it)) {
+        let compacted = sealed::compact(log.iter().map(|it| CatchUp::read(it).delta));
+        let (to, records) = compacted.map_err(|error| error.reason())?;
+        let bytes = match records[..] {
+            // A state can be large, so it is copied only once.
+            [state] => state.into(),
+            _ => sealed::bundle(&records).into(),
+        };
+        return Ok(StoredDelta { to, bytes });
+    }
     let mut spans = Builder::default();
     let doc = replay(log, |doc, record| spans.note(doc, record))?;
     Ok(StoredDelta {
@@ -113,6 +131,7 @@ fn replay<'a>(
     for record in log.into_iter().map(CatchUp::read) {
         let merged = doc.merge_without_events(record.delta);
         merged.map_err(|error| match error {
+            _ if sealed::is_sealed(record.delta) => ENCRYPTED,
             ImportError::Decode(_) => "a delta in the log does not decode",
             _ => "a delta in the log cannot be merged with the preceding deltas",
         })?;

@@ -63,7 +63,8 @@ pub struct Owner {
 /// part of a log with one state. Every implementation guarantees:
 ///
 /// 1. Everything appended before [`flush`](Store::flush) returns survives a crash or power loss.
-/// 2. Loads return records in append order, so a reader can merge them without gaps.
+/// 2. Loads return records in append order, so a reader can merge them without gaps. Only a
+///    [sealed](driftwood_crdt::codec::sealed) state moves ahead of older records. Loads never return a bundle.
 /// 3. A failed append changes nothing.
 /// 4. A corrupt record affects only its own document.
 pub trait Store: Send + Sync {
@@ -237,7 +238,8 @@ pub trait Store: Send + Sync {
     ///
     /// # Errors
     /// [`StoreError::Corrupt`] if a record is corrupt or the log cannot be merged. Appends do not merge, so a log
-    /// can contain a delta that references garbage-collected tombstones.
+    /// can contain a delta that references garbage-collected tombstones. An encrypted document fails in the same way,
+    /// but is not marked as damaged.
     fn merged(&self, document: &DocumentName) -> Result<Doc, StoreError> {
         let deltas = self.load(document)?;
         let merged = checkpoint::document(deltas.iter().map(|delta| &**delta));

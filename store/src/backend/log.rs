@@ -31,6 +31,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta as Change, Doc, ReplicaId, VersionVector};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
 
@@ -47,10 +48,9 @@ use self::sled_table::SledTable;
 use crate::base::error::StoreError;
 use crate::base::folder::{self, FolderLock, Kind, INDEX};
 use crate::base::lock;
-use crate::checkpoint::catch_up::CatchUp;
 use crate::checkpoint::job::Compaction;
 use crate::checkpoint::missing::MissingDeltas;
-use crate::checkpoint::StoredDelta;
+use crate::checkpoint::{StoredDelta, ENCRYPTED};
 use crate::store::{Owner, Store, StoreOptions, Stored};
 
 /// Free space is checked after this many bytes, and after each flush.
@@ -110,6 +110,16 @@ impl LogStore {
             free_bytes_min,
             Some(hold),
         )
+    }
+
+    /// Durably raises the folder's format, so that versions without encryption refuse it. Appending a sealed record does so too.
+    /// A client calls this before it stores the plain copy of an encrypted document. Further calls cost no IO.
+    ///
+    /// # Errors
+    /// If a file operation fails.
+    pub fn mark_encrypted(&self) -> Result<(), StoreError> {
+        let hold = self.hold.as_ref();
+        hold.map_or(Ok(()), |hold| hold.mark_encrypted(Kind::Log))
     }
 
     fn on(
@@ -193,12 +203,11 @@ impl LogStore {
         if current.number == entry.number || !current.is_intact() {
             return Ok(());
         }
-        for StoredDelta { to, bytes } in contents.pieces {
+        for delta in MissingDeltas::of(&VersionVector::new(), usize::MAX, contents.pieces) {
             let held = lock(&current.state).head.version.clone();
-            let delta = CatchUp::read(&bytes).delta;
-            let follows = Change::span(delta).is_ok_and(|(from, _)| held.includes(&from));
-            if follows && !held.includes(&to) {
-                self.append(&entry.name, delta, &to)?;
+            let (from, to) = Change::span(&delta).unwrap_or_default();
+            if held.includes(&from) && !held.includes(&to) {
+                self.append(&entry.name, &delta, &to)?;
             }
         }
         Ok(())
@@ -325,6 +334,9 @@ impl Store for LogStore {
         to: &VersionVector,
     ) -> Result<(), StoreError> {
         self.reserve_for_delta(document, delta.len(), to)?;
+        if sealed::is_sealed(delta) {
+            self.mark_encrypted()?;
+        }
         let entry = self.intact_or_new(document);
         let mut state = lock(&entry.state);
         let head = &mut state.head;
@@ -488,7 +500,13 @@ impl Store for LogStore {
             self.contents(&entry)?
         };
         let deltas = contents.pieces.iter().map(|piece| &*piece.bytes);
-        crate::checkpoint::document(deltas).map_err(|reason| self.damaged(&entry, reason))
+        crate::checkpoint::document(deltas).map_err(|reason| match reason {
+            ENCRYPTED => StoreError::Corrupt {
+                document: document.clone(),
+                reason,
+            },
+            _ => self.damaged(&entry, reason),
+        })
     }
 
     fn due(&self) -> Vec<DocumentName> {

@@ -25,7 +25,8 @@ mod url;
 
 use std::borrow::Cow;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use deadpool::managed::{Object, Pool, PoolError, QueueMode, WeakPool};
 use tokio::time::{sleep, timeout};
@@ -76,6 +77,8 @@ type Param<'a> = (&'a (dyn ToSql + Sync), Type);
 pub struct Database {
     pool: Pool<Endpoint>,
     settings: DatabaseSettings,
+    /// When the schema's version was last known to allow sealed records.
+    sealed_version_seen: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Database {
@@ -99,7 +102,11 @@ impl Database {
             .queue_mode(QueueMode::Lifo);
         let pool = pool.build().expect("a pool without timeouts is valid");
         tokio::spawn(close_idle_connections(pool.weak()));
-        let database = Self { pool, settings };
+        let database = Self {
+            pool,
+            settings,
+            sealed_version_seen: Arc::default(),
+        };
         database.check_server().await?;
         Ok(database)
     }

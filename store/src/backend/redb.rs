@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{ReplicaId, VersionVector};
 use driftwood_sync::deletion::is_discarded;
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord};
@@ -402,6 +403,9 @@ impl Store for RedbStore {
             let stored = self.document(document).ok().flatten();
             stored.is_some_and(|it| space::is_discard((&it.version, it.bytes), to, delta.len()))
         })?;
+        if let Some(hold) = self.hold.as_ref().filter(|_| sealed::is_sealed(delta)) {
+            hold.mark_encrypted(Kind::Redb)?;
+        }
         let entry = self.entry_or_new(document);
         let mut state = lock(&entry.state);
         state.check(document)?;

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -31,7 +32,7 @@ const RELAY: &str = "relay-id";
 pub(crate) const INDEX: &str = "index";
 
 /// The newest format that this program knows.
-pub(crate) const NEWEST: u8 = 5;
+pub(crate) const NEWEST: u8 = 7;
 
 /// A storage backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,12 +52,12 @@ impl Kind {
     const ALL: [Self; 3] = [Self::Sled, Self::Log, Self::Redb];
 
     /// The backend's current format number, followed by its previous one. In the previous format, a checkpoint holds only the
-    /// merged state, without catch-up deltas for outdated replicas.
-    fn formats(self) -> [u8; 2] {
+    /// merged state, without catch-up deltas for outdated replicas. The third number is for a folder with an encrypted document.
+    fn formats(self) -> [u8; 3] {
         match self {
-            Self::Sled => [1, 1],
-            Self::Log => [4, 2],
-            Self::Redb => [5, 3],
+            Self::Sled => [1, 1, 1],
+            Self::Log => [4, 2, 6],
+            Self::Redb => [5, 3, 7],
         }
     }
 
@@ -178,17 +179,13 @@ fn make(path: &Path, kind: Kind) -> Result<(), StoreError> {
     if left_over.exists() {
         fs::remove_dir_all(left_over)?;
     }
-    write_format(path, kind)
+    write_format(path, kind.formats()[0])
 }
 
-fn format_line(kind: Kind) -> String {
-    format!("{FORMAT_PREFIX}{}\n", kind.formats()[0])
-}
-
-fn write_format(path: &Path, kind: Kind) -> Result<(), StoreError> {
+fn write_format(path: &Path, format: u8) -> Result<(), StoreError> {
     let new = path.join(FORMAT_FILE_NEW);
     let mut file = File::create(&new)?;
-    file.write_all(format_line(kind).as_bytes())?;
+    file.write_all(format!("{FORMAT_PREFIX}{format}\n").as_bytes())?;
     file.sync_all()?;
     fs::rename(&new, path.join(FORMAT_FILE))?;
     Ok(sync_folder(path)?)
@@ -247,16 +244,33 @@ pub(crate) struct FolderLock {
     file: File,
     /// Whether the file system's link count shows that an open file was deleted.
     reports_deletion: bool,
+    /// The folder's format number is known to be at least this. The lock serializes changes of the format file.
+    format: Mutex<u8>,
 }
 
 impl FolderLock {
     /// Upgrades the folder's format number. Call it before writing a checkpoint, which older relay versions would otherwise
     /// report as corrupt.
     pub(crate) fn upgrade_format(&self, kind: Kind) -> Result<(), StoreError> {
-        if read_ascii(&self.folder.join(FORMAT_FILE))? == format_line(kind) {
-            return Ok(());
+        self.raise_format(kind.formats()[0])
+    }
+
+    /// Makes versions without encryption refuse the folder. Call it before storing an encrypted document.
+    pub(crate) fn mark_encrypted(&self, kind: Kind) -> Result<(), StoreError> {
+        self.raise_format(kind.formats()[2])
+    }
+
+    fn raise_format(&self, format: u8) -> Result<(), StoreError> {
+        let mut known = super::lock(&self.format);
+        if *known < format {
+            let line = read_ascii(&self.folder.join(FORMAT_FILE))?;
+            let found = line.trim().trim_start_matches(FORMAT_PREFIX.trim());
+            if !found.trim().parse().is_ok_and(|it: u8| it >= format) {
+                write_format(&self.folder, format)?;
+            }
+            *known = format;
         }
-        write_format(&self.folder, kind)
+        Ok(())
     }
 
     /// Checks that the folder still exists. Writes to open files would succeed even after its deletion.
@@ -315,6 +329,7 @@ pub(crate) fn lock(path: &Path, wait: Duration) -> Result<FolderLock, StoreError
     }
     Ok(FolderLock {
         folder: path.to_owned(),
+        format: Mutex::new(0),
         reports_deletion: !is_deleted(&file),
         file,
     })

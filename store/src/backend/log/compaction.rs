@@ -80,6 +80,7 @@ impl LogStore {
         let pieces = std::iter::once(state)
             .chain(newer.iter().cloned())
             .collect();
+        drop(contents.pieces);
         let contents = Contents {
             pieces,
             merged: true,

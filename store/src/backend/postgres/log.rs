@@ -119,7 +119,8 @@ impl Database {
         Ok(None)
     }
 
-    /// Reads whole documents, in the given order. Unknown and corrupt ones are left out.
+    /// Reads whole documents, in the given order. Unknown and corrupt ones are left out. An encrypted document's
+    /// first record may be a bundle.
     ///
     /// # Errors
     /// If the database is unavailable.

@@ -1,7 +1,10 @@
 //! Start-up checks, and the creation and migration of the schema.
 //!
 //! The schema has two numbers. Its *revision* counts the migrations. Its *version* rises only with a
-//! migration that older relays cannot work with, because they refuse to start on a higher one.
+//! migration that older relays cannot work with, because they refuse to start on a higher one. It also rises
+//! with the first sealed record.
+
+use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
@@ -10,6 +13,7 @@ use tokio_postgres::Client;
 
 use super::problem::describe;
 use super::{Database, Result, StoreError, LONG, SHORT};
+use crate::base::lock;
 
 /// The SQL migration for each schema revision, starting at revision 1. Never edit a migration that has been released.
 const MIGRATIONS: [&str; 4] = [
@@ -21,6 +25,12 @@ const MIGRATIONS: [&str; 4] = [
 
 /// The schema's compatibility version, stored in `meta.version`. A relay refuses to start on a higher version than its own.
 const VERSION: usize = 1;
+
+/// The version of a database that has held a sealed record, and the highest that this relay supports.
+const SEALED_VERSION: usize = 2;
+
+/// A reading of the version is trusted for this long, because restoring a dump can lower the version.
+const VERSION_CACHE_TIME: Duration = Duration::from_secs(1);
 
 /// The oldest revision that has everything that this relay's statements use.
 const REVISION_MIN: usize = 1;
@@ -98,9 +108,9 @@ impl Database {
     /// [`StoreError::Unusable`] if the schema is newer than this version, or the user lacks a right to it.
     pub async fn schema_state(&self) -> Result<SchemaState> {
         let installed = self.installed().await?;
-        if installed.version > VERSION {
+        if installed.version > SEALED_VERSION {
             return Err(self.unusable(format!(
-                "the schema has version {}, but this relay supports up to {VERSION}; upgrade the relay",
+                "the schema has version {}, but this relay supports up to {SEALED_VERSION}; upgrade the relay",
                 installed.version
             )));
         }
@@ -178,6 +188,31 @@ impl Database {
                  wait for it, or run `DROP SCHEMA driftwood CASCADE` and repeat it",
             ));
         }
+        Ok(())
+    }
+
+    /// Keeps relays without encryption from starting on this database. Call it before appending a sealed record, whose commit
+    /// then makes this one durable too.
+    ///
+    /// # Errors
+    /// [`StoreError::Unusable`] if the version can be read but not raised.
+    pub(super) async fn mark_encrypted(&self) -> Result<()> {
+        if lock(&self.sealed_version_seen).is_some_and(|it| it.elapsed() < VERSION_CACHE_TIME) {
+            return Ok(());
+        }
+        let is_older = format!("version < {SEALED_VERSION}");
+        let sql = format!("select from driftwood.meta where {is_older}");
+        if !self.query(&sql, &[], SHORT).await?.is_empty() {
+            let sql =
+                format!("update driftwood.meta set version = {SEALED_VERSION} where {is_older}");
+            self.query(&sql, &[], SHORT).await.map_err(|error| {
+                self.unusable(format!(
+                    "cannot raise the schema's version for the first encrypted document ({error}); \
+                     the user needs UPDATE on driftwood.meta"
+                ))
+            })?;
+        }
+        *lock(&self.sealed_version_seen) = Some(Instant::now());
         Ok(())
     }
 
