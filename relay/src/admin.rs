@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::revocations::RevocationStore;
 use crate::attachments::AttachmentStore;
 use crate::builds::set_aside::Place;
-use crate::builds::Builds;
+use crate::builds::{sealed_log, Builds};
 use crate::expiry::controls::Controls;
 use crate::history::health;
 use crate::history::shelf::Shelf;
@@ -37,6 +37,8 @@ pub(crate) enum Request {
     Inspect { document: Option<String> },
     /// List the names of all documents, as a JSON array.
     Names,
+    /// List the documents with reserved names, each with the kind of its records, as a JSON array.
+    ReservedNames,
     /// List the documents that are near the limit on replica IDs per document, or near the size limit `document_bytes`.
     NearLimits {
         document_bytes: u64,
@@ -89,6 +91,7 @@ pub(crate) fn execute(
             inspect::run(store, files, notes, document.as_deref(), out)
         }
         Request::Names => names(store, out),
+        Request::ReservedNames => reserved_names(store, out),
         Request::NearLimits {
             document_bytes,
             has_index,
@@ -108,6 +111,16 @@ fn names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool> {
     let documents = store.documents()?;
     let names: Vec<&str> = documents.iter().map(|it| it.name.as_str()).collect();
     serde_json::to_writer(out, &names)?;
+    Ok(true)
+}
+
+fn reserved_names(store: &dyn Store, out: &mut dyn Write) -> anyhow::Result<bool> {
+    let mut found = Vec::new();
+    for stored in store.documents()? {
+        let records = sealed_log::records(store, &stored.name)?;
+        found.extend(records.map(|it| (stored.name.as_str().to_owned(), it)));
+    }
+    serde_json::to_writer(out, &found)?;
     Ok(true)
 }
 

@@ -7,14 +7,16 @@
 pub(crate) mod first_download;
 mod lanes;
 mod measure;
+pub(crate) mod sealed_log;
 pub(crate) mod set_aside;
 pub(crate) mod stopped_histories;
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-use driftwood_crdt::codec::DECODED_PER_BYTE_MAX;
+use driftwood_crdt::codec::{sealed, DECODED_PER_BYTE_MAX};
 use driftwood_crdt::{Delta, Doc};
 use driftwood_store::{Store, StoreError};
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
 
 use self::first_download::FirstDownloads;
@@ -26,6 +28,9 @@ use self::stopped_histories::StoppedHistories;
 
 /// The peak memory of merging a document, as a multiple of its decoded size. `crdt/tests/bounds/estimate.rs` checks this factor.
 pub(crate) const BUILD_FACTOR: u64 = 2;
+
+/// The peak memory of compacting an encrypted document, as a multiple of its stored size: the log, its bundle and the written copy.
+const SEALED_FACTOR: u64 = 3;
 
 /// If the worst-case memory estimate for merging a document exceeds this, its deltas are decoded to measure the real size.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
@@ -188,6 +193,15 @@ impl Builds {
         before_decoding: &mut dyn FnMut(u64) -> Result<(), BuildError>,
     ) -> Result<Build, BuildError> {
         let stored = store.document(name)?.map_or(0, |it| it.bytes);
+        if is_reserved(name.as_str()) && stored <= self.budget {
+            // Only a log that strains the budget can cause a crash, because nothing is decoded.
+            if stored * SEALED_FACTOR > self.budget {
+                before_decoding(stored)?;
+            }
+            if let Some(build) = self.load_sealed(store, name, stored, needs)? {
+                return Ok(build);
+            }
+        }
         if stored * BUILD_FACTOR > self.budget {
             return Err(BuildError::TooLarge(self.budget));
         }
@@ -235,6 +249,29 @@ impl Builds {
             }
             wanted = need(bound).min(self.budget);
         }
+    }
+
+    /// Reads a log of `stored` bytes, whose decoded size is its length. Returns `None` if a record is plain.
+    fn load_sealed(
+        &self,
+        store: &dyn Store,
+        name: &DocumentName,
+        stored: u64,
+        needs: Needs<'_>,
+    ) -> Result<Option<Build>, StoreError> {
+        let reservation = self.reserve((needs.memory)(stored).max(stored * SEALED_FACTOR));
+        let log = store.load(name)?;
+        let records = log.iter().map(|it| &**it);
+        let size = DecodedSize {
+            log: uncompressed_bytes(records.clone()),
+            merged: uncompressed_bytes(records.clone().chain(needs.delta)),
+        };
+        let is_sealed = size.merged > 0 && records.chain(needs.delta).all(sealed::is_sealed);
+        Ok(is_sealed.then_some(Build {
+            log,
+            size,
+            reservation,
+        }))
     }
 
     /// Returns the decoded size of a document's stored deltas. It exceeds [`Self::merged_max`] only if the document is too

@@ -343,6 +343,8 @@ struct File {
     history_at: Option<String>,
     history_drop: Option<bool>,
     #[serde(default)]
+    plain_prefix: Vec<String>,
+    #[serde(default)]
     trusted_proxy: Vec<String>,
     outbound_ca: Option<PathBuf>,
 }
@@ -514,6 +516,7 @@ impl Settings {
             history_access: flags.history_access.or(file.history_access),
             history_at: flags.history_at.or(file.history_at),
             history_drop: flags.history_drop.or(file.history_drop),
+            plain_prefix: listed(flags.plain_prefix, file.plain_prefix),
             trusted_proxy: listed(flags.trusted_proxy, file.trusted_proxy),
             outbound_ca: flags.outbound_ca.or(file.outbound_ca),
             test_no_peer_poll: flags.test_no_peer_poll,

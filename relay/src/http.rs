@@ -42,6 +42,7 @@ use self::proxy::{Remote, TrustedProxies};
 use crate::access::Access;
 use crate::auth;
 use crate::pipeline::handle::Handle;
+use crate::settings::encryption::EncryptedNames;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traces::{Operation, Parent, Timing};
 
@@ -82,6 +83,7 @@ pub(crate) struct HttpState {
     pub(crate) handle: Handle,
     pub(crate) origins: Arc<Origins>,
     pub(crate) proxies: Arc<TrustedProxies>,
+    pub(crate) encrypted: Arc<EncryptedNames>,
     /// Whether `--insecure-allow-anyone` is set.
     pub(crate) allow_anyone: bool,
     pub(crate) access: Option<Arc<Access>>,

@@ -202,8 +202,7 @@ impl Server {
         let metrics = Arc::new(Metrics::traced(traces.clone()));
         let token = peers.token()?;
         let identity = setup::identity(config)?;
-        let has_peers = !config.peers.is_empty() || options.history_at.is_some();
-        if sessions.is_some() && token.is_none() && has_peers {
+        if sessions.is_some() && token.is_none() && has_peers(config, options) {
             return Err(ServeError::NoPeerToken);
         }
         let webhook = setup::webhook(config, &outbound)?;
@@ -224,6 +223,8 @@ impl Server {
         let report = report_source(handle.clone());
         let exporter = collector.map(|it| Exporter::new(it, relay, Arc::clone(&metrics), report));
         let mut node = Node::new(settings);
+        let encrypted = setup::encrypted_names(options)?;
+        encrypted.apply_to(&mut node);
         let capacity = setup::capacity(options)?;
         let document_bytes = capacity.document_bytes();
         node.set_capacity(capacity);
@@ -256,6 +257,7 @@ impl Server {
             handle,
             origins,
             proxies,
+            encrypted: Arc::new(encrypted),
             allow_anyone: config.insecure_allow_anyone,
             access,
             metrics,
@@ -412,6 +414,10 @@ impl Server {
         event_loop.into_storage().close().await;
         served.and(drained).map_err(ServeError::Store)
     }
+}
+
+fn has_peers(config: &Config, options: &Options) -> bool {
+    !config.peers.is_empty() || options.history_at.is_some()
 }
 
 /// Without authentication, a non-loopback address needs `--insecure-allow-anyone`.

@@ -1,6 +1,7 @@
 //! The settings of a relay as plain data. `config` fills them from flags, the environment and a file.
 
 pub(crate) mod capacity;
+pub(crate) mod encryption;
 pub(crate) mod expiry;
 pub(crate) mod history;
 pub(crate) mod memory;

@@ -131,6 +131,7 @@ impl Relay {
             guarded: true,
             ..config
         });
+        setup::encrypted_names(options)?.apply_to(&mut node);
         node.set_capacity(capacity);
         node.set_memory_limits(memory.limits);
         let unfinished = startup::restore(&mut node, &*store)?;

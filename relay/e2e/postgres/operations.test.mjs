@@ -120,7 +120,7 @@ await suite("operations", 4, (test) => {
     const relay = await readyRelay(t, database.flags);
     await refusesToStart(t, [...database.flags, "--peer", relay.url], /--peer/);
     await relay.stop();
-    await database.sql("UPDATE driftwood.meta SET version = version + 1");
+    await database.sql("UPDATE driftwood.meta SET version = version + 100");
     await refusesToStart(t, database.flags, /newer|upgrade/);
     await prints(["inspect", ...database.flags], /newer|upgrade/, false);
 

@@ -19,6 +19,7 @@
 //! ```
 //!
 //! Format 2 adds attachments, and format 3 owners and revocations. Format 4 adds histories, and format 5 the time and the pause.
+//! Format 6 has the same frames, and is written only if a delta is sealed.
 //! The relay ID is omitted: a backup can seed a second relay, and two relays with one ID would confirm each other's purges.
 
 use std::collections::BTreeSet;
@@ -26,26 +27,30 @@ use std::io::{Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{bail, ensure, Context as _};
-use driftwood_crdt::codec::{Reader as Fields, Writer as Body};
-use driftwood_crdt::{Delta, Doc, ReplicaId};
-use driftwood_store::{empty_document, Owner, Store, StoreError};
+use driftwood_crdt::codec::{sealed, Reader as Fields, Writer as Body};
+use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
+use driftwood_store::{empty_document, Owner, Store, StoreError, Stored};
 use driftwood_sync::{DocumentName, PurgeId, PurgeRecord, RevocationEntry, Time};
 
 use super::revocations::RevocationStore;
 use super::{attachments, histories};
 use crate::attachments::{Attachment, AttachmentStore, Sha256};
-use crate::builds::Builds;
+use crate::builds::{sealed_log, Builds};
 use crate::history::shelf::{Head, Shelf};
 use crate::util::merge;
 
-/// The first line of a backup file, for each of the format versions 1 to 5.
-const MAGICS: [&[u8; 19]; 5] = [
+/// The first line of a backup file, for each of the format versions 1 to 6.
+const MAGICS: [&[u8; 19]; 6] = [
     b"driftwood-backup 1\n",
     b"driftwood-backup 2\n",
     b"driftwood-backup 3\n",
     b"driftwood-backup 4\n",
     b"driftwood-backup 5\n",
+    b"driftwood-backup 6\n",
 ];
+const PLAIN_FORMAT: usize = 5;
+const SEALED_FORMAT: usize = 6;
+
 const DELTA: u8 = 0;
 const END: u8 = 1;
 const MARK: u8 = 2;
@@ -109,8 +114,10 @@ pub(crate) fn write(
 ) -> anyhow::Result<Summary> {
     let mut summary = Summary::default();
     let with_history: BTreeSet<PurgeId> = shelf.ids()?.into_iter().collect();
-    out.write_all(MAGICS[MAGICS.len() - 1])?;
-    for stored in store.documents()? {
+    let documents = store.documents()?;
+    let format = format_of(store, &documents)?;
+    out.write_all(MAGICS[format - 1])?;
+    for stored in documents {
         ensure!(!stop.load(Ordering::Relaxed), "the relay is shutting down");
         // A history that is read after its document can be ahead of it.
         let id = with_history.get(&PurgeId::of(&stored.name));
@@ -123,6 +130,10 @@ pub(crate) fn write(
             }
             Err(error) => return Err(error.into()),
         };
+        ensure!(
+            format == SEALED_FORMAT || !sealed_log::is_sealed(&deltas),
+            "the first encrypted document arrived during the backup; run it again"
+        );
         // A document that was opened and never written has nothing to keep.
         summary.documents += u64::from(!deltas.is_empty());
         for delta in deltas {
@@ -186,6 +197,15 @@ pub(crate) fn write(
     }
     write_end(out, &summary, start)?;
     Ok(summary)
+}
+
+fn format_of(store: &dyn Store, documents: &[Stored]) -> Result<usize, StoreError> {
+    for stored in documents {
+        if sealed_log::is_stored(store, &stored.name)? {
+            return Ok(SEALED_FORMAT);
+        }
+    }
+    Ok(PLAIN_FORMAT)
 }
 
 fn write_end(out: &mut dyn Write, summary: &Summary, start: Start) -> std::io::Result<()> {
@@ -386,7 +406,7 @@ fn body(input: &mut impl Read) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Checks that every document in a backup can be merged. Above a decoded size of `decoded_max`, only a document's
-/// checksums are checked.
+/// checksums are checked. Of an encrypted document, the headers are checked.
 pub(crate) fn verify(input: impl Read, decoded_max: u64) -> anyhow::Result<Summary> {
     verify_with(input, decoded_max, |_| {})
 }
@@ -400,6 +420,8 @@ pub(crate) fn verify_with(
     let mut last = None;
     // The partly merged document, and its remaining budget of decoded bytes.
     let mut open: Option<(Doc, usize)> = None;
+    // The document's version, which replaces `open` from its first sealed record on.
+    let mut headers: Option<VersionVector> = None;
     let mut unmerged = 0;
     let summary = read(input, None, |part| {
         observe(&part);
@@ -409,6 +431,13 @@ pub(crate) fn verify_with(
         if last.replace(name.clone()).as_ref() != Some(name) {
             let room = usize::try_from(decoded_max).unwrap_or(usize::MAX);
             open = Some((empty_document(), room));
+            headers = None;
+        }
+        if let Some((doc, _)) = open.take_if(|_| sealed::is_sealed(bytes)) {
+            headers = Some(doc.version().clone());
+        }
+        if let Some(version) = &mut headers {
+            return sealed_log::follow(version, bytes).with_context(|| format!("`{name}`"));
         }
         let Some((doc, room)) = &mut open else {
             return Ok(());

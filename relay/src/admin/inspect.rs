@@ -9,6 +9,7 @@ use driftwood_store::{Store, Stored};
 use driftwood_sync::{DocumentName, PurgeId};
 
 use crate::attachments::{block_on, AttachmentStore};
+use crate::builds::sealed_log;
 use crate::builds::set_aside::Place;
 use crate::expiry::clock::Clock;
 use crate::expiry::controls::Controls;
@@ -200,6 +201,9 @@ fn one(store: &dyn Store, document: &str, out: &mut dyn Write) -> Result<bool> {
     writeln!(out, "bytes     {}", stored.bytes)?;
     writeln!(out, "changes   {}", changes(&stored))?;
     writeln!(out, "digest    {:016x}", stored.version.digest())?;
+    if sealed_log::is_stored(store, &name)? {
+        writeln!(out, "content   encrypted")?;
+    }
     if stored.damaged {
         writeln!(
             out,

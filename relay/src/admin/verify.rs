@@ -5,15 +5,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use anyhow::{ensure, Result};
+use driftwood_crdt::VersionVector;
 use driftwood_store::{empty_document, Store, StoreError, Stored};
 
 use super::{attachments, histories};
 use crate::attachments::AttachmentStore;
-use crate::builds::{BuildError, Builds, Needs};
+use crate::builds::{sealed_log, BuildError, Builds, Needs};
 use crate::history::shelf::Shelf;
 use crate::util::merge;
 
-/// Merges every document and hashes every attachment. Returns `false` if any is damaged.
+/// Merges every document and hashes every attachment. Returns `false` if any is damaged. Of an encrypted document, it checks
+/// the checksums and the headers.
 pub(crate) fn run(
     store: &dyn Store,
     (files, shelf): (&AttachmentStore, &Shelf),
@@ -81,10 +83,17 @@ pub(crate) fn run(
 }
 
 fn merge_all(stored: &Stored, log: &[Arc<[u8]>]) -> Result<()> {
-    let mut doc = empty_document();
-    log.iter().try_for_each(|delta| merge(&mut doc, delta))?;
+    let mut version = VersionVector::new();
+    if sealed_log::is_sealed(log) {
+        log.iter()
+            .try_for_each(|it| sealed_log::follow(&mut version, it))?;
+    } else {
+        let mut doc = empty_document();
+        log.iter().try_for_each(|delta| merge(&mut doc, delta))?;
+        version.merge(doc.version());
+    }
     ensure!(
-        doc.version().includes(&stored.version),
+        version.includes(&stored.version),
         "the log ends before the version recorded in the index"
     );
     Ok(())

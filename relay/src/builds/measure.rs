@@ -56,7 +56,7 @@ pub(super) fn measure(
 type Span = (VersionVector, VersionVector);
 
 /// Returns a record's decoded size and its versions; `None` if the size exceeds `max`. A corrupt record counts with its length,
-/// because the merge reports it.
+/// because the merge reports it. So does a sealed record.
 fn decoded_size(record: &[u8], max: u64) -> Option<(u64, Option<Span>)> {
     let Ok(decoded) = Delta::decode_within(record, usize::try_from(max).unwrap_or(usize::MAX))
     else {

@@ -1,6 +1,7 @@
 //! `driftwood-relay doctor`: checks settings, data and connectivity, and suggests remedies.
 
 mod database;
+mod encryption;
 mod histories;
 mod memory;
 mod peer;
@@ -82,10 +83,14 @@ pub(super) fn run(config: &Config, options: &Options, out: &mut dyn Write) -> an
     if let Err(error) = setup::capacity(options).and(setup::attachment_limit(options)) {
         findings.wrong(&error.to_string())?;
     }
-    if let Err(error) = setup::retention(options) {
-        findings.wrong(&error.to_string())?;
-    }
-    if let Err(error) = setup::history(options) {
+    let errors = match setup::encrypted_names(options) {
+        Ok(_) => [
+            setup::retention(options).err(),
+            setup::history(options).err(),
+        ],
+        Err(error) => [Some(error), None],
+    };
+    for error in errors.into_iter().flatten() {
         findings.wrong(&error.to_string())?;
     }
     memory::settings(options, &mut findings)?;
@@ -121,6 +126,7 @@ fn data(config: &Config, options: &Options, findings: &mut Findings<'_>) -> anyh
             let kind = driftwood_store::kind_of(&config.data)?.map_or("none", Kind::name);
             findings.good(&format!("{path}: {sum}, backend `{kind}`"))?;
             near_limits(config, options, findings)?;
+            encryption::check(config, options, findings)?;
             histories::check(config, options, findings)?;
             let place = Place::Folder(config.data.clone());
             memory::set_aside(&place, config, options, findings)?;

@@ -1,6 +1,7 @@
 //! Searches all documents for the files of discarded ones.
 //!
 //! An app may keep a file in one document and refer to it from another. Only a rule with `attachments` states that it does not.
+//! An encrypted document cannot be searched, so it keeps only its own files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use tokio::task::spawn_blocking;
 
 use super::{content, Parts, Sweeper, PAGE_DOCUMENTS};
 use crate::attachments::Sha256;
+use crate::builds::sealed_log;
 
 /// The first round reads all documents, and each later one those that have changed meanwhile.
 const ROUNDS: usize = 3;
@@ -86,7 +88,19 @@ impl Sweeper {
         if lacking.is_empty() {
             return Ok(());
         }
-        let absent = self.blocking(name, |parts, name| parts.absent_from(name, lacking));
+        let is_encrypted = self.retention.encrypted.contains(name.as_str());
+        let absent = self.blocking(name, move |parts, name| {
+            if sealed_log::is_stored(&*parts.store, name)? {
+                return Ok(lacking);
+            }
+            ensure!(
+                !is_encrypted
+                    || !parts.thins_histories()
+                    || parts.history.checksum(name)?.is_none(),
+                "its history cannot be read without --plain-prefix"
+            );
+            parts.absent_from(name, lacking)
+        });
         let absent = self.outside_history(name, absent.await?).await?;
         files.retain(|it| own.contains(it) || absent.contains(it));
         Ok(())

@@ -13,6 +13,7 @@ use driftwood_sync::{expiry, DocumentName, ErrorCode, PurgeId};
 use super::notes::{Deleted, Note, Unused, FREED_TIME};
 use super::{content, Parts, Sweeper};
 use crate::attachments::{Attachment, Sha256};
+use crate::builds::sealed_log;
 use crate::pipeline::handle::Commit;
 use crate::settings::expiry::Periods;
 
@@ -39,6 +40,19 @@ struct Findings {
     change: Option<Delta>,
     /// Whether the log is a single record.
     is_compact: bool,
+}
+
+impl Findings {
+    /// The relay never changes an encrypted document, and assumes that it refers to all its files until it is discarded.
+    fn of_encrypted(version: &VersionVector, mut files: BTreeSet<Sha256>) -> Self {
+        if !deletion::is_discarded(version) {
+            files.clear();
+        }
+        Self {
+            unreferenced: files,
+            ..Self::default()
+        }
+    }
 }
 
 fn after(since_ms: u64, period: Duration) -> u64 {
@@ -109,6 +123,9 @@ impl Parts {
         files: BTreeSet<Sha256>,
         expires: bool,
     ) -> Result<Option<Findings>> {
+        if sealed_log::is_sealed(log) {
+            return Ok(Some(Findings::of_encrypted(version, files)));
+        }
         let mut doc = driftwood_store::empty_document();
         for delta in log {
             doc.merge_without_events(delta)?;
@@ -219,8 +236,9 @@ impl Sweeper {
         let is_discarded = deletion::is_discarded(version);
         let hashes = visit.files.iter().map(|it| it.sha256);
         let hashes: BTreeSet<Sha256> = hashes.chain(before.freed.keys().copied()).collect();
+        let is_encrypted = self.retention.encrypted.contains(name.as_str());
         let period = visit.periods.deleted;
-        let period = period.filter(|_| is_deleted && !is_discarded);
+        let period = period.filter(|_| is_deleted && !is_discarded && !is_encrypted);
         if period.is_some() || !hashes.is_empty() {
             self.refresh(true).await?;
         }
@@ -240,6 +258,9 @@ impl Sweeper {
         let expires = is_discarded || has_ended && self.may_free(name, clock).await?;
         let at = version.clone();
         let findings = self.blocking(name, move |parts, name| {
+            if is_encrypted {
+                return Ok(Some(Findings::of_encrypted(&at, hashes)));
+            }
             parts.examine(name, &at, hashes, expires)
         });
         let Some(mut findings) = findings.await? else {

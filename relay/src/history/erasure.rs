@@ -9,7 +9,7 @@ use driftwood_sync::{deletion, DocumentName, PurgeId};
 use super::error::{HistoryError, Result};
 use super::shelf::Head;
 use super::{discard, limits, History, ATTEMPTS};
-use crate::builds::{Builds, Needs};
+use crate::builds::{sealed_log, Builds, Needs};
 
 /// Returns a stored history without the content that its document has erased since, or `None` if it holds no such content.
 pub(crate) fn redacted(
@@ -25,7 +25,10 @@ pub(crate) fn redacted(
     let is_pending = |record: &Arc<[u8]>| {
         Delta::is_erasing(record) && Delta::span(record).is_ok_and(|it| !recorded.includes(&it.1))
     };
-    if !store.load_since(name, &recorded)?.iter().any(is_pending) {
+    // The relay cannot see what a document erases once it is encrypted.
+    if !store.load_since(name, &recorded)?.iter().any(is_pending)
+        || sealed_log::is_stored(store, name)?
+    {
         return Ok(None);
     }
     // The alternative is to delete the history, so a redaction accepts any that can be merged. That leaves room for a lowered `--memory`.

@@ -8,7 +8,7 @@ use super::error::Result;
 use super::limits::{self, Source};
 use super::shelf::{Head, Shelf};
 use super::{now_ms, Loaded};
-use crate::builds::Builds;
+use crate::builds::{sealed_log, Builds};
 
 /// A document without a history is not decoded if it would stay far below the limits at this ratio of decoded to stored size.
 const EXPANSION_MAX: u64 = 512;
@@ -35,6 +35,7 @@ pub(crate) fn examine(
         if stored.damaged
             || deletion::is_discarded(&stored.version)
             || !prefixes.iter().any(|it| name.starts_with(it))
+            || sealed_log::is_stored(store, &stored.name)?
         {
             continue;
         }

@@ -46,6 +46,7 @@ impl History {
         for stored in self.store.describe(&names)? {
             // A document that is being edited gets its version when that editing pauses.
             if !stored.damaged
+                && self.settings.covers(&stored.name)
                 && self.edits.period(&stored.name).is_none()
                 && self.needs_cut(&stored)?
             {

@@ -43,7 +43,7 @@ use self::last_writes::LastWrites;
 use self::problem::Problem;
 use super::proxy::Remote;
 use super::HttpState;
-use crate::builds::{Builds, Needs, Reservation, BUILD_FACTOR};
+use crate::builds::{sealed_log, Builds, Needs, Reservation, BUILD_FACTOR};
 use crate::history::History;
 use crate::pipeline::event_loop::Budgets;
 use crate::pipeline::handle::Commit;
@@ -245,6 +245,7 @@ async fn read(
         };
         let charge = state.api.charge(&caller, 0)?;
         caller.require(&state, &name, Right::Read).await?;
+        require_plain(&state, &name)?;
         let api = Arc::clone(&state.api);
         let known = EntityTags::read(&headers, &header::IF_NONE_MATCH);
         let (document, hides_deleted) = (name.clone(), deleted.as_deref() == Some("hide"));
@@ -299,6 +300,7 @@ async fn write(
             .api
             .charge(&caller, 2 * stated.min(BODY_BYTES_MAX as u64))?;
         caller.require(&state, &name, Right::Write).await?;
+        require_plain(&state, &name)?;
         let kind = head.headers.get(header::CONTENT_TYPE);
         let kind = kind.and_then(|kind| kind.to_str().ok()?.split(';').next());
         if kind.map(str::trim) != Some("application/json") {
@@ -550,6 +552,13 @@ fn document(name: &str) -> Result<DocumentName, Problem> {
     DocumentName::new(name).map_err(|error| Problem::Bad(error.to_string()))
 }
 
+fn require_plain(state: &HttpState, name: &DocumentName) -> Result<(), Problem> {
+    if state.encrypted.contains(name.as_str()) {
+        return Err(Problem::Encrypted);
+    }
+    Ok(())
+}
+
 /// A document merged in memory, with the memory reservation that covers it.
 struct Built {
     /// `None` if the document is unknown.
@@ -570,6 +579,9 @@ fn open(
         ..Needs::default()
     };
     let build = builds.load(store, name, needs)?;
+    if sealed_log::is_sealed(&build.log) {
+        return Err(Problem::NotPlain);
+    }
     let mut doc = None;
     for delta in build.log {
         merge(doc.get_or_insert_with(empty_document), &delta).map_err(Problem::Damaged)?;

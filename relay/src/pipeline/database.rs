@@ -260,9 +260,13 @@ impl Executor {
         outcomes
     }
 
-    /// Delays the retry of a corrupt document without blocking other documents.
+    /// Delays the retry of a corrupt or unwritable document without blocking other documents.
     fn suspend(&self, document: DocumentName, error: &StoreError) {
-        tracing::error!(document = document.as_str(), %error, "cannot serve a document; restore its rows, or purge it and lift the purge");
+        if matches!(error, StoreError::Corrupt { .. }) {
+            tracing::error!(document = document.as_str(), %error, "cannot serve a document; restore its rows, or purge it and lift the purge");
+        } else {
+            tracing::error!(document = document.as_str(), %error, "cannot store a change");
+        }
         let this = self.clone();
         tokio::spawn(async move {
             sleep(CORRUPT_PAUSE).await;

@@ -637,6 +637,7 @@ impl EventLoop {
                 let extra = if !anchors.is_empty() {
                     Extra::Anchors(anchors)
                 } else if since.is_empty()
+                    && !self.node.is_encrypted(document.as_str())
                     && self.node.accepts_collected_state(link)
                     && self.budgets.builds.first_downloads.may_shrink(bytes)
                 {

@@ -6,6 +6,11 @@ use driftwood_store::{Store, StoreError};
 use driftwood_sync::{Input, Mark, MarkId, Node, Output};
 
 use super::committer::Task;
+use crate::builds::sealed_log::{self, Records};
+use crate::settings::encryption::PLAIN_REMEDY;
+
+/// A start reads this many documents with reserved names. That suffices after an upgrade, when all of them are plain.
+const SAMPLED_DOCUMENTS: usize = 4;
 
 /// Restores purge records, documents and owners. Returns the unfinished store tasks.
 pub(crate) fn restore(node: &mut Node, store: &dyn Store) -> Result<Vec<Task>, StoreError> {
@@ -44,6 +49,26 @@ pub(crate) fn restore(node: &mut Node, store: &dyn Store) -> Result<Vec<Task>, S
             .for_each(drop);
     }
     Ok(to_do)
+}
+
+/// Warns if a sample has a plain document that no longer syncs, because its name is reserved.
+pub(crate) fn warn_of_plain_documents(node: &Node, store: &dyn Store) -> Result<(), StoreError> {
+    let names = store.names("", node.document_count())?.into_iter();
+    let mut names: Vec<_> = names
+        .filter(|it| node.is_encrypted(it.as_str()) && node.size(it) > 0)
+        .collect();
+    names.sort_by_cached_key(|it| node.size(it));
+    for name in names.iter().take(SAMPLED_DOCUMENTS) {
+        if sealed_log::records(store, name)? == Some(Records::Plain) {
+            tracing::warn!(
+                document = name.as_str(),
+                "a plain document does not sync, because its name is reserved for encrypted documents; \
+                 {PLAIN_REMEDY}; `driftwood-relay doctor` lists all such documents"
+            );
+            break;
+        }
+    }
+    Ok(())
 }
 
 fn restore_marks(node: &mut Node, marks: Vec<Mark>) -> Vec<Task> {

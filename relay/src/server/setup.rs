@@ -16,6 +16,7 @@ use crate::auth::{KeySet, Keys};
 use crate::http::proxy::TrustedProxies;
 use crate::pipeline::database::Connections;
 use crate::pipeline::handle::Handle;
+use crate::settings::encryption::EncryptedNames;
 use crate::settings::expiry::Retention;
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::{self, Memory};
@@ -91,12 +92,18 @@ pub(crate) fn capacity(options: &Options) -> Result<Capacity, ServeError> {
     Ok(all)
 }
 
+pub(crate) fn encrypted_names(options: &Options) -> Result<EncryptedNames, ServeError> {
+    EncryptedNames::parse(&options.plain_prefix).map_err(|error| invalid("--plain-prefix", error))
+}
+
 pub(crate) fn retention(options: &Options) -> Result<Retention, ServeError> {
-    Retention::parse(&options.expire).map_err(|error| invalid("--expire", error))
+    Retention::parse(&options.expire, encrypted_names(options)?)
+        .map_err(|error| invalid("--expire", error))
 }
 
 pub(crate) fn history(options: &Options) -> Result<HistorySettings, ServeError> {
-    HistorySettings::parse(options).map_err(|(flag, problem)| invalid(flag, problem))
+    HistorySettings::parse(options, encrypted_names(options)?)
+        .map_err(|(flag, problem)| invalid(flag, problem))
 }
 
 pub(crate) fn memory(options: &Options) -> Result<Memory, ServeError> {

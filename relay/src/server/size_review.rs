@@ -12,7 +12,7 @@ use driftwood_sync::{is_near_limit, DocumentName};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, Instant};
 
-use crate::builds::{merge, BuildError, Builds, Needs};
+use crate::builds::{merge, sealed_log, BuildError, Builds, Needs};
 use crate::pipeline::handle::Handle;
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -27,6 +27,9 @@ const LARGE_BYTES: u64 = 9 << 20;
 /// Returns the decoded size that a checkpoint would leave. Blocks.
 fn merged_size(store: &dyn Store, builds: &Builds, name: &DocumentName) -> Result<u64, BuildError> {
     let build = builds.load(store, name, Needs::default())?;
+    if sealed_log::is_sealed(&build.log) {
+        return Ok(sealed_log::compacted_bytes(&build.log, None).unwrap_or(u64::MAX));
+    }
     let state = merge(name, &build.log)?.encode_whole();
     let decoded = Delta::decode_within(&state, usize::MAX).ok().flatten();
     Ok(decoded.map_or(u64::MAX, |(_, size)| size as u64))

@@ -25,7 +25,7 @@ use crate::pipeline::committer::{Committer, Done, Task};
 use crate::pipeline::database::{Connections, Executor};
 use crate::pipeline::event_loop::{Budgets, Shared, Storage};
 use crate::pipeline::rollback;
-use crate::pipeline::startup::restore;
+use crate::pipeline::startup::{restore, warn_of_plain_documents};
 use crate::settings::history::HistorySettings;
 use crate::settings::memory::Memory;
 use crate::settings::Options;
@@ -69,6 +69,7 @@ impl<'a> Place<'a> {
         match self {
             Self::Store(store, folder) => {
                 let unfinished = restore(node, &*store)?;
+                warn_of_plain_documents(node, &*store)?;
                 match folder.map_or(Ok(None), rollback::check_folder) {
                     Ok(detected) => rollback::report_at_start(node, detected),
                     // The folder may be a copy, so a new epoch makes the clients compare their documents.

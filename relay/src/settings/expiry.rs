@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use driftwood_sync::DocumentName;
 
+use super::encryption::EncryptedNames;
 use crate::util::duration;
 
 const PERIOD_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
@@ -18,11 +19,15 @@ pub(crate) struct Periods {
 
 /// The periods of each prefix.
 #[derive(Debug, Default)]
-pub(crate) struct Retention(BTreeMap<String, Periods>);
+pub(crate) struct Retention {
+    rules: BTreeMap<String, Periods>,
+    /// The relay can neither empty these documents nor see their references.
+    pub(crate) encrypted: EncryptedNames,
+}
 
 impl Retention {
     /// Parses values of the form `PREFIX:deleted=TIME,attachments=TIME`; either period may be left out.
-    pub(crate) fn parse(rules: &[String]) -> Result<Self, String> {
+    pub(crate) fn parse(rules: &[String], encrypted: EncryptedNames) -> Result<Self, String> {
         let mut all = BTreeMap::new();
         for text in rules {
             let invalid =
@@ -52,18 +57,24 @@ impl Retention {
                 return Err(format!("has two rules for the prefix `{prefix}`"));
             }
         }
-        Ok(Self(all))
+        Ok(Self {
+            rules: all,
+            encrypted,
+        })
     }
 
     /// The rule with the longest prefix of this name.
     pub(crate) fn of(&self, name: &DocumentName) -> Periods {
-        let mut rules = self.0.iter().rev();
+        let mut rules = self.rules.iter().rev();
         let rule = rules.find(|(prefix, _)| name.as_str().starts_with(*prefix));
         rule.map_or_else(Periods::default, |(_, periods)| *periods)
     }
 
     pub(crate) fn shortest(&self) -> Option<Duration> {
-        let periods = self.0.values().flat_map(|it| [it.deleted, it.attachments]);
+        let periods = self
+            .rules
+            .values()
+            .flat_map(|it| [it.deleted, it.attachments]);
         periods.flatten().min()
     }
 }
@@ -73,7 +84,8 @@ mod tests {
     use super::*;
 
     fn parse(rules: &[&str]) -> Result<Retention, String> {
-        Retention::parse(&rules.iter().map(ToString::to_string).collect::<Vec<_>>())
+        let rules: Vec<_> = rules.iter().map(ToString::to_string).collect();
+        Retention::parse(&rules, EncryptedNames::default())
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::time::Duration;
 use driftwood_net::dialer::Address;
 use driftwood_sync::{DocumentName, Right};
 
+use super::encryption::EncryptedNames;
 use super::Options;
 use crate::util::duration;
 
@@ -16,6 +17,8 @@ const SCHEDULE: &str = "all=1d,1h=7d,1d=90d,7d=365d,30d=forever";
 #[derive(Debug)]
 pub(crate) struct HistorySettings {
     pub(crate) prefixes: Vec<Arc<str>>,
+    /// These documents get no versions. A history from before their names were reserved stays stored.
+    encrypted: EncryptedNames,
     /// The pause in editing that ends a version.
     pub(crate) idle: Duration,
     pub(crate) schedule: Schedule,
@@ -29,7 +32,10 @@ pub(crate) struct HistorySettings {
 
 impl HistorySettings {
     /// An error names the flag and the problem.
-    pub(crate) fn parse(options: &Options) -> Result<Self, (&'static str, String)> {
+    pub(crate) fn parse(
+        options: &Options,
+        encrypted: EncryptedNames,
+    ) -> Result<Self, (&'static str, String)> {
         let prefixes = options.history.iter().map(|prefix| match prefix.as_str() {
             "*" => Ok("".into()),
             _ if prefix.contains(['*', '{']) => Err((
@@ -70,6 +76,7 @@ impl HistorySettings {
             .transpose();
         Ok(Self {
             prefixes,
+            encrypted,
             idle: idle.ok_or((
                 "--history-idle",
                 "write a period such as 30s or 5m, from 1s to 1d".into(),
@@ -92,9 +99,8 @@ impl HistorySettings {
     }
 
     pub(crate) fn covers(&self, name: &DocumentName) -> bool {
-        self.prefixes
-            .iter()
-            .any(|it| name.as_str().starts_with(&**it))
+        let name = name.as_str();
+        self.prefixes.iter().any(|it| name.starts_with(&**it)) && !self.encrypted.contains(name)
     }
 
     /// The prefixes whose versions this relay stores.

@@ -241,6 +241,17 @@ pub struct Options {
     )]
     pub history_drop: Option<bool>,
 
+    /// Treat the documents under this prefix as unencrypted, although their names contain `.e2ee/`; repeatable
+    #[arg(
+        global = true,
+        long,
+        value_name = "PREFIX",
+        env = "DRIFTWOOD_PLAIN_PREFIX",
+        value_delimiter = ';'
+    )]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub plain_prefix: Vec<String>,
+
     /// Address or CIDR network of a reverse proxy whose X-Forwarded-For is trusted; repeatable
     #[arg(
         global = true,

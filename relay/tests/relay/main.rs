@@ -45,6 +45,7 @@ mod staged;
 mod store_contract;
 mod store_folder;
 mod store_log;
+mod store_sealed;
 mod store_sled;
 mod storm;
 mod stranger;

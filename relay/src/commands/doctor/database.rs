@@ -77,6 +77,7 @@ pub(super) fn check(
     let store = PostgresStore::new(database.clone(), runtime.handle().clone());
     let place = Place::Database(store.into());
     super::memory::set_aside(&place, config, options, findings)?;
+    super::encryption::check(config, options, findings)?;
     super::histories::check(config, options, findings)?;
     super::near_limits(config, options, findings)
 }

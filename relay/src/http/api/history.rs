@@ -175,6 +175,9 @@ async fn route(
         Arc::clone(&state.api.history),
     );
     let mut charge = state.api.charge(&caller, 0)?;
+    if state.encrypted.contains(name.as_str()) {
+        return Err(Rejection::Encrypted);
+    }
     if !history.settings.covers(&name) {
         return Err(Rejection::Unsupported);
     }

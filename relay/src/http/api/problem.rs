@@ -31,6 +31,10 @@ pub(super) enum Problem {
     Unknown,
     #[error("the document was purged")]
     Gone,
+    #[error("a document whose name contains `.e2ee/` is encrypted, so only a sync client with its key can read or change it; for an existing plain document, start the relay with --plain-prefix PREFIX")]
+    Encrypted,
+    #[error("the document is encrypted, although a --plain-prefix covers it; remove or narrow that prefix")]
+    NotPlain,
     #[error(
         "the current version does not satisfy If-Match or If-None-Match; read the document again"
     )]
@@ -95,6 +99,7 @@ impl Problem {
             Self::Bad(_) => StatusCode::BAD_REQUEST,
             Self::Unknown | Self::NoRoute => StatusCode::NOT_FOUND,
             Self::Method => StatusCode::METHOD_NOT_ALLOWED,
+            Self::Encrypted | Self::NotPlain => StatusCode::CONFLICT,
             Self::Gone => StatusCode::GONE,
             Self::Changed => StatusCode::PRECONDITION_FAILED,
             Self::Body | Self::OverMax(_) => StatusCode::PAYLOAD_TOO_LARGE,

@@ -4,6 +4,7 @@ use std::sync::{mpsc as blocking, Arc};
 use std::thread;
 use std::time::Duration;
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Dot, VersionVector};
 use driftwood_store::{Store, StoreError};
 use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
@@ -11,7 +12,7 @@ use driftwood_sync::{DocumentLog, DocumentName, FETCH_DELTAS_MAX};
 use super::groups::Groups;
 use super::recent::Recent;
 use super::{failed, Done, Extra, PassOn, Results, Task};
-use crate::builds::{merge, BuildError, Builds, Needs};
+use crate::builds::{merge, sealed_log, BuildError, Builds, Needs};
 
 /// The maximum bytes of deltas read at a time for one peer. The rest is read once the peer's send queue has room.
 const LOAD_BYTES: usize = 128 << 10;
@@ -156,6 +157,10 @@ pub(crate) fn with_anchors(
         Err(BuildError::Store(error)) => return Err(error),
         Err(BuildError::TooLarge(_) | BuildError::SetAside) => return Ok(None),
     };
+    if sealed_log::is_sealed(&build.log) {
+        // The relay cannot extract tombstones, but a client keeps all those of an encrypted document.
+        return store.load_some(document, since, LOAD_BYTES).map(Some);
+    }
     // The store's own merge records the damage of a log.
     let doc = merge(document, &build.log).or_else(|_| store.merged(document))?;
     let delta = doc.delta_with_anchors(since, anchors);
@@ -163,13 +168,16 @@ pub(crate) fn with_anchors(
 }
 
 /// Merges a long list of deltas into one, so that the client stores fewer records. Returns `None` if the merge fails or
-/// no memory is free. `collects` allows a state without old tombstones.
+/// no memory is free. `collects` allows a state without old tombstones. Sealed records become one bundle.
 pub(crate) fn shorten(
     builds: &Builds,
     (name, mut deltas): DocumentLog,
     collects: bool,
 ) -> Option<DocumentLog> {
-    if let Some(state) = collects.then(|| builds.condense(&deltas)).flatten() {
+    if sealed_log::is_sealed(&deltas) {
+        let (_, records) = sealed::compact(deltas.iter().map(|it| &**it)).ok()?;
+        deltas = vec![sealed::bundle(&records).into()];
+    } else if let Some(state) = collects.then(|| builds.condense(&deltas)).flatten() {
         deltas = vec![state];
     } else if deltas.len() > FETCH_DELTAS_MAX {
         let _reservation = builds.try_reserve(&deltas)?;

@@ -7,6 +7,7 @@ use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use driftwood_store::{Store, StoreError};
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, ErrorCode, MarkId};
 
 use super::{Done, Results};
@@ -22,6 +23,9 @@ const REST: u32 = 20;
 /// The maximum delay between a document's checkpoints. The delay is proportional to the last checkpoint's duration, which
 /// lock contention can inflate.
 const REST_MAX: Duration = Duration::from_secs(30);
+
+/// The maximum delay for an encrypted document, unless its checkpoint took longer. Records under a retired key must go soon.
+const REST_ENCRYPTED_MAX: Duration = Duration::from_secs(2);
 
 /// How often to check whether a document whose merge was too large or was interrupted can be retried.
 const SET_ASIDE_CHECK: Duration = Duration::from_secs(60);
@@ -69,8 +73,12 @@ pub(super) fn checkpoint(
 }
 
 /// Returns the delay before a document's next checkpoint, given how long the previous checkpoint took.
-pub(crate) fn rest_after(duration: Duration) -> Duration {
-    (duration * REST).min(REST_MAX)
+pub(crate) fn rest_after(name: &DocumentName, duration: Duration) -> Duration {
+    let rest = (duration * REST).min(REST_MAX);
+    if is_reserved(name.as_str()) {
+        return rest.min(REST_ENCRYPTED_MAX.max(duration));
+    }
+    rest
 }
 
 /// Writes a checkpoint or schedules a retry. Returns the delay before the document's next one.
@@ -81,7 +89,7 @@ fn make(
 ) -> Duration {
     let begun = Instant::now();
     let made = builds.checkpoint(store, name, || store.checkpoint(name));
-    let rest = rest_after(begun.elapsed());
+    let rest = rest_after(name, begun.elapsed());
     let (document, had_failed) = (name.as_str(), failed.remove(name));
     let error = match made {
         Ok(()) => {

@@ -8,12 +8,13 @@ use std::sync::{mpsc as blocking, Arc};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use driftwood_crdt::codec::sealed;
 use driftwood_crdt::{Delta, ImportError, MergeError};
 use driftwood_store::Store;
 use driftwood_sync::{counted_bytes, AnchorCheck, DocumentName, Growth};
 
 use super::{Done, Results};
-use crate::builds::{BuildError, Builds, Needs};
+use crate::builds::{sealed_log, BuildError, Builds, Needs};
 use crate::pipeline::handle::Commit;
 use crate::pipeline::pending::Answer;
 
@@ -113,6 +114,9 @@ pub(crate) fn run_trial(
 fn merge(store: &dyn Store, builds: &Builds, trial: &Trial) -> Option<(u64, Growth)> {
     let (name, delta) = (&trial.document, &*trial.delta);
     let merged = builds.maintain(store, name, Some(delta), |size| {
+        if sealed::is_sealed(delta) {
+            return Ok(sealed_growth(&store.load(name)?, delta).map(|it| (size.log, it)));
+        }
         let mut doc = store.merged(name)?;
         let before = if doc.version().is_empty() {
             0
@@ -134,6 +138,16 @@ fn merge(store: &dyn Store, builds: &Builds, trial: &Trial) -> Option<(u64, Grow
         }))
     });
     merged.ok().flatten()
+}
+
+/// How much a sealed record grows its compacted log. A state replaces the records that it covers.
+fn sealed_growth(log: &[Arc<[u8]>], record: &[u8]) -> Option<Growth> {
+    let after = sealed_log::compacted_bytes(log, Some(record))?;
+    let bytes = after.saturating_sub(sealed_log::compacted_bytes(log, None)?);
+    Some(Growth {
+        bytes,
+        decoded_bytes: bytes,
+    })
 }
 
 /// Merges the write into a copy of the document, to find out whether it refers to tombstones that the log lacks.

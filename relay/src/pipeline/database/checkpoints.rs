@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use driftwood_store::StoreError;
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::DocumentName;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -45,8 +46,9 @@ impl Checkpoints {
         let database = &connections.database;
         let mut rests: BTreeMap<DocumentName, Instant> = BTreeMap::new();
         let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
+        let mut next = next_sweep;
         loop {
-            let _ = timeout_at(next_sweep, self.wake.notified()).await;
+            let _ = timeout_at(next, self.wake.notified()).await;
             let now = Instant::now();
             if now >= next_sweep {
                 next_sweep = now + SWEEP_INTERVAL;
@@ -64,10 +66,19 @@ impl Checkpoints {
             }
             rests.retain(|_, until| *until > now);
             let due = std::mem::take(&mut *self.due());
+            next = next_sweep;
             for document in due {
-                if let Entry::Vacant(entry) = rests.entry(document) {
-                    let rest = write(connections, builds, entry.key()).await;
-                    entry.insert(Instant::now() + rest);
+                match rests.entry(document) {
+                    Entry::Vacant(entry) => {
+                        let rest = write(connections, builds, entry.key()).await;
+                        entry.insert(Instant::now() + rest);
+                    }
+                    // A sealed state cannot wait for a scan, which takes only a sample.
+                    Entry::Occupied(entry) if is_reserved(entry.key().as_str()) => {
+                        next = next.min(*entry.get());
+                        self.due().insert(entry.key().clone());
+                    }
+                    Entry::Occupied(_) => {}
                 }
             }
         }
@@ -78,10 +89,10 @@ impl Checkpoints {
 async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentName) -> Duration {
     let (begun, document) = (Instant::now(), name.as_str());
     let (store, database) = (Arc::clone(&connections.store), connections.database.clone());
-    let (builds, name) = (Arc::clone(builds), name.clone());
+    let (builds, owned) = (Arc::clone(builds), name.clone());
     let written = spawn_blocking(move || {
-        let checkpoint = || Handle::current().block_on(database.checkpoint(&name));
-        builds.checkpoint(&*store, &name, checkpoint)
+        let checkpoint = || Handle::current().block_on(database.checkpoint(&owned));
+        builds.checkpoint(&*store, &owned, checkpoint)
     });
     match written.await {
         Ok(Ok(won)) => tracing::debug!(document, won, "checkpoint written"),
@@ -98,5 +109,5 @@ async fn write(connections: &Connections, builds: &Arc<Builds>, name: &DocumentN
             return REST_CORRUPT;
         }
     }
-    rest_after(begun.elapsed())
+    rest_after(name, begun.elapsed())
 }

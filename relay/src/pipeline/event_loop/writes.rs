@@ -122,6 +122,10 @@ impl EventLoop {
         if self.node.is_purged(&commit.document) {
             return refusal(ErrorCode::Purged);
         }
+        if self.node.is_encrypted(commit.document.as_str()) {
+            // Clients would refuse the document after a plain delta.
+            return refusal(ErrorCode::KEY_MISSING);
+        }
         let versions = commit
             .only_at
             .as_ref()

@@ -19,6 +19,8 @@ pub(super) enum Rejection {
     Forbidden(Right),
     #[error("this relay keeps no history for the document; start it with --history PREFIX")]
     Unsupported,
+    #[error("a document whose name contains `.e2ee/` is encrypted, so it has no shared history; for an existing plain document, start the relay with --plain-prefix PREFIX")]
+    Encrypted,
     #[error("the differences exceed {} MiB of JSON; compare versions that are closer together", .0 >> 20)]
     DiffTooLarge(usize),
     #[error("the response exceeds {} MiB; raise the relay's --memory", .0 >> 20)]
@@ -79,7 +81,7 @@ impl Rejection {
                 | HistoryError::Store(_) => (503, "UNAVAILABLE"),
             },
             Self::Forbidden(_) => (403, "HISTORY_FORBIDDEN"),
-            Self::Unsupported => (501, "HISTORY_UNSUPPORTED"),
+            Self::Unsupported | Self::Encrypted => (501, "HISTORY_UNSUPPORTED"),
             Self::DiffTooLarge(_) | Self::ResponseTooLarge(_) => (507, "HISTORY_TOO_LARGE"),
             Self::Overtaken => (409, "RESTORE_OVERTAKEN"),
             Self::NoRoute => (404, "BAD_REQUEST"),
