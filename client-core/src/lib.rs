@@ -52,6 +52,8 @@ mod status;
 mod token;
 pub mod transfers;
 pub mod undo;
+#[cfg(feature = "vault")]
+pub mod vault;
 mod workspace;
 
 pub use client::Core;
