@@ -19,7 +19,9 @@ use std::time::Duration;
 use driftwood_sync::DocumentName;
 
 pub use self::queue::Queue;
-pub use self::references::{hides_removed_files, references, References, Written};
+pub use self::references::{
+    hides_removed_files, keyed_references, references, sealed_references, References, Written,
+};
 pub use self::retry::Retry;
 
 /// The pause between two requests for the status of a file that is not yet stored or replicated.

@@ -64,9 +64,9 @@ impl<E> Prefetches<E> {
         self.deferred.push((document.clone(), meaning));
     }
 
-    /// Returns whether the documents under a prefix have all files that the relay has, or else the first refusal.
-    pub(super) fn is_done(&self, prefix: &str) -> Result<bool, &E> {
-        let is_inside = |document: &DocumentName| document.as_str().starts_with(prefix);
+    /// Returns whether the selected documents have all files that the relay has, or else the first refusal.
+    pub(super) fn is_done(&self, selects: &dyn Fn(&str) -> bool) -> Result<bool, &E> {
+        let is_inside = |document: &DocumentName| selects(document.as_str());
         if self.running.iter().chain(&self.due).any(is_inside) {
             return Ok(false);
         }

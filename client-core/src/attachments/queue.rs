@@ -286,12 +286,20 @@ impl<E: Clone> Queue<E> {
     /// # Errors
     /// The first refusal, once all other files are transferred. The files of a purged document are skipped.
     pub fn is_synced(&self, prefix: &str) -> Result<bool, &E> {
-        let mut result = self.prefetches.is_done(prefix);
+        self.is_synced_where(&|name| name.starts_with(prefix))
+    }
+
+    /// Like [`Self::is_synced`], for the documents that `selects` chooses.
+    ///
+    /// # Errors
+    /// As for [`Self::is_synced`].
+    pub fn is_synced_where(&self, selects: &dyn Fn(&str) -> bool) -> Result<bool, &E> {
+        let mut result = self.prefetches.is_done(selects);
         if let Ok(false) = result {
             return result;
         }
         for (file, upload) in &self.uploads.all {
-            if upload.is_listed && file.document.as_str().starts_with(prefix) {
+            if upload.is_listed && selects(file.document.as_str()) {
                 match &upload.refusal {
                     None => return Ok(false),
                     Some(_) if upload.reported.as_deref() == Some("PURGED") => {}

@@ -1,6 +1,7 @@
 //! Finds the attachment references in a document's content and in local changes.
 //!
 //! A reference is a map with the keys `sha256`, `size` and `type`, or the string `attachment:HASH?size=N…` of a picture.
+//! That of a sealed file also has the field or parameter `key`.
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use driftwood_crdt::{codec, Delta, Doc, ItemRef, Kind, MapRef, Value};
 use driftwood_sync::deletion;
 
 const HASH_LEN: usize = 64;
+const KEY_LEN: usize = 43;
 const URL_SCHEME: &str = "attachment:";
 
 /// A longer run of hexadecimal digits in a delta is other data.
@@ -17,11 +19,33 @@ const RUN_MAX: usize = 2 * HASH_LEN;
 /// The files that a document refers to: the size of each, by hash.
 pub type References = BTreeMap<Arc<str>, u64>;
 
+/// Receives the hash, the size and the key of each reference.
+type Visitor<'a> = &'a mut dyn FnMut(&str, u64, Option<&str>);
+
 /// Returns the references in the current content of a document. O(size of the document).
 pub fn references(doc: &Doc) -> References {
     let mut found = References::new();
-    in_map(doc.root(), &mut found);
+    in_map(doc.root(), &mut |hash, size, _| {
+        found.insert(hash.into(), size);
+    });
     found
+}
+
+/// Returns the size and the key of each sealed file that a document refers to, by hash. O(size of the document).
+pub fn keyed_references(doc: &Doc) -> BTreeMap<Arc<str>, (u64, Arc<str>)> {
+    let mut found = BTreeMap::new();
+    in_map(doc.root(), &mut |hash, size, key| {
+        if let Some(key) = key {
+            found.insert(hash.into(), (size, key.into()));
+        }
+    });
+    found
+}
+
+/// Like [`references`], for the sealed files only. An encrypted document must not even name another file to a relay.
+pub fn sealed_references(doc: &Doc) -> References {
+    let keyed = keyed_references(doc).into_iter();
+    keyed.map(|(hash, (size, _))| (hash, size)).collect()
 }
 
 /// Returns whether a document may have erased a reference. It then uploads only the files that it refers to. Otherwise its older
@@ -75,7 +99,7 @@ fn is_digit(byte: u8) -> bool {
 }
 
 // The depth limits for containers and values bound the recursion.
-fn in_item(item: ItemRef<'_>, found: &mut References) {
+fn in_item(item: ItemRef<'_>, found: Visitor<'_>) {
     match item {
         ItemRef::Int(_) | ItemRef::Container(_, Kind::Counter) => {}
         ItemRef::Value(value) => in_value(value, found),
@@ -105,7 +129,7 @@ fn in_item(item: ItemRef<'_>, found: &mut References) {
     }
 }
 
-fn in_map(map: MapRef<'_>, found: &mut References) {
+fn in_map(map: MapRef<'_>, found: Visitor<'_>) {
     let items = map.items();
     let field = |name: &str| match items.iter().find(|(key, _)| *key == name)? {
         (_, ItemRef::Value(value)) => Some(*value),
@@ -117,14 +141,15 @@ fn in_map(map: MapRef<'_>, found: &mut References) {
     }
 }
 
-fn in_value(value: &Value, found: &mut References) {
+fn in_value(value: &Value, found: Visitor<'_>) {
     match value {
         Value::String(text) => {
             let url = text.strip_prefix(URL_SCHEME);
             if let Some((hash, query)) = url.and_then(|it| it.split_at_checked(HASH_LEN)) {
                 let digits = query.strip_prefix("?size=").unwrap_or("");
                 let length = digits.bytes().take_while(u8::is_ascii_digit).count();
-                add(hash, digits[..length].parse().ok(), found);
+                let key = query.split('&').find_map(|it| it.strip_prefix("key="));
+                add(hash, digits[..length].parse().ok(), key, found);
             }
         }
         Value::List(values) => {
@@ -142,18 +167,28 @@ fn in_value(value: &Value, found: &mut References) {
     }
 }
 
-fn add_fields<'a>(field: &dyn Fn(&str) -> Option<&'a Value>, found: &mut References) {
+fn add_fields<'a>(field: &dyn Fn(&str) -> Option<&'a Value>, found: Visitor<'_>) {
     if let (Some(Value::String(hash)), Some(Value::Int(size)), Some(Value::String(_))) =
         (field("sha256"), field("size"), field("type"))
     {
-        add(hash, u64::try_from(*size).ok(), found);
+        let key = field("key").and_then(Value::as_str);
+        add(hash, u64::try_from(*size).ok(), key, found);
     }
 }
 
-fn add(hash: &str, size: Option<u64>, found: &mut References) {
+fn add(hash: &str, size: Option<u64>, key: Option<&str>, found: Visitor<'_>) {
     if let Some(size) = size.filter(|_| hash.len() == HASH_LEN && hash.bytes().all(is_digit)) {
-        found.insert(hash.into(), size);
+        found(hash, size, key.filter(|it| is_key(it.as_bytes())));
     }
+}
+
+/// Whether this is the canonical base64url of 32 bytes. An app may use the field `key` for something else.
+fn is_key(text: &[u8]) -> bool {
+    let is_base64 = |it: &u8| it.is_ascii_alphanumeric() || matches!(it, b'-' | b'_');
+    // The two lowest bits of the last character are zero.
+    text.len() == KEY_LEN
+        && text.iter().all(is_base64)
+        && b"AEIMQUYcgkosw048".contains(&text[KEY_LEN - 1])
 }
 
 #[cfg(test)]

@@ -18,8 +18,8 @@ use super::{
     TransferError,
 };
 use crate::attachments::{
-    self, hides_removed_files, references, Attempt, Ending, Failure, FileId, FileState, Queue,
-    Reference, References, RemoteState, Retry, Verdict, Written,
+    self, hides_removed_files, references, sealed_references, Attempt, Ending, Failure, FileId,
+    FileState, Queue, Reference, References, RemoteState, Retry, Verdict, Written,
 };
 use crate::client::Core;
 use crate::progress::Fault;
@@ -317,13 +317,38 @@ impl<E: TransferError> Transfers<E> {
     /// Records which files a document refers to, and queues the files of copied references, if either is due. Call it before
     /// local changes are stored, so that a crash cannot separate a reference from its file.
     pub fn review(&mut self, records: &mut dyn Records<E>, name: &DocumentName, doc: &Doc) {
+        self.review_with(records, name, doc, false);
+    }
+
+    /// Like [`Self::review`]. In an encrypted document, a copied reference without a key is reported as `ATTACHMENT_MISSING`
+    /// and its file is not queued, because that file is plain.
+    pub fn review_with(
+        &mut self,
+        records: &mut dyn Records<E>,
+        name: &DocumentName,
+        doc: &Doc,
+        is_encrypted: bool,
+    ) {
         let written = self.written.remove(name).unwrap_or_default();
         let is_current =
             !self.pending.contains(name) || self.reviewed.get(name) == Some(doc.version());
         if is_current && written.is_empty() {
             return;
         }
-        let added = self.queue.review(name, doc, &written);
+        let mut added = self.queue.review(name, doc, &written);
+        if is_encrypted && !added.is_empty() {
+            let sealed = sealed_references(doc);
+            for (file, _) in added.extract_if(.., |it| !sealed.contains_key(&it.0.sha256)) {
+                let cause = "the document is encrypted, but the reference has no key; attach the file to this document";
+                let error = failure(
+                    &file,
+                    "was not copied",
+                    &refusal::<E>("ATTACHMENT_MISSING", cause),
+                )
+                .error;
+                self.io.emit(Command::Report(file, error));
+            }
+        }
         self.carry(records, added);
         self.execute_commands(records);
         self.reviewed.insert(name.clone(), doc.version().clone());
@@ -379,11 +404,19 @@ impl<E: TransferError> Transfers<E> {
     /// # Errors
     /// The first refusal or storage failure, once all other files are transferred.
     pub fn is_synced(&self, prefix: &str) -> Result<bool, E> {
-        if self.is_stale || !self.queue.is_synced(prefix).map_err(E::clone)? {
+        self.is_synced_where(&|name| name.starts_with(prefix))
+    }
+
+    /// Like [`Self::is_synced`], for the documents that `selects` chooses.
+    ///
+    /// # Errors
+    /// As for [`Self::is_synced`].
+    pub fn is_synced_where(&self, selects: &dyn Fn(&str) -> bool) -> Result<bool, E> {
+        if self.is_stale || !self.queue.is_synced_where(selects).map_err(E::clone)? {
             return Ok(false);
         }
         let mut unrecorded = self.unrecorded.iter();
-        let unrecorded = unrecorded.find(|(file, _)| file.document.as_str().starts_with(prefix));
+        let unrecorded = unrecorded.find(|(file, _)| selects(file.document.as_str()));
         let failure = self.failures.get(&None).or(unrecorded.map(|(_, it)| &it.1));
         failure.cloned().map_or(Ok(true), Err)
     }
