@@ -23,11 +23,22 @@ for (const types of ["core.d.ts", "core.wasm.d.ts"]) await copyFile(at(`ts/${typ
 // Editors and frameworks are those of the app.
 const entries = [
   "index.js", "index.node.js", "attachments.js", "conformance.js", "file-storage.js", "codemirror.js", "inspector.js", "prosemirror.js", "react.js", "schema.js", "tanstack.js",
-  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js",
+  "history.js", "history-codemirror.js", "history-prosemirror.js", "history-react.js", "preview-codemirror.js", "yjs.js", "encryption.js",
 ];
+// The encryption entry gets its own copy of the libraries. A shared one would add its helpers to the download of attachments.
+const OWN_COPY = "?encryption";
+const separateCiphers = {
+  name: "separate-ciphers",
+  async resolveId(source, importer = "") {
+    const isCopied = importer.endsWith(OWN_COPY) || (source.startsWith("@noble/") && /dist[\\/]encryption[\\/]/.test(importer));
+    return isCopied ? (await this.resolve(source, importer.replace(OWN_COPY, ""))).id + OWN_COPY : null;
+  },
+  load: (id) => (id.endsWith(OWN_COPY) ? readFile(id.replace(OWN_COPY, ""), "utf8") : null),
+};
 const { output } = await build({
   input: entries.map((name) => fileURLToPath(at(`dist/${name}`))),
   external: /^(node:|@codemirror\/|prosemirror-|react$|yjs$)/,
+  plugins: [separateCiphers],
   output: {
     chunkFileNames: "[name].js",
     // What both editors use is in a file of its own.
@@ -40,7 +51,7 @@ const { output } = await build({
         // The Yjs entry uses these modules without loading ProseMirror or the inspector.
         { name: "page-values", test: /dist[\\/]prosemirror[\\/](values|picture-source)/, priority: 1 },
         { name: "version-vector", test: /dist[\\/]inspector[\\/]version/, priority: 1 },
-        { name: "hash", test: /dist[\\/]attachments[\\/]hash|@noble/, priority: 1 },
+        { name: "hash", test: /dist[\\/]attachments[\\/]hash|@noble.*\.js$/, priority: 1 },
         { name: "yjs-shared", test: /dist[\\/]yjs[\\/]/, minShareCount: 2, priority: 1 },
         { name: "relay-http", test: /dist[\\/]relay-http/, priority: 1 },
         { name: "history-style", test: /dist[\\/]history[\\/]text-changes/, priority: 1 },
@@ -62,7 +73,7 @@ for (const name of await readdir(at("dist"), { recursive: true })) {
 }
 for (const { fileName, code } of [...output, ...preview.output]) await writeFile(at(`dist/${fileName}`), code);
 // The licences of bundled packages require their notices to ship with them.
-const notices = [["diff", "diff/package.json"], ["@noble/hashes", "@noble/hashes/sha2.js"]].map(async ([name, file]) =>
+const notices = [["diff", "diff/package.json"], ["@noble/ciphers", "@noble/ciphers/chacha.js"], ["@noble/hashes", "@noble/hashes/sha2.js"]].map(async ([name, file]) =>
   `This package bundles part of the npm package "${name}".\n\n${await readFile(new URL("LICENSE", import.meta.resolve(file)), "utf8")}`);
 await writeFile(at("dist/THIRD-PARTY.txt"), (await Promise.all(notices)).join("\n\n"));
 const size = gzipSync(await readFile(at("dist/core.wasm")), { level: 9 }).length;

@@ -8,6 +8,7 @@ pub(crate) mod device;
 pub(crate) mod differences;
 pub(crate) mod document;
 pub(crate) mod draft;
+pub(crate) mod encryption;
 pub(crate) mod erase;
 pub(crate) mod history;
 pub(crate) mod journal;

@@ -1,5 +1,6 @@
 //! The JavaScript host: errors, timers, locks, memory and value conversion.
 
+pub(crate) mod cipher;
 pub(crate) mod convert;
 pub(crate) mod error;
 pub(crate) mod fields;

@@ -38,6 +38,8 @@ pub(crate) struct Selection {
     pub(crate) provider: JsValue,
     /// A promise of the login, while the token function has not answered. It resolves to `undefined` if the function fails.
     pub(crate) late_login: JsValue,
+    /// The function that applies the options `vault` and `plain` to the client, or `undefined`.
+    pub(crate) configure: JsValue,
 }
 
 impl Selection {
@@ -71,6 +73,7 @@ impl Selection {
             setup,
             provider,
             late_login,
+            configure: host::member(options, "configure"),
         })
     }
 }
@@ -81,6 +84,7 @@ impl From<Setup> for Selection {
             setup,
             provider: JsValue::UNDEFINED,
             late_login: JsValue::UNDEFINED,
+            configure: JsValue::UNDEFINED,
         }
     }
 }

@@ -127,7 +127,7 @@ fn setup(relays: &[&str]) -> Setup {
 const NOWHERE: &str = "ws://127.0.0.1:9/sync";
 
 async fn open(name: &str, setup: Setup, heard: &Heard) -> Result<Rc<Document>, Failure> {
-    let client = registry::find_or_start(setup.into()).await?;
+    let client = registry::find_or_start(setup.into(), &|_| ()).await?;
     let name = DocumentName::new(name).expect("the name is valid");
     let opened = client.open(name, Some(heard.sink())).await;
     if opened.is_err() {

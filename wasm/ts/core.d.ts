@@ -81,6 +81,18 @@ export interface Setup {
   readonly adapter?: string;
   /** Only setups with the same scope share a client. */
   readonly scope?: string | undefined;
+  /** Applies the options `vault` and `plain` to the client, before it opens the document or workspace. */
+  readonly configure?: ((client: RawClient) => void) | undefined;
+}
+
+/** An immutable set of keys. It is called from inside the module, and must not keep the bytes that it is given. */
+export interface Cipher {
+  /** The ID of the writing key, if a key covers the name. */
+  keyId(name: string): Uint8Array | undefined;
+  hasKey(name: string, id: Uint8Array): boolean;
+  /** Returns a random nonce, the ciphertext and the tag. */
+  seal(name: string, isPresence: boolean, associated: Uint8Array, plain: Uint8Array): Uint8Array | undefined;
+  open(name: string, isPresence: boolean, id: Uint8Array, associated: Uint8Array, body: Uint8Array): Uint8Array | undefined;
 }
 
 export function checkLinks(): void;
@@ -111,6 +123,9 @@ export class RawClient {
   info(): ClientInfo | undefined;
   /** 0: the relay connections are confirmed. 1: they are being checked. 2: they are also stale, so nothing counts as synced. */
   liveness(): 0 | 1 | 2;
+  setCipher(scope: string, cipher: Cipher): void;
+  allowPlain(name: string, isPrefix: boolean): void;
+  isEncrypted(name: string): boolean;
   /** The stored documents that were synced with this client's relays. */
   syncedDocuments(): Promise<string[]>;
   /** The joined hashes that a document refers to, or `undefined` if it has erased nothing. */
@@ -154,7 +169,7 @@ export class RawQueue {
   prefetch(document: string): void;
   prefetched(document: string, result: QueueFailure | undefined): void;
   retryPrefetches(): void;
-  outcome(prefix: string): FilesOutcome;
+  outcome(workspace: RawWorkspace): FilesOutcome;
   setChanges(document: string, isOnline: boolean, areReplicated: boolean): void;
   close(document: string): void;
   progressed(file: QueuedFile, sent: number): void;
@@ -232,10 +247,11 @@ export class RawWorkspace {
   attach(): Promise<boolean>;
   client(): RawClient;
   owner(): string | undefined;
-  references(name: string): Promise<[sha256: string, size: number][]>;
+  references(name: string): Promise<[sha256: string, size: number, key?: string][]>;
   storedNames(): Promise<string[]>;
   readIndex(bounds: string[]): Promise<[key: [section: string, name: string, prefix?: string], value: Uint8Array | string][]>;
   isOpen(name: string): boolean;
+  covers(name: string): boolean;
   isStoring(): boolean;
   isReadOnly(name: string): boolean;
   inspect(name: string, withContent: boolean): Promise<CopyInfo | undefined>;
@@ -285,8 +301,9 @@ export class RawDocument {
   storeView(value: unknown): void;
   hasWrittenHashes(commits: boolean): boolean;
   takeMergedHashes(): boolean;
-  references(): [sha256: string, size: number][];
+  references(): [sha256: string, size: number, key?: string][];
   discardUnsent(): Promise<void>;
+  reseal(): Promise<void>;
   root(name: string, kind: RawKind): Handle;
   roots(): (string | Handle)[];
   child(map: Handle, key: string, kind: RawKind): Handle;

@@ -71,6 +71,9 @@ export class DocumentFace implements Doc {
   /** Whether the module has panicked, and cannot be asked for news. */
   #hasFailed = false;
   #isTelling = false;
+  #isOpening = true;
+  /** The `error` and `storage` events from while `open` was waiting for the journal or the attachments. */
+  readonly #heldEvents: (() => void)[] = [];
 
   constructor(
     readonly name: string,
@@ -83,6 +86,7 @@ export class DocumentFace implements Doc {
     usesAdapter: boolean,
   ) {
     this.#session = new Session(raw, (origin) => this.#touched(origin), (batch) => this.#ready(batch), this.#audience);
+    this.#session.isEncrypted = raw.client().isEncrypted(name);
     this.#session.status.usesAdapter = usesAdapter;
     this.#presence = new PresenceState(this.#session);
     this.#journal = new JournalFace(this.#session);
@@ -134,7 +138,18 @@ export class DocumentFace implements Doc {
 
   /** Emits the `error` event in a microtask. Editor bindings call it too. */
   report(error: DriftwoodError): void {
-    queueMicrotask(() => this.#events.error.call(error));
+    queueMicrotask(() => this.#emitOrHold(() => this.#events.error.call(error)));
+  }
+
+  /** Call it when `open` resolves. The held events follow once the app has had the chance to listen. */
+  opened(): void {
+    this.#isOpening = false;
+    if (this.#heldEvents.length > 0) setTimeout(() => this.#emitOrHold());
+  }
+
+  #emitOrHold(...events: (() => void)[]): void {
+    this.#heldEvents.push(...events);
+    if (!this.#isOpening) for (const emit of this.#heldEvents.splice(0)) emit();
   }
 
   /** Who is told of changes, as `Sink` has it. */
@@ -275,7 +290,7 @@ export class DocumentFace implements Doc {
   #storageNews(code: StorageReport["code"], message: string): void {
     queueMicrotask(() => {
       if (code === "STORAGE_CLEARED") this.#session.attachments?.cleared();
-      this.#events.storage.call(Object.freeze({ code, message }));
+      this.#emitOrHold(() => this.#events.storage.call(Object.freeze({ code, message })));
     });
     this.#statusMoved();
   }

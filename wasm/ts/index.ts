@@ -28,7 +28,7 @@ const locate = () => foundByVite(new URL("./core.wasm", import.meta.url));
  * ```
  *
  * Rejects with `FORMAT_TOO_NEW` (a later version of this package stored it; nothing is changed), `LIMIT_NAME` (1 to
- * 256 bytes), `LOAD_FAILED` (the WebAssembly did not come), `INVALID_ARGUMENT`.
+ * 256 bytes), `LOAD_FAILED` (the WebAssembly did not come), `KEY_MISSING` (a name with `.e2ee/` needs `vault`), `INVALID_ARGUMENT`.
  */
 export const open = <S = DocSnapshot, P = unknown>(name: string, options?: OpenOptions<NoInfer<P>> & SchemaOptions<S>): Promise<Doc<S, P>> =>
   openAt(locate, name, options) as Promise<Doc<any, any>>;

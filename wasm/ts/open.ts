@@ -2,6 +2,7 @@ import { attachmentHooks } from "./attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedNamespace, checkedText, checkOptions } from "./check.js";
 import { type Login, openWith, type Setup, type Sink } from "./core.js";
 import { DocumentFace } from "./document.js";
+import { prepareEncryption } from "./encryption-hooks.js";
 import { asDriftwoodError, DriftwoodError } from "./error.js";
 import { guardedAsync, load, type Locate } from "./load.js";
 import { firstLogin, fixedLogin, parseToken } from "./login.js";
@@ -38,7 +39,7 @@ interface Removal {
 }
 
 /** The keys of {@link OpenOptions} and {@link SchemaOptions}. */
-export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion"];
+export const OPTIONS = ["relay", "token", "namespace", "presence", "storage", "journal", "view", "wasm", "schema", "schemaVersion", "vault", "plain"];
 
 /** The open documents, by name. */
 const holdings = new Map<string, readonly Holding[]>();
@@ -58,15 +59,17 @@ const databaseOf = ({ namespace, adapter }: Setup): string => JSON.stringify([na
 const allHoldings = (): Holding[] => [...holdings.values()].flat();
 
 /** Opens a document; see `open` in the package's entry. A workspace passes its own token function and scope. */
-export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, inherited?: object, inheritedScope?: string): Promise<Doc> {
+export async function openAt(locate: Locate, name: string, given?: OpenOptions & SchemaOptions, workspace?: Pick<Setup, "provider" | "scope">): Promise<Doc> {
   checkedCharacters(name, "the document name");
   checkOptions("open", given, OPTIONS);
   const options = given ?? {};
+  const inherited = workspace?.provider;
+  const configure = prepareEncryption(name, options, workspace ? "member" : "document");
   const schema = prepareSchema(options);
   const relays = relayAddresses(options.relay);
   const namespace = checkedNamespace(options.namespace);
   const storage = storageSetup(options.storage);
-  const scope = inheritedScope ?? newScope(relays);
+  const scope = workspace?.scope ?? newScope(relays);
   warmUpStorage(storage);
   const { token, view = false } = options;
   if (typeof view !== "boolean") checkedFunction(view, "view, unless it is true or false,");
@@ -88,7 +91,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   const shared = held();
   const holding: Holding = shared ?? {
     name, database, route, identity, holders: 0, unanswered: login === undefined ? provider : undefined,
-    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, ...storage })),
+    document: load(locate, options.wasm).then(() => begin(holding, { namespace, relays, login, provider, lateLogin, scope, configure, ...storage })),
   };
   if (shared === undefined) {
     holdings.set(name, [...(holdings.get(name) ?? []), holding]);
@@ -99,6 +102,11 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
   try {
     const document = await holding.document;
     checkSound();
+    if (shared !== undefined && options.vault !== undefined) {
+      const session = DocumentFace.sessionOf(document);
+      if (!session.isEncrypted) throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is open with { plain: true }; import its content under a new name to encrypt it`);
+      configure?.(session.raw.client());
+    }
     const signIn = (offered: Login | undefined): void => {
       if (holding.ending !== undefined || (holding.identity !== undefined && holding.identity !== (offered?.identity ?? ""))) return;
       if (offered !== undefined) document.offerLogin(offered);
@@ -114,6 +122,7 @@ export async function openAt(locate: Locate, name: string, given?: OpenOptions &
     if (view && storage.adapter === undefined) document.keepView(() => (view === true ? document.toJSON() : view(document)));
     if (options.presence !== undefined) document.presence.set(options.presence);
     void first.failure?.then((error) => error && setTimeout(() => holding.ending ?? document.report(error)));
+    document.opened();
     return document;
   } catch (error) {
     // Others may have it open; but what could not be opened nobody has.

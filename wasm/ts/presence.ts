@@ -6,6 +6,8 @@ import type { Presence } from "./types.js";
 
 /** What fits into one announcement. */
 const BYTES_MAX = 4096;
+/** Sealing adds a header, padding and a tag. */
+const ENCRYPTED_BYTES_MAX = 3900;
 
 /** Who else is here. What people say about themselves travels as JSON. */
 export class PresenceState implements Presence {
@@ -34,10 +36,11 @@ export class PresenceState implements Presence {
       this.#self = undefined;
       return;
     }
-    const tooLong = () => new DriftwoodError("LIMIT_PRESENCE", `a presence has at most ${BYTES_MAX} bytes as JSON`);
+    const bytesMax = this.session.isEncrypted ? ENCRYPTED_BYTES_MAX : BYTES_MAX;
+    const tooLong = () => new DriftwoodError("LIMIT_PRESENCE", `a presence has at most ${bytesMax} bytes as JSON`);
     // The first check is an estimate that also counts omitted properties, so it has a margin.
     const bytes = new TextEncoder().encode(checkedJson(state, 16 * BYTES_MAX, tooLong));
-    if (bytes.length > BYTES_MAX) throw tooLong();
+    if (bytes.length > bytesMax) throw tooLong();
     this.session.demand((raw) => raw.setPresence(bytes));
     this.#self = state;
   }

@@ -6,6 +6,7 @@
 import { begin, markerText, owners, result } from "./preview/database.js";
 import type { CommonPreviewOptions, Preview, PreviewOptions, WorkspacePreview, WorkspacePreviewOptions } from "./preview/types.js";
 import { apiUrl, socketUrl } from "./relay-url.js";
+import { isReserved } from "./reserved-names.js";
 import type { DocSnapshot } from "./types.js";
 import type { HiddenRow } from "./workspace/hidden-names.js";
 import type { Row } from "./workspace/local-index.js";
@@ -23,7 +24,7 @@ interface Sources {
 }
 
 /**
- * Reads the view that `open(name, { view })` has stored. If this device has no copy of the document, it asks the relays.
+ * Reads the view that `open(name, { view })` has stored. If this device has no copy of the document, it asks the relays, unless the document is encrypted.
  *
  * ```ts
  * const opening = import("driftwood-sync").then(({ open }) => open(name, { ...options, view: true }));
@@ -42,6 +43,8 @@ export function preview<V = DocSnapshot>(name: string, options: PreviewOptions<V
       // The relay may lack this copy's latest changes.
       if (metadata) return undefined;
     }
+    // A relay could forge the content of an encrypted document.
+    if (options.vault || (isReserved(name) && options.plain !== true)) return undefined;
     const { view, fromRelay = typeof view !== "function" && ((content) => content as V), texts = "plain", maxBytes = 1 << 20 } = options;
     // A URL cannot have "." or ".." as a path segment.
     if (!fromRelay || relays.length === 0 || /^\.\.?$/.test(name)) return undefined;
@@ -80,7 +83,7 @@ export function previewWorkspace<T = unknown>(prefix: string, options: Workspace
         found.set(name, format === 1 && marker === markerText(markers!.get(name)) && summarizer === list[1] ? summary : undefined);
       }
     }
-    const names = [...new Set([...found.keys(), ...list[3] ?? []])].sort();
+    const names = [...new Set([...found.keys(), ...list[3] ?? []])].filter((name) => options.plain || isReserved(prefix) || !isReserved(name)).sort();
     return { names, summaries: new Map(names.flatMap((name) => (found.get(name) === undefined ? [] : [[name, found.get(name) as T]]))), source: "device" };
   });
 }

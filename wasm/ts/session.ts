@@ -46,6 +46,8 @@ export class Session {
   /** How many undo managers there are. */
   recorders = 0;
   closed = false;
+  /** Whether the document is end-to-end encrypted. It does not change while the document is open. */
+  isEncrypted = false;
   /** Whether `destroy` or `wipe` has closed the document, and removes its copy. */
   isDestroyed = false;
   attachments: DocumentAttachments | undefined;
@@ -99,6 +101,7 @@ export class Session {
   /** Runs `fn` on a session of its own, while the module has another document in the place of this one. */
   apart(fn: (draft: Session) => void): void {
     const draft = new Session(this.raw, () => undefined, () => [], { size: 0, came: 0 });
+    draft.isEncrypted = this.isEncrypted;
     this.#apart = true;
     try {
       fn(draft);

@@ -8,6 +8,7 @@
  */
 import type { AttachmentOptions, AttachmentRef } from "./attachment-types.js";
 import type { Container, DocCounter, DocList, DocMap, DocSet, DocText, DocTree } from "./container-types.js";
+import type { Vault } from "./encryption/vault.js";
 import type { Observer, TransactOptions } from "./observe-types.js";
 import type { AsElement, AsMap, AsNode, KeyOf, Shown } from "./shape.js";
 import type { StorageAdapter } from "./storage/types.js";
@@ -456,6 +457,10 @@ export interface OpenOptions<P = unknown> {
   readonly token?: string | TokenProvider;
   /** Keeps storage, tab channels, locks and replica IDs apart from other namespaces. Use the account ID. Relays never see it. */
   readonly namespace?: string;
+  /** The keys, from `driftwood-sync/encryption`. A name that contains `.e2ee/` needs them. The connection keeps the latest vault for each scope. */
+  readonly vault?: Vault;
+  /** Syncs an existing document without encryption although its name contains `.e2ee/`. The relay needs `--plain-prefix`. */
+  readonly plain?: boolean;
   /** The first presence, as by `doc.presence.set`. */
   readonly presence?: P;
   /** `"memory"` keeps the document out of IndexedDB. An adapter, such as `fileStorage(folder)`, replaces IndexedDB. */

@@ -20,7 +20,7 @@ use crate::platform::host;
 use crate::runtime::client::{registry, Client};
 use crate::runtime::shell::host::UPLOAD_LISTENER;
 use crate::runtime::status;
-use crate::setup::has_adapter;
+use crate::setup::{has_adapter, Selection};
 use crate::storage::adapter::{self, rows_from_js};
 use crate::storage::comparison;
 use crate::storage::database::{has_backend, starting_with, Operation, Rows};
@@ -73,6 +73,18 @@ struct ClientInfo<'a> {
     adapter: bool,
 }
 
+/// Finds or starts a client, and applies the encryption options to it. The caller must release it.
+pub(super) async fn configured_client(selection: Selection) -> Result<Rc<Client>, Failure> {
+    let configure = selection.configure.clone();
+    registry::find_or_start(selection, &|client| {
+        if let Some(configure) = configure.dyn_ref::<Function>() {
+            // It throws only after a trap, which has been reported.
+            let _ = configure.call1(&JsValue::UNDEFINED, &RawClient::of(client));
+        }
+    })
+    .await
+}
+
 /// A weak reference to the client that some documents share. Each client has one such JavaScript object.
 #[wasm_bindgen]
 pub struct RawClient(Weak<Client>);
@@ -83,7 +95,7 @@ impl RawClient {
         client.js_handle.get_or_init(create).clone()
     }
 
-    fn running(&self) -> Option<Rc<Client>> {
+    pub(super) fn running(&self) -> Option<Rc<Client>> {
         self.0.upgrade().filter(|client| !client.has_ended())
     }
 

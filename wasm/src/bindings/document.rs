@@ -10,9 +10,10 @@ use driftwood_sync::{DocumentName, Input, Level};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
+use crate::bindings::client::configured_client;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host, memory, shared_buffer};
-use crate::runtime::client::{registry, removal, tokens};
+use crate::runtime::client::{removal, tokens};
 use crate::runtime::document::events::KeystrokeChange;
 use crate::runtime::document::handles::{kind, number, Handle};
 use crate::runtime::document::sink::Sink;
@@ -43,7 +44,7 @@ pub fn open_with(name: String, setup: JsValue, sink: Sink) -> Promise {
 
 pub(crate) async fn open(name: &str, selection: Selection, sink: Sink) -> Result<JsValue, Failure> {
     let name = document_name(name)?;
-    let client = registry::find_or_start(selection).await?;
+    let client = configured_client(selection).await?;
     let opened = client.open(name, Some(sink)).await;
     if opened.is_err() {
         client.release();

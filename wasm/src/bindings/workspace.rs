@@ -8,10 +8,11 @@ use driftwood_sync::{DocumentName, Keep};
 use js_sys::{Array, Function, Promise, Uint8Array};
 use wasm_bindgen::prelude::*;
 
+use crate::bindings::client::configured_client;
 use crate::bindings::document::document_name;
 use crate::platform::error::Failure;
 use crate::platform::{convert, fields, host};
-use crate::runtime::client::{registry, tokens};
+use crate::runtime::client::tokens;
 use crate::runtime::status;
 use crate::runtime::workspace::{Workspace, WorkspaceSink};
 use crate::setup::Selection;
@@ -38,7 +39,7 @@ struct RawOutcome<'a> {
 #[wasm_bindgen(js_name = openWorkspace)]
 pub fn open_workspace(prefix: String, setup: JsValue, sink: WorkspaceSink) -> Promise {
     host::promise(async move {
-        let client = registry::find_or_start(Selection::read(&setup)?).await?;
+        let client = configured_client(Selection::read(&setup)?).await?;
         Ok(RawWorkspace(Workspace(driver::Workspace::new(client, prefix, sink))).into())
     })
 }

@@ -10,6 +10,7 @@
 //!
 //! `EARLY` carries a change before it is stored, as `[lease, document, delta]`. Before a tab accepts one, it sends the writer
 //! `CHALLENGE` with `[lease, nonce]`, which `CONFIRM` echoes. Version 0.1.0 ignores these three kinds.
+//! An encrypted document uses `EARLY_ENCRYPTED`. Releases without encryption ignore that kind, because they would upload the change.
 //!
 //! Each namespace has its own channel. The tabs of a signed-in user send `"2@user"` as the version, so that they link only
 //! with each other. A [`Notice`] is `["notice", tab, content]` and is for all users.
@@ -25,6 +26,7 @@ use web_sys::{BroadcastChannel, MessageEvent};
 use crate::platform::convert;
 use crate::platform::fields::{field, FromJs};
 use crate::platform::host::{self, Listener};
+use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::util::sorted_map::SortedMap;
 
@@ -37,6 +39,7 @@ const STORED: f64 = 4.0;
 const EARLY: f64 = 5.0;
 const CHALLENGE: f64 = 6.0;
 const CONFIRM: f64 = 7.0;
+const EARLY_ENCRYPTED: f64 = 8.0;
 const NOTICE: &str = "notice";
 
 thread_local! {
@@ -63,6 +66,14 @@ pub(crate) enum Notice {
         Option<String>,
         #[serde(with = "serde_wasm_bindgen::preserve")] JsValue,
     ),
+    /// As [`Self::Replacement`], for an encrypted document. Releases without encryption ignore it.
+    EncryptedReplacement(
+        String,
+        Option<String>,
+        #[serde(with = "serde_wasm_bindgen::preserve")] JsValue,
+    ),
+    /// A tab has the named document open as an encrypted one.
+    Encrypted(String),
 }
 
 /// A version that was named, or before which the history was dropped.
@@ -84,14 +95,18 @@ impl FromJs for Notice {
         if owner.is_object() {
             return Some(Self::Owner(field(&owner, "0")?, field(&owner, "1")?));
         }
-        let parts = host::member(notice, "Replacement");
+        let plain = host::member(notice, "Replacement");
+        let (parts, variant): (_, fn(_, _, _) -> Self) = if plain.is_object() {
+            (plain, Self::Replacement)
+        } else {
+            (
+                host::member(notice, "EncryptedReplacement"),
+                Self::EncryptedReplacement,
+            )
+        };
         if parts.is_object() {
             let state = host::member(&parts, "2");
-            return Some(Self::Replacement(
-                field(&parts, "0")?,
-                field(&parts, "1")?,
-                state,
-            ));
+            return Some(variant(field(&parts, "0")?, field(&parts, "1")?, state));
         }
         let change = host::member(notice, "Journal");
         if change.is_object() {
@@ -105,6 +120,7 @@ impl FromJs for Notice {
         field(notice, "Removed")
             .map(Self::Removed)
             .or_else(|| field(notice, "AskOwner").map(Self::AskOwner))
+            .or_else(|| field(notice, "Encrypted").map(Self::Encrypted))
             .or_else(|| field(notice, "Written").map(Self::Written))
     }
 }
@@ -114,6 +130,7 @@ pub(crate) struct EarlyChange {
     /// The replica ID that the writing tab has leased from the shared pool.
     pub(crate) lease: ReplicaId,
     pub(crate) document: String,
+    pub(crate) format: Format,
     pub(crate) delta: Vec<u8>,
 }
 
@@ -203,9 +220,19 @@ impl Tabs {
     }
 
     /// Sends an unstored change to all tabs.
-    pub(crate) fn send_early(&self, lease: ReplicaId, document: &str, delta: &[u8]) {
+    pub(crate) fn send_early(
+        &self,
+        lease: ReplicaId,
+        document: &str,
+        format: Format,
+        delta: &[u8],
+    ) {
         let (lease, delta) = (lease.get().into(), Uint8Array::from(delta));
-        self.post_with(EARLY, None, &Array::of3(&lease, &document.into(), &delta));
+        let kind = match format {
+            Format::Plain => EARLY,
+            Format::Encrypted => EARLY_ENCRYPTED,
+        };
+        self.post_with(kind, None, &Array::of3(&lease, &document.into(), &delta));
     }
 
     pub(crate) fn challenge(&self, tab: &str, challenge: Challenge) {
@@ -315,15 +342,20 @@ impl Tabs {
     }
 }
 
-/// Decodes `EARLY`, `CHALLENGE` or `CONFIRM`.
+/// Decodes `EARLY`, `EARLY_ENCRYPTED`, `CHALLENGE` or `CONFIRM`.
 #[allow(clippy::float_cmp, reason = "kinds are small integers")]
 fn early_event(kind: f64, from: String, content: &JsValue) -> Option<Event> {
     let content: &Array = content.dyn_ref()?;
     let lease = ReplicaId::new(content.get(0).try_into().ok()?);
-    if kind == EARLY {
+    if kind == EARLY || kind == EARLY_ENCRYPTED {
         let change = EarlyChange {
             lease,
             document: content.get(1).as_string()?,
+            format: if kind == EARLY {
+                Format::Plain
+            } else {
+                Format::Encrypted
+            },
             delta: content.get(2).dyn_ref::<Uint8Array>()?.to_vec(),
         };
         return Some(Event::Early(from, change));

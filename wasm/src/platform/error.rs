@@ -182,6 +182,8 @@ impl From<driver::Error<Self>> for Failure {
             E::Destroyed => ("DESTROYED", "the document was closed because destroy() or wipe() deleted it from this device"),
             E::Wiped => ("DESTROYED", "the workspace was closed because wipe() deleted it from this device"),
             E::Incomplete => ("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later"),
+            E::Closed => ("CLOSED", "the document was closed"),
+            E::NotEncrypted => ("INVALID_ARGUMENT", "reseal needs an encrypted document with a relay"),
             E::WorkspaceClosed => ("CLOSED", "the workspace was closed"),
             E::NotDownloaded(name) => {
                 let message = format!("\"{name}\" must be downloaded first, and no relay is connected");

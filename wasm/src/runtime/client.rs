@@ -6,6 +6,7 @@
 
 pub(crate) mod connections;
 pub(crate) mod early_changes;
+pub(crate) mod encryption;
 mod guards;
 pub(crate) mod inbox;
 pub(crate) mod links;
@@ -19,10 +20,12 @@ pub(crate) mod tokens;
 use std::cell::{OnceCell, RefCell};
 use std::ops::Deref;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use driftwood_client_core::driver::Driver;
 use driftwood_crdt::ordered::BTreeSet;
 use driftwood_crdt::ReplicaId;
+use driftwood_sync::encryption::Cipher;
 use driftwood_sync::DocumentName;
 use js_sys::{Function, Promise, WeakSet};
 use wasm_bindgen::JsValue;
@@ -33,6 +36,7 @@ use self::links::Links;
 use crate::net::tabs::Tabs;
 use crate::platform::host::{Clock, Listener, Timer};
 use crate::storage::layout::StoredCopy;
+use crate::storage::record::Format;
 use crate::storage::stash::Changes;
 use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
@@ -60,6 +64,8 @@ pub(crate) struct Client {
     pub(super) memory_copies: MemoryCopies,
     /// The snapshots of expired documents that are not stored, each as the only record of a copy.
     pub(super) expired: MemoryCopies,
+    /// The keys of each scope, for the isolated clients that this one starts.
+    ciphers: RefCell<Vec<(String, Arc<dyn Cipher>)>>,
     pub(crate) links: Links,
     inbox: Inbox,
     /// The channel between the tabs, while this client has joined it.
@@ -95,6 +101,15 @@ impl Client {
     /// The name of the database.
     pub(crate) fn database(&self) -> String {
         self.setup.borrow().database.clone()
+    }
+
+    /// The format in which this client stores a document.
+    pub(crate) fn format_of(&self, name: &DocumentName) -> Format {
+        if self.node().is_encrypted(name.as_str()) {
+            Format::Encrypted
+        } else {
+            Format::Plain
+        }
     }
 
     pub(crate) fn tabs(&self) -> Option<Rc<Tabs>> {

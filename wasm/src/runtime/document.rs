@@ -30,7 +30,7 @@ use driftwood_client_core::undo::UndoManagers;
 use driftwood_crdt::{
     Delta, Doc, DotSet, Edit, Journal, Kind, MergeError, NodeEdit, Path, ReplicaId,
 };
-use driftwood_sync::Level;
+use driftwood_sync::{DocumentName, Level};
 use js_sys::Array;
 use wasm_bindgen::prelude::*;
 
@@ -44,6 +44,7 @@ use crate::runtime::document::handles::{Handle, Handles};
 use crate::runtime::document::observation::Observation;
 use crate::runtime::document::sink::{Event, Sink};
 use crate::storage::loading::{self, Loaded};
+use crate::storage::record::Format;
 use crate::storage::store::Store;
 use crate::util::sorted_map::SortedMap;
 
@@ -99,6 +100,8 @@ pub(crate) struct Stored {
 #[derive(Default)]
 #[allow(clippy::struct_field_names, reason = "the driver names the whole")]
 pub(crate) struct Records {
+    /// `None` if storage could not be read.
+    pub(crate) name: Option<DocumentName>,
     pub(crate) records: loading::Records,
     /// See [`Stored::revision`].
     pub(crate) revision: String,
@@ -128,6 +131,7 @@ struct Savepoint {
 pub(crate) struct Document {
     state: driver::Document<Client>,
     pub(crate) doc: RefCell<Doc>,
+    pub(crate) format: Format,
     pub(crate) handles: RefCell<Handles>,
     pub(crate) observation: RefCell<Observation>,
     pub(crate) stored: RefCell<Stored>,
@@ -191,13 +195,16 @@ impl Document {
             Timer::new(move || weak.upgrade().iter().for_each(run))
         };
         let Loaded {
-            doc,
+            mut doc,
+            format: _,
             merged: records,
             damaged,
             has_erased,
             backups,
             deleted_copies,
         } = decoded.loaded;
+        let format = state.client.format_of(&state.name);
+        doc.keep_tombstones(format == Format::Encrypted);
         let collect = sink
             .as_ref()
             .map(|_| timer(|it| it.collect_garbage_if_due()));
@@ -208,6 +215,7 @@ impl Document {
         Self {
             state,
             doc: RefCell::new(doc),
+            format,
             handles: RefCell::default(),
             observation: RefCell::default(),
             stored: RefCell::new(Stored {
@@ -467,7 +475,7 @@ impl Document {
             written.note(&delta);
             !written.is_empty()
         });
-        early_changes::send_early(&self.client, &self.name, &delta);
+        early_changes::send_early(&self.client, &self.name, self.format, &delta);
         self.submit_local(delta);
         if self.client.is_suspended() {
             self.hand_over_to_tabs();

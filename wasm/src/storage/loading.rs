@@ -9,7 +9,7 @@ use driftwood_sync::deletion;
 
 use crate::platform::error::Failure;
 use crate::platform::memory;
-use crate::storage::record::{self, Kind, Unreadable};
+use crate::storage::record::{self, Format, Kind, Unreadable};
 use crate::util::sorted_map::SortedMap;
 
 /// A stored document's metadata: its acknowledgements, and the [salt](driftwood_client_core::identity::salted) of its replica IDs.
@@ -49,6 +49,8 @@ pub(crate) type Records = Vec<(Rc<str>, Vec<u8>)>;
 pub(crate) struct Loaded {
     /// The document.
     pub(crate) doc: Doc,
+    /// The format of the records, unless none could be merged.
+    pub(crate) format: Option<Format>,
     /// The keys and sizes of the records that were merged into `doc`.
     pub(crate) merged: SortedMap<Rc<str>, usize>,
     /// The keys of the records that are damaged, or that depend on a damaged record.
@@ -88,6 +90,15 @@ fn load_records(
     records: &Records,
     with_backups: bool,
 ) -> Result<Loaded, Failure> {
+    // An earlier release may have added plain records to an encrypted copy. They are skipped, because a relay can have forged them.
+    let is_encrypted = records.iter().any(|(_, bytes)| {
+        bytes.first() == Some(&(Format::Encrypted as u8)) && record::decode(bytes).is_ok()
+    });
+    let format = if is_encrypted {
+        Format::Encrypted
+    } else {
+        Format::Plain
+    };
     let mut backups = Vec::new();
     let mut doc = Doc::new(replica);
     // A later record may reference elements that an earlier one erased.
@@ -105,7 +116,7 @@ fn load_records(
         memory::reserve_for(bytes.len());
         // The first record takes the fast path for an empty document.
         let begins = doc.version().is_empty();
-        let delta = match record::decode(bytes) {
+        let delta = match format.decode(bytes) {
             Ok((Kind::Delta, payload)) => {
                 if begins && doc.merge_without_events(payload).is_ok() {
                     merged.insert(key.clone(), bytes.len());
@@ -144,7 +155,7 @@ fn load_records(
             damaged.push((*key).clone());
         }
     }
-    doc.keep_tombstones(false);
+    doc.keep_tombstones(is_encrypted);
     // If there are several snapshots, an older one may still contain content that was erased. So may a delta that was
     // stored after the snapshot which contains it.
     let snapshots = records
@@ -155,6 +166,7 @@ fn load_records(
         || records.len() > 1 && deletion::is_discarded(doc.version());
     Ok(Loaded {
         doc,
+        format: (is_encrypted || !merged.is_empty()).then_some(format),
         merged,
         damaged,
         has_erased,

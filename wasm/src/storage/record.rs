@@ -12,8 +12,6 @@ use std::rc::Rc;
 use driftwood_crdt::checksum::crc32;
 use driftwood_crdt::{ReplicaId, VersionVector};
 
-/// The format version that is written. It is also the newest one that can be read.
-const FORMAT: u8 = 1;
 const HEADER: usize = 6;
 /// The key prefix of snapshots. They sort before deltas, so they are loaded first.
 pub(crate) const SNAPSHOT: char = 'a';
@@ -21,6 +19,34 @@ pub(crate) const SNAPSHOT: char = 'a';
 pub(crate) const AWAITS_RELAY: &str = "e";
 /// The key prefix of backup snapshots; see [`crate::runtime::document::gc`]. They sort first, so version 0.1.0 loads their tombstones.
 const BACKUP: char = '0';
+
+/// The format version of a record. Both have the same layout, and neither encrypts its payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Plain = 1,
+    /// Content of an end-to-end encrypted document. Releases without encryption would upload it, and refuse this format as too new.
+    Encrypted = 2,
+}
+
+impl Format {
+    /// Encodes a record: a header with the format, kind and checksum, followed by the payload.
+    pub(crate) fn encode(self, kind: Kind, payload: &[u8]) -> Vec<u8> {
+        let mut record = Vec::with_capacity(HEADER + payload.len());
+        record.extend([self as u8, kind as u8, 0, 0, 0, 0]);
+        record.extend(payload);
+        let crc = checksum(&record);
+        record[2..HEADER].copy_from_slice(&crc.to_le_bytes());
+        record
+    }
+
+    /// As [`decode`], but a record of the other format counts as damaged.
+    pub(crate) fn decode(self, record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
+        let decoded = decode(record)?;
+        (record[0] == self as u8)
+            .then_some(decoded)
+            .ok_or(Unreadable::Damaged)
+    }
+}
 
 /// The type of a record's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,14 +80,9 @@ pub(crate) enum Unreadable {
     TooNew,
 }
 
-/// Encodes a record: a header with the format, kind and checksum, followed by the payload.
+/// Encodes a record that holds no content of an encrypted document.
 pub(crate) fn encode(kind: Kind, payload: &[u8]) -> Vec<u8> {
-    let mut record = Vec::with_capacity(HEADER + payload.len());
-    record.extend([FORMAT, kind as u8, 0, 0, 0, 0]);
-    record.extend(payload);
-    let crc = checksum(&record);
-    record[2..HEADER].copy_from_slice(&crc.to_le_bytes());
-    record
+    Format::Plain.encode(kind, payload)
 }
 
 /// Verifies a record's checksum and format, and returns its kind and payload.
@@ -72,7 +93,7 @@ pub(crate) fn decode(record: &[u8]) -> Result<(Kind, &[u8]), Unreadable> {
     if record.len() < HEADER || record[2..HEADER] != checksum(record).to_le_bytes() {
         return Err(Unreadable::Damaged);
     }
-    if format > FORMAT {
+    if format > Format::Encrypted as u8 {
         return Err(Unreadable::TooNew);
     }
     let kind = match rest[0] {

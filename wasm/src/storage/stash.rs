@@ -23,7 +23,7 @@ use crate::setup::Owner;
 use crate::storage::database::{only, Database, Operation, Rows};
 use crate::storage::layout::{bytes_of, part, Key};
 use crate::storage::loading::Metadata;
-use crate::storage::record::{self, Kind, Unreadable};
+use crate::storage::record::{self, Format, Kind, Unreadable};
 use crate::storage::removal::{self, Removal};
 use crate::storage::{indexeddb, replica_pool};
 
@@ -32,6 +32,10 @@ const PREFIX: &str = "driftwood-stash:";
 pub(crate) const BYTES_MAX: usize = 1 << 20;
 /// The [`Changes::removals_seen`] of a document that was never read from the database.
 pub(crate) const ALL_REMOVALS: u64 = u64::MAX;
+
+/// The flags of [`Changes`].
+const NEEDS_RELAY: u8 = 1;
+const ENCRYPTED: u8 = 2;
 
 /// The unstored changes of one document.
 #[derive(Clone, PartialEq)]
@@ -49,6 +53,7 @@ pub(crate) struct Changes {
     pub(crate) version: VersionVector,
     /// Whether the delta builds on a download that was not stored.
     pub(crate) needs_relay: bool,
+    pub(crate) format: Format,
 }
 
 impl Changes {
@@ -60,12 +65,13 @@ impl Changes {
             out.bytes(field);
         }
         self.version.write(out);
-        out.byte(self.needs_relay.into());
+        let is_encrypted = self.format == Format::Encrypted;
+        out.byte(u8::from(self.needs_relay) * NEEDS_RELAY + u8::from(is_encrypted) * ENCRYPTED);
     }
 
     fn read(input: &mut Reader<'_>) -> Option<Self> {
         let (name, owner) = (input.str().ok()?, input.str().ok()?);
-        Some(Self {
+        let mut changes = Self {
             name: DocumentName::new(name).ok()?,
             owner: (!owner.is_empty()).then(|| owner.into()),
             removals_seen: input.u64_le().ok()?,
@@ -73,8 +79,15 @@ impl Changes {
             outbox: input.bytes().ok()?.to_vec(),
             delta: input.bytes().ok()?.to_vec(),
             version: VersionVector::read(input).ok()?,
-            needs_relay: input.byte().ok()? != 0,
-        })
+            needs_relay: false,
+            format: Format::Plain,
+        };
+        let flags = input.byte().ok()?;
+        changes.needs_relay = flags & NEEDS_RELAY != 0;
+        if flags & ENCRYPTED != 0 {
+            changes.format = Format::Encrypted;
+        }
+        Some(changes)
     }
 
     /// Whether `user` may open the copy that the changes belong to.
@@ -91,11 +104,12 @@ impl Changes {
         if self.needs_relay {
             key.replace_range(..1, record::AWAITS_RELAY);
         }
-        Some((key.into(), record::encode(Kind::Delta, &self.delta)))
+        Some((key.into(), self.format.encode(Kind::Delta, &self.delta)))
     }
 
     fn replaces(&self, older: &Self) -> bool {
         self.name == older.name
+            && self.format == older.format
             && older.is_visible_to(self.owner.as_deref())
             && self.version.includes(&older.version)
     }
@@ -154,11 +168,14 @@ pub(crate) fn key_prefix(database: &str) -> String {
 }
 
 fn encode(documents: &[Changes]) -> String {
-    let mut out = Writer::new();
+    let (mut out, mut format) = (Writer::new(), Format::Plain);
     for changes in documents {
         changes.write(&mut out);
+        if changes.format == Format::Encrypted {
+            format = Format::Encrypted;
+        }
     }
-    let record = record::encode(Kind::Stash, &out.into_vec());
+    let record = format.encode(Kind::Stash, &out.into_vec());
     record.into_iter().map(char::from).collect()
 }
 

@@ -171,7 +171,7 @@ async fn a_document_opened_while_the_only_other_one_closes_is_stored() {
     let (first, name) = (open_plain(&unique("doc")).await, unique("doc"));
     write(&first, "a");
     // Follow the steps of `open`: get the client first, and read the stored document later.
-    let client = registry::find_or_start(setup(&[]).into())
+    let client = registry::find_or_start(setup(&[]).into(), &|_| ())
         .await
         .expect("the client starts");
     close(&first).await;
@@ -273,7 +273,7 @@ async fn opening_fails_if_a_record_has_a_newer_format() {
     stored(&document).await;
     close(&document).await;
     let mut later = record::encode(record::Kind::Delta, b"whatever it means");
-    later[0] = 2;
+    later[0] = 3;
     let checksum = crc32(&[&later[..2], &later[6..]]);
     later[2..6].copy_from_slice(&checksum.to_le_bytes());
     overwrite(&name, "zz", &later).await;

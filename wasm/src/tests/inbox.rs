@@ -26,7 +26,7 @@ async fn a_flood_of_messages_does_not_block_the_event_loop() {
         .await
         .expect("opening succeeds");
     let told = Rc::new(Cell::new(0));
-    let reader = registry::find_or_start(in_memory(&[NOWHERE]).into())
+    let reader = registry::find_or_start(in_memory(&[NOWHERE]).into(), &|_| ())
         .await
         .expect("the client starts");
     let reader = reader

@@ -5,6 +5,7 @@ use wasm_bindgen_test::wasm_bindgen_test;
 use super::*;
 use crate::platform::local_storage;
 use crate::storage::layout::Key;
+use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::storage::replica_pool::{self, random_id};
 use crate::storage::stash::{self, Changes, ALL_REMOVALS};
@@ -26,6 +27,7 @@ fn changes(name: &str, owner: Option<&str>, text: &str) -> Changes {
         delta: delta.encode(),
         version: delta.to().clone(),
         needs_relay: false,
+        format: Format::Plain,
     }
 }
 

@@ -76,6 +76,8 @@ export class HistoryLink {
   }
 
   async #connect(signal: AbortSignal | undefined): Promise<void> {
+    // The relay cannot read the document, so any history that it served would be forged.
+    if (this.session.isEncrypted) throw new DriftwoodError("HISTORY_UNSUPPORTED", "an encrypted document has no shared history; use doc.journal");
     const hasStarted = (): boolean => this.session.closed || this.session.status.current.state !== "connecting";
     if (!(await poll(hasStarted, signal, PURGE_CHECK_MS))) {
       // A purged document never comes online, so the relay is asked whether that is the cause.

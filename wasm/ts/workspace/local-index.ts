@@ -8,6 +8,7 @@ import { boundedJson } from "../check.js";
 import type { CopyInfo, RawWorkspace, StorageWrite, WorkspaceSink } from "../core.js";
 import type { EditedDocument } from "../edit-watchers.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
+import { isReserved } from "../reserved-names.js";
 import type { SchemaSupport } from "../schema/install.js";
 import type { Catalog } from "./catalog.js";
 import { IndexPacks } from "./index-packs.js";
@@ -29,6 +30,8 @@ const BULK_DOCUMENTS = 8;
 const BULK_GAP_MS = 400;
 /** How many outdated summaries are recomputed before the others are shown. */
 const SAMPLES = 8;
+/** The errors that concern one copy, and not the storage. */
+const UNUSABLE_COPY_CODES = new Set(["FORMAT_TOO_NEW", "KEY_MISSING", "DECRYPTION_FAILED"]);
 
 export type Row = [format: number, marker: string, version: number[], bytes: number, summarizer: number, summary?: unknown];
 
@@ -72,7 +75,7 @@ export class LocalIndex {
     const [packed, storedNames] = await Promise.all([this.packs.read(), this.raw.storedNames()]);
     await nextTask();
     for (const name of storedNames) {
-      if (name.startsWith(this.prefix)) (names.has(name) ? repeated : names).add(name);
+      if (isReserved(name) ? this.raw.covers(name) : name.startsWith(this.prefix)) (names.has(name) ? repeated : names).add(name);
     }
     for (const name of packed.keys()) {
       if (names.has(name)) continue;
@@ -274,7 +277,7 @@ export class LocalIndex {
         this.#accept(name, rows.get(name));
       } catch (cause) {
         const { code, message } = asDriftwoodError(cause);
-        if (code !== "FORMAT_TOO_NEW") throw cause;
+        if (!UNUSABLE_COPY_CODES.has(code)) throw cause;
         this.sink.error(new DriftwoodError(code, `"${name}": ${message}`));
       }
     });

@@ -1,6 +1,7 @@
 /** Shows this tab's edits in the catalog before they are stored and indexed. */
 import type { RawWorkspace } from "../core.js";
 import { type EditedDocument, type EditWatcher, editWatchers } from "../edit-watchers.js";
+import { isReserved } from "../reserved-names.js";
 import type { Session } from "../session.js";
 import type { LocalIndex } from "./local-index.js";
 
@@ -19,7 +20,7 @@ export class Previews implements EditWatcher {
   edited(document: EditedDocument, session: Session): void {
     if (!document.name.startsWith(this.prefix) || this.#pending.has(document)) return;
     // A document of the same name can belong to another namespace, storage, user or request.
-    if (session.raw.client() !== this.raw.client()) return;
+    if (session.raw.client() !== this.raw.client() || (session.isEncrypted && !isReserved(this.prefix))) return;
     this.#pending.set(document, session);
     // The module commits the edit in a microtask that is already queued.
     queueMicrotask(() => { if (this.#owns(document)) this.host.committed(document.name); });

@@ -28,6 +28,8 @@ const UPDATE_INTERVAL_MS = 200;
 const IDLE_INTERVAL_MS = 5_000;
 /** How long a tab waits for a leader that stores nothing. */
 const TAKEOVER_MS = 10_000;
+/** The refusals that concern some documents, while the others keep syncing. */
+const DECRYPTION_CODES = new Set<string | undefined>(["KEY_MISSING", "DECRYPTION_FAILED"]);
 
 export function unreadableError(): DriftwoodError {
   return new DriftwoodError("STORAGE_UNAVAILABLE", "the documents on this device cannot be read, because IndexedDB is failing; try again later");
@@ -81,6 +83,8 @@ export class Synchronizer implements WorkspaceSink {
   #hasRemoval = false;
   /** Whether the stored documents have been listed once. */
   #hasScanned = false;
+  /** Whether a document could not be decrypted since the workspace was last synced. */
+  #leadsAlone = false;
   #updateDueMs = 0;
   #statusDueMs = 0;
   #retryDueMs = 0;
@@ -95,7 +99,7 @@ export class Synchronizer implements WorkspaceSink {
       this.#unwatchPanic();
       throw error;
     });
-    this.#attachments = attachmentHooks.forWorkspace?.(this.raw, this.prefix, keepsAttachments, this);
+    this.#attachments = attachmentHooks.forWorkspace?.(this.raw, keepsAttachments, this);
     this.catalog.onCopy = (name) => this.#attachments?.copyChanged(name);
     this.#index = new LocalIndex(this.raw, this.prefix, options, this.catalog, this.#lifetime.signal, this);
     if (this.setup.adapter === undefined) this.#hidden = new HiddenNames(this.raw, this.prefix, [options.summaryVersion, this.#index.summarizer]);
@@ -246,10 +250,14 @@ export class Synchronizer implements WorkspaceSink {
 
   /** Only a connected tab competes, so that one which is offline, refused or suspended holds up no other. */
   #elect(): void {
-    const { state, persistent } = this.raw.status();
-    if (state !== "online") return this.#leadership.resign();
+    const { state, persistent, refusal } = this.raw.status();
+    const cannotDecrypt = DECRYPTION_CODES.has(refusal?.code);
+    if ((cannotDecrypt ? this.raw.client().info()?.state : state) !== "online") return this.#leadership.resign();
+    // This tab goes on downloading, but frees the lock. Another tab may have the key, and must otherwise find the refusal itself.
+    if ((this.#leadsAlone ||= cannotDecrypt)) return this.#leadership.compete(undefined);
     const token = this.raw.token();
-    const scope = { ...this.setup, lateLogin: undefined, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
+    // A release without encryption must not lead for a tab that has a vault, so `configure` is part of the name.
+    const scope = { ...this.setup, configure: this.setup.configure && true, lateLogin: undefined, login: token && parseToken(token).identity, prefix: this.prefix, keepsAll: this.keepsAll };
     // Tabs share downloads only if they share storage and can notify each other, which Node processes cannot.
     this.#leadership.compete(persistent && "indexedDB" in globalThis ? `dw-workspace:${JSON.stringify(scope)}` : undefined);
   }
@@ -380,6 +388,8 @@ export class Synchronizer implements WorkspaceSink {
     this.#statusDueMs = outcome.unsent.length > FEW_DOCUMENTS ? endMs + Math.min(STATUS_PAUSE_FACTOR * (endMs - startMs), STATUS_PAUSE_MAX_MS) : 0;
     if (raw.persistent && this.#hasRemoval && this.#hasListing) void this.#writeListing();
     else if (raw.persistent) this.#hidden?.update(this.catalog);
+    if (syncState[0] === "synced") this.#leadsAlone = false;
+    this.#reportEncryptionRefusal(raw.refusal);
     const isIdle = syncState[0] !== "pending" && syncState[0] !== "refused";
     const failure = this.#failure(syncState, outcome);
     const previous = (this.status as WorkspaceStatus | undefined)?.progress ?? { done: 0, total: 0 };
@@ -397,6 +407,12 @@ export class Synchronizer implements WorkspaceSink {
       documents: live.size, stored, unsent: outcome.unsent.length, bytes, leader, progress: pending > 0 ? { done, total: done + pending } : undefined,
       refused: outcome.refusals.map(([name, { code, message }]) => ({ name, code, message })).sort((a, b) => (a.name < b.name ? -1 : 1)),
     });
+  }
+
+  /** Emits a new refusal that concerns encryption, unless a failed download has reported it. */
+  #reportEncryptionRefusal(refusal: WorkspaceStatus["refusal"]): void {
+    if (refusal === undefined || refusal.code === this.#lastError?.code || refusal.code === (this.status as WorkspaceStatus | undefined)?.refusal?.code) return;
+    if (DECRYPTION_CODES.has(refusal.code) || refusal.code === "ENCRYPTION_UNSUPPORTED") this.error(new DriftwoodError(refusal.code, refusal.message));
   }
 
   /** The reason why the workspace cannot finish syncing. */

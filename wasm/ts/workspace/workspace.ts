@@ -3,6 +3,7 @@ import { attachmentHooks } from "../attachment-hooks.js";
 import { checkedCharacters, checkedFunction, checkedName, checkedNamespace, checkOptions } from "../check.js";
 import type { WorkspaceAction } from "../core.js";
 import { DocumentFace } from "../document.js";
+import { missingVaultError, prepareEncryption } from "../encryption-hooks.js";
 import { DriftwoodError } from "../error.js";
 import { guardedAsync, load, type Locate } from "../load.js";
 import { firstLogin, fixedLogin, parseToken, requestLogin } from "../login.js";
@@ -28,7 +29,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   if (new TextEncoder().encode(checkedCharacters(prefix, "the prefix")).length > PREFIX_BYTES_MAX) {
     throw new DriftwoodError("LIMIT_NAME", `the prefix is longer than ${PREFIX_BYTES_MAX} bytes`);
   }
-  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion", "schema", "schemaVersion"]);
+  checkOptions("workspace", options, ["relay", "token", "namespace", "storage", "wasm", "keep", "keepAttachments", "summarize", "summaryVersion", "schema", "schemaVersion", "vault", "plain"]);
   const { keep = "all", keepAttachments = false, summarize, summaryVersion, token, ...connection } = options ?? {};
   checkedName(keep, ["all", "opened"], "keep");
   if (typeof keepAttachments !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "keepAttachments must be true or false");
@@ -36,6 +37,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
     throw new DriftwoodError("ATTACHMENTS_NOT_IMPORTED", 'to use keepAttachments, add: import "driftwood-sync/attachments"');
   }
   if (summarize !== undefined) checkedFunction(summarize, "summarize");
+  const configure = prepareEncryption(prefix, connection, "workspace");
   const schema = prepareSchema(connection);
   const [namespace, relays] = [checkedNamespace(connection.namespace), relayAddresses(connection.relay)];
   const storage = storageSetup(connection.storage);
@@ -49,7 +51,7 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   await load(locate, connection.wasm);
   await afterRemovals({ namespace, ...storage });
   const scope = newScope(relays);
-  const synchronizer = new Synchronizer(prefix, { namespace, relays, scope, ...login, ...storage }, keep === "all");
+  const synchronizer = new Synchronizer(prefix, { namespace, relays, scope, configure, ...login, ...storage }, keep === "all");
   synchronizer.expectsMemory = isNode && connection.storage == null && !("indexedDB" in globalThis);
   for (const error of errors) synchronizer.error(error);
   void failure?.then((error) => error && synchronizer.error(error));
@@ -58,7 +60,9 @@ export async function workspaceAt<S, T>(locate: Locate, prefix: string, options?
   const workspace = facade<S, T>(prefix, synchronizer, (name, extra) => {
     // The current token, or else the token function, selects the workspace's own connection.
     const current = synchronizer.raw.token();
-    return openAt(locate, name, { ...connection, ...extra, ...(current !== undefined && { token: current }) }, login.provider, scope);
+    // Another call may have declared the name plain on this connection, and the workspace then lists it.
+    const plain = connection.vault === undefined && (connection.plain === true || !synchronizer.raw.client().isEncrypted(name));
+    return openAt(locate, name, { ...connection, ...extra, plain, ...(current !== undefined && { token: current }) }, { provider: login.provider, scope });
   });
   internals.set(workspace, { summarize, summary: (name) => synchronizer.currentCatalog.summary(name) });
   return workspace;
@@ -71,6 +75,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     if (!checkedCharacters(name, "the document name").startsWith(prefix)) {
       throw new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside this workspace; pass the full name, which starts with "${prefix}"`);
     }
+    if (!raw.covers(name)) throw missingVaultError(name);
   };
   const run = async (name: string, action: WorkspaceAction): Promise<boolean> => {
     check(name);
@@ -161,7 +166,7 @@ function facade<S, T>(prefix: string, synchronizer: Synchronizer, open: (name: s
     async expiredNames() {
       synchronizer.checkOpen();
       const names = new Set(await guardedAsync(() => raw.expiredNames()));
-      return [...names].filter((name) => name.startsWith(prefix) && !catalog.blocked.has(name)).sort();
+      return [...names].filter((name) => raw.covers(name) && !catalog.blocked.has(name)).sort();
     },
     recover: (name) => run(name, "recover"),
     on(event, listener) {

@@ -25,6 +25,7 @@ use crate::runtime::client::guards::{Guard, Phase};
 use crate::runtime::client::links::Endpoint;
 use crate::runtime::client::Client;
 use crate::setup::has_adapter;
+use crate::storage::record::Format;
 use crate::storage::replica_pool;
 
 /// A larger delta is sent to other tabs only after it is stored, so that it is not copied and decoded twice.
@@ -36,13 +37,13 @@ fn shares_pool(client: &Client) -> bool {
 }
 
 /// Broadcasts a local delta that is about to be stored.
-pub(crate) fn send_early(client: &Client, document: &DocumentName, delta: &[u8]) {
+pub(crate) fn send_early(client: &Client, document: &DocumentName, format: Format, delta: &[u8]) {
     let (Some(tabs), Some(lease)) = (client.tabs(), client.locked_id()) else {
         return;
     };
     if tabs.has_links() && delta.len() <= DELTA_BYTES_MAX && shares_pool(client) {
         client.links.count(false, delta.len(), 0);
-        tabs.send_early(lease, document.as_str(), delta);
+        tabs.send_early(lease, document.as_str(), format, delta);
     }
 }
 
@@ -51,7 +52,7 @@ pub(crate) fn receive_early(client: &Client, tab: &str, change: &EarlyChange) {
     let name = DocumentName::new(&change.document).ok();
     let document = name.and_then(|name| client.document(&name));
     let (Some(document), Some(store), Some(link)) = (
-        document.filter(|document| document.persistent.get()),
+        document.filter(|document| document.persistent.get() && document.format == change.format),
         client.store().filter(|store| store.failure().is_none()),
         client
             .links

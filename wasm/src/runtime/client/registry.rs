@@ -67,6 +67,7 @@ fn create(setup: &Setup) -> Rc<Client> {
             stashed: RefCell::default(),
             memory_copies: RefCell::default(),
             expired: RefCell::default(),
+            ciphers: RefCell::default(),
             links: Links::new(sockets.collect()),
             inbox: Inbox::new(timer(|client| client.inbox.turn()), Box::new(deliver)),
             tabs: RefCell::default(),
@@ -113,7 +114,12 @@ fn select(
 }
 
 /// Finds or starts the client for some options. The caller must [release](Driver::release) it.
-pub(crate) async fn find_or_start(selection: Selection) -> Result<Rc<Client>, Failure> {
+///
+/// `configure` runs before a new client reads its storage or connects.
+pub(crate) async fn find_or_start(
+    selection: Selection,
+    configure: &dyn Fn(&Client),
+) -> Result<Rc<Client>, Failure> {
     let shared = CLIENTS.with_borrow(|clients| select(clients, &selection));
     let client = shared.unwrap_or_else(|| {
         let client = create(&selection.setup);
@@ -129,6 +135,7 @@ pub(crate) async fn find_or_start(selection: Selection) -> Result<Rc<Client>, Fa
     }
     tokens::adopt_login(&client, selection);
     let starting = client.retain();
+    configure(&client);
     let promise = (client.ready.borrow_mut())
         .get_or_insert_with(|| host::promise(start(starting)))
         .clone();

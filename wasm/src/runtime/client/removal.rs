@@ -5,9 +5,10 @@ use js_sys::Uint8Array;
 
 use crate::net::tabs::{self, Notice};
 use crate::platform::error::Failure;
-use crate::runtime::client::{registry, siblings};
+use crate::runtime::client::{encryption, registry, siblings};
 use crate::runtime::document::Document;
 use crate::setup::Setup;
+use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 use crate::storage::stash;
 
@@ -27,7 +28,8 @@ async fn download(document: &Document) -> Result<Vec<u8>, Failure> {
             awaits_login: false,
             ..client.setup.borrow().clone()
         };
-        let client = registry::find_or_start(setup.into()).await?;
+        let client =
+            registry::find_or_start(setup.into(), &|it| encryption::inherit(it, document)).await?;
         let result = client.download(document.name.clone()).await;
         client.release();
         state = result?;
@@ -59,7 +61,11 @@ async fn replace(document: &Document) -> Result<(), Failure> {
         document.name.to_string(),
         owner.as_deref().map(str::to_owned),
     );
-    let notice = Notice::Replacement(name, user, Uint8Array::from(&*state).into());
+    let bytes = Uint8Array::from(&*state).into();
+    let notice = match document.format {
+        Format::Plain => Notice::Replacement(name, user, bytes),
+        Format::Encrypted => Notice::EncryptedReplacement(name, user, bytes),
+    };
     tabs::broadcast(&document.client.database(), &notice);
     document.set_replacement(state);
     let store = document.own_store();

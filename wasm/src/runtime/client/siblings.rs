@@ -11,7 +11,8 @@ use crate::net::tabs::{self, Notice, Tabs};
 use crate::platform::host;
 use crate::runtime::client::inbox::Message;
 use crate::runtime::client::links::Endpoint;
-use crate::runtime::client::{connections, early_changes, Client};
+use crate::runtime::client::{connections, early_changes, encryption, Client};
+use crate::storage::record::Format;
 use crate::storage::removal::Removal;
 
 /// How long the names of written documents are collected before other tabs are notified.
@@ -126,16 +127,20 @@ pub(super) fn on_removal(client: &Client, removal: &Removal) {
 fn on_notice(client: &Client, notice: Notice) {
     let open = |name: &str| client.document(&DocumentName::new(name).ok()?);
     let tokenless_copy = |name: &str| open(name).filter(|_| client.setup.borrow().user().is_none());
+    let is_encrypted = matches!(notice, Notice::EncryptedReplacement(..));
     match notice {
+        Notice::Encrypted(name) => encryption::on_declared(client, &name),
         Notice::Written(names) => names.iter().for_each(|name| client.on_copy_written(name)),
         Notice::Journal(change) => {
             if let Some(document) = open(&change.document) {
                 document.repeat_journal_change(&change);
             }
         }
-        Notice::Replacement(name, owner, state) => {
-            if let Some(it) =
-                open(&name).filter(|it| it.owner.borrow().as_deref() == owner.as_deref())
+        Notice::Replacement(name, owner, state)
+        | Notice::EncryptedReplacement(name, owner, state) => {
+            let document =
+                open(&name).filter(|it| (it.format == Format::Encrypted) == is_encrypted);
+            if let Some(it) = document.filter(|it| it.owner.borrow().as_deref() == owner.as_deref())
             {
                 it.set_replacement(Uint8Array::new(&state).to_vec());
             }

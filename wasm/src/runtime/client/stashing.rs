@@ -38,7 +38,7 @@ pub(crate) fn visible(client: &Client, user: Option<&str>) -> Vec<Changes> {
 
 fn stashed_of(document: &Document) -> Vec<Changes> {
     let mut documents = visible(&document.client, document.owner.borrow().as_deref());
-    documents.retain(|it| it.name == document.name);
+    documents.retain(|it| it.name == document.name && it.format == document.format);
     documents
 }
 
@@ -89,6 +89,7 @@ fn unstored(document: &Document) -> Changes {
         delta,
         version: doc.version().clone(),
         needs_relay,
+        format: document.format,
     }
 }
 

@@ -86,7 +86,7 @@ impl Document {
         payload: &[u8],
     ) {
         let key: Rc<str> = record::key(kind, from, to, payload).into();
-        let bytes = record::encode(kind, payload);
+        let bytes = self.format.encode(kind, payload);
         self.stored
             .borrow_mut()
             .records
@@ -255,7 +255,7 @@ impl Document {
         let journal_update = has_closed_journal.then(|| self.extend_closed_journal());
         let key: Rc<str> =
             record::key(Kind::Snapshot, &VersionVector::new(), &version, &snapshot).into();
-        let bytes = record::encode(Kind::Snapshot, &snapshot);
+        let bytes = self.format.encode(Kind::Snapshot, &snapshot);
         drop(snapshot);
         let gone = self
             .stored

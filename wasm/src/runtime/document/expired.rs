@@ -7,6 +7,7 @@ use driftwood_sync::expiry::{self, Precaution};
 use crate::platform::error::Failure;
 use crate::runtime::document::Document;
 use crate::storage::layout::{Key, StoredCopy};
+use crate::storage::record::{Format, Kind};
 
 impl Document {
     /// Queues or removes the snapshot, before the document merges a delta that raises the entries in `to`. It is stored in the same
@@ -26,7 +27,11 @@ impl Document {
         self.undo.borrow_mut().clear();
         client.expired.borrow_mut().remove(name);
         self.commit();
-        let snapshot = self.doc.borrow().save();
+        let mut snapshot = self.doc.borrow().save();
+        if self.format == Format::Encrypted {
+            // Releases without encryption expect a bare snapshot, so they cannot recover and upload this one.
+            snapshot = self.format.encode(Kind::Snapshot, &snapshot);
+        }
         if let Some(store) = store {
             store.put(Key::Expired(name.clone()), snapshot);
         } else {
@@ -66,7 +71,11 @@ impl Document {
         let Some(snapshot) = snapshot else {
             return Ok(None);
         };
-        let copy = Doc::load(self.replica(), &snapshot).map_err(|_| {
+        let snapshot = match self.format {
+            Format::Plain => &snapshot[..],
+            Format::Encrypted => self.format.decode(&snapshot).map_or(&[][..], |it| it.1),
+        };
+        let copy = Doc::load(self.replica(), snapshot).map_err(|_| {
             let message = format!("the copy of \"{name}\" from before its expiry is damaged");
             Failure::new("STORE_CORRUPT", message)
         })?;

@@ -23,7 +23,7 @@ use crate::runtime::document::collector::VERIFIED_MS;
 use crate::runtime::document::Document;
 use crate::storage::layout::Key;
 use crate::storage::loading::Loaded;
-use crate::storage::record::{self, Kind};
+use crate::storage::record::{self, Format, Kind};
 use crate::storage::store::Store;
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
@@ -78,6 +78,10 @@ impl Progress {
 impl Document {
     /// Starts garbage collection if a check is due. Called after every change.
     pub(crate) fn collect_garbage_if_due(&self) {
+        // A relay cannot supply the tombstones of an encrypted document, so every copy keeps them.
+        if self.format == Format::Encrypted {
+            return;
+        }
         let collector = &self.collector;
         let (now_ms, due_ms) = (host::now_ms(), collector.due_ms.get());
         if now_ms < due_ms || collector.running.borrow().is_some() {

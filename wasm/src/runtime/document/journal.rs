@@ -17,7 +17,7 @@ use crate::runtime::document::Document;
 use crate::storage::database::{only, Queued};
 use crate::storage::layout::{self, Key};
 use crate::storage::loading::{self, Records};
-use crate::storage::record::{self, Kind, Unreadable};
+use crate::storage::record::{Format, Kind, Unreadable};
 
 impl Document {
     /// Enables the journal. If one is stored, it is continued.
@@ -73,9 +73,10 @@ impl Document {
         let owner = store.owner(&self.name);
         let key = Key::Journal(self.name.clone()).to_js(owner.as_deref());
         let ranges = layout::journal_ranges(owner.as_deref(), &self.name).ok()?;
+        let format = self.format;
         let update = store.database().update(&ranges, move |rows| {
             let (stored, records) = layout::journal_and_records(owner.clone(), &rows);
-            let bytes = stored.and_then(|stored| extended(&stored, &records));
+            let bytes = stored.and_then(|stored| extended(format, &stored, &records));
             Vec::from_iter(bytes.map(|it| (key.clone(), Some(Uint8Array::from(&*it).into()))))
         });
         Some(update)
@@ -88,13 +89,14 @@ impl Document {
         records: &Records,
     ) -> Result<(), Failure> {
         self.commit();
-        let (payload, failure) = match stored.map(record::decode) {
+        let (payload, failure) = match stored.map(|it| self.format.decode(it)) {
             None => (None, None),
             Some(Ok((Kind::Journal, payload))) => (Some(payload), None),
             Some(Err(Unreadable::TooNew)) => return Err(too_new()),
             Some(_) => (None, Some(damaged())),
         };
-        let (journal, error) = journal::resume(payload, &deltas(records), &self.doc.borrow())?;
+        let (journal, error) =
+            journal::resume(payload, &deltas(self.format, records), &self.doc.borrow())?;
         *self.journal.borrow_mut() = Some(journal);
         if let Some(failure) = failure.or(error.map(Failure::from)) {
             self.tell(Event::Storage(failure));
@@ -157,7 +159,7 @@ impl Document {
 
     fn put_journal_of(&self, journal: &Journal) {
         if let Some(store) = self.own_store() {
-            let bytes = record::encode(Kind::Journal, &journal.to_bytes());
+            let bytes = self.format.encode(Kind::Journal, &journal.to_bytes());
             store.put(Key::Journal(self.name.clone()), bytes);
             store.commit();
         }
@@ -182,10 +184,10 @@ impl Document {
 }
 
 /// The encoded deltas among a document's records.
-fn deltas(records: &Records) -> Vec<&[u8]> {
+fn deltas(format: Format, records: &Records) -> Vec<&[u8]> {
     let mut deltas = Vec::new();
     for (_, bytes) in records {
-        if let Ok((Kind::Delta, payload)) = record::decode(bytes) {
+        if let Ok((Kind::Delta, payload)) = format.decode(bytes) {
             deltas.push(payload);
         }
     }
@@ -193,13 +195,15 @@ fn deltas(records: &Records) -> Vec<&[u8]> {
 }
 
 /// A journal's record, with all changes of the document's records added.
-fn extended(stored: &[u8], records: &Records) -> Option<Vec<u8>> {
-    let (Kind::Journal, payload) = record::decode(stored).ok()? else {
+fn extended(format: Format, stored: &[u8], records: &Records) -> Option<Vec<u8>> {
+    let (Kind::Journal, payload) = format.decode(stored).ok()? else {
         return None;
     };
-    let loaded = loading::load(ReplicaId::new(0), records).ok()?;
-    let journal = journal::load(payload, &deltas(records), &loaded.doc).ok()?;
-    Some(record::encode(Kind::Journal, &journal.to_bytes()))
+    let loaded = loading::load(ReplicaId::new(0), records)
+        .ok()
+        .filter(|it| it.format.is_none_or(|it| it == format))?;
+    let journal = journal::load(payload, &deltas(format, records), &loaded.doc).ok()?;
+    Some(format.encode(Kind::Journal, &journal.to_bytes()))
 }
 
 fn too_new() -> Failure {

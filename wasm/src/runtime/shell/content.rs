@@ -11,7 +11,7 @@ use driftwood_crdt::{Doc, Dot, DotSet, Journal, ReplicaId, VersionVector};
 
 use crate::net::tabs::Notice;
 use crate::platform::error::Failure;
-use crate::runtime::client::{stashing, Client};
+use crate::runtime::client::{encryption, stashing, Client};
 use crate::runtime::document::sink::Event;
 use crate::runtime::document::{Decoded, Document};
 use crate::runtime::workspace::copies;
@@ -68,6 +68,7 @@ impl Content<Client> for Document {
     }
 
     fn merge_retained(&self, state: &[u8]) -> Result<(), Failure> {
+        encryption::check(&self.client, &self.name, None)?;
         Ok(self.import(state)?)
     }
 
@@ -96,7 +97,9 @@ impl Content<Client> for Document {
 
     fn replace(&self, state: Option<&[u8]>) -> bool {
         self.undo.borrow_mut().clear();
-        let old = self.doc.replace(Doc::new(self.replica()));
+        let mut empty = Doc::new(self.replica());
+        empty.keep_tombstones(self.format == record::Format::Encrypted);
+        let old = self.doc.replace(empty);
         (self.observation.borrow_mut()).note_replacement(&self.handles.borrow(), &old);
         drop(old);
         self.stored.take();
@@ -117,6 +120,7 @@ impl Content<Client> for Document {
         }
         let loaded = Loaded {
             doc: self.doc.borrow().clone(),
+            format: Some(self.format),
             merged: std::mem::take(&mut stored.records),
             damaged: std::mem::take(&mut stored.damaged),
             has_erased: stored.has_erased,
@@ -220,6 +224,7 @@ impl Content<Client> for Document {
     /// Tabs without a token are all linked, but may hold copies of different users, which must not merge. If the copy was not read
     /// from storage, this asks the other tabs for its owner instead.
     fn declare_owner(&self) {
+        encryption::declare(self);
         let setup = self.client.setup.borrow();
         let tabs = self.client.tabs().filter(|it| it.has_links());
         let Some(tabs) = tabs.filter(|_| setup.namespace.is_none() && setup.user().is_none())

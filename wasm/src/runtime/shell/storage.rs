@@ -15,7 +15,7 @@ use driftwood_sync::{DocumentName, WorkspaceEntry};
 use crate::platform::error::Failure;
 use crate::platform::local_storage;
 use crate::platform::locks::Lock;
-use crate::runtime::client::{stashing, Client};
+use crate::runtime::client::{encryption, stashing, Client};
 use crate::runtime::document::{Decoded, Records, Stored};
 use crate::setup::Owner;
 use crate::storage::database::{has_backend, Database};
@@ -27,7 +27,7 @@ use crate::storage::{comparison, copy_reads, indexeddb, listing, outbox_entry, s
 
 type Copy = io::StoredCopy<Records>;
 
-fn for_driver(copy: StoredCopy) -> Copy {
+fn for_driver(name: &DocumentName, copy: StoredCopy) -> Copy {
     Copy {
         exists: copy.exists(),
         metadata: Metadata::decode(copy.metadata.as_deref()),
@@ -35,6 +35,7 @@ fn for_driver(copy: StoredCopy) -> Copy {
         outbox: copy.outbox,
         origin: copy.origin,
         records: Records {
+            name: Some(name.clone()),
             records: copy.records,
             revision: copy.revision,
             journal: None,
@@ -109,7 +110,10 @@ impl Storage for Client {
     }
 
     fn is_permanent(failure: &Failure) -> bool {
-        failure.code == "FORMAT_TOO_NEW"
+        matches!(
+            failure.code,
+            "FORMAT_TOO_NEW" | "KEY_MISSING" | "DECRYPTION_FAILED"
+        )
     }
 
     fn is_denial(failure: &Failure) -> bool {
@@ -145,19 +149,20 @@ impl Storage for Client {
         Ok(Found {
             has_guest_copy: owner.is_some() && StoredCopy::from_rows(None, &rows).exists(),
             last_user: layout::last_user(&rows, &self.setup.borrow().relays),
-            own: for_driver(StoredCopy::from_rows(owner, &rows)),
+            own: for_driver(name, StoredCopy::from_rows(owner, &rows)),
         })
     }
 
     async fn read(&self, name: &DocumentName, owner: Owner) -> Result<Copy, Failure> {
         Ok(for_driver(
+            name,
             self.connected_store()?.read_copy(name, owner).await?,
         ))
     }
 
     fn read_memory(&self, name: &DocumentName) -> Copy {
         let copy = self.memory_copies.borrow().get(name).cloned();
-        for_driver(*copy.unwrap_or_default())
+        for_driver(name, *copy.unwrap_or_default())
     }
 
     fn forget_memory(&self, is_new_user: bool) {
@@ -190,6 +195,9 @@ impl Storage for Client {
         copy: Records,
     ) -> Result<io::Decoded<Box<Decoded>>, Failure> {
         let loaded = loading::load(replica, &copy.records)?;
+        if let Some(name) = &copy.name {
+            encryption::check(self, name, loaded.format)?;
+        }
         Ok(io::Decoded {
             version: loaded.doc.version().clone(),
             is_damaged: !loaded.damaged.is_empty(),

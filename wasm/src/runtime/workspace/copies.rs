@@ -1,6 +1,5 @@
 //! Lists, reads and creates the local copies of a workspace's documents without opening them.
 
-use driftwood_client_core::attachments::{references, References};
 use driftwood_client_core::driver::io::Content as _;
 use driftwood_client_core::driver::io::{Listener as _, Storage as _};
 use driftwood_client_core::driver::Download;
@@ -13,27 +12,31 @@ use wasm_bindgen::JsValue;
 use super::Workspace;
 use crate::platform::error::Failure;
 use crate::platform::host;
-use crate::runtime::client::stashing;
+use crate::runtime::client::{encryption, stashing};
 use crate::runtime::document::snapshot::write_document;
 use crate::runtime::document::Document;
 use crate::setup::Owner;
 use crate::storage::database::Rows;
 use crate::storage::layout::{self, Key, StoredCopy};
 use crate::storage::loading::{self, corrupt, Metadata};
-use crate::storage::record::{self, Kind};
+use crate::storage::record::{self, Format, Kind};
 use crate::storage::stash::Changes;
 
 /// The replica ID of documents that are only read.
 pub(super) const READER: ReplicaId = ReplicaId::new(0);
 
 impl Workspace {
-    /// The attachment references in a local copy.
-    pub(crate) async fn references(&self, name: &DocumentName) -> Result<References, Failure> {
+    /// Applies `read` to the content of a local copy.
+    pub(crate) async fn read_with<T>(
+        &self,
+        name: &DocumentName,
+        read: fn(&Doc) -> T,
+    ) -> Result<T, Failure> {
         if let Some(document) = self.client.document(name) {
-            return Ok(references(&document.doc.borrow()));
+            return Ok(read(&document.doc.borrow()));
         }
         let copy = self.read_copy(name).await?;
-        Ok(references(&loading::load(READER, &copy.records)?.doc))
+        Ok(read(&loading::load(READER, &copy.records)?.doc))
     }
 
     async fn read_copy(&self, name: &DocumentName) -> Result<StoredCopy, Failure> {
@@ -113,6 +116,7 @@ impl Workspace {
         }
         let copy = self.read_copy(name).await?;
         let loaded = loading::load(READER, &copy.records)?;
+        encryption::check(&self.client, name, loaded.format)?;
         if let Some(mut failure) = corrupt(&loaded.damaged) {
             failure.message = format!("\"{name}\": {}", failure.message);
             self.listener.error(failure, false);
@@ -175,7 +179,12 @@ impl Workspace {
         let Download {
             name, doc, acks, ..
         } = self.take_download()?;
-        let copy = snapshot_copy(&doc, &acks, self.client.setup.borrow().owner());
+        let copy = snapshot_copy(
+            self.client.format_of(&name),
+            &doc,
+            &acks,
+            self.client.setup.borrow().owner(),
+        );
         let (key, snapshot) = copy.records.first()?;
         let info = self.describe(&name, &copy, snapshot.len(), &doc, with_content);
         if self.is_persistent() {
@@ -203,7 +212,12 @@ pub(crate) fn on_closing(document: &Document) {
     if !document.persistent.get() {
         if !doc.version().is_empty() && client.workspace_for(name).is_some() {
             let owner = document.owner.borrow().clone();
-            let copy = Box::new(snapshot_copy(&doc, &document.progress().acks, owner));
+            let copy = Box::new(snapshot_copy(
+                document.format,
+                &doc,
+                &document.progress().acks,
+                owner,
+            ));
             client.memory_copies.borrow_mut().insert(name.clone(), copy);
             client.on_copy_written(name.as_str());
         }
@@ -225,7 +239,7 @@ pub(crate) fn on_closing(document: &Document) {
     }
 }
 
-fn snapshot_copy(doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
+fn snapshot_copy(format: Format, doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
     let snapshot = doc.save_for(&acks.relay);
     let key = record::key(
         Kind::Snapshot,
@@ -236,7 +250,7 @@ fn snapshot_copy(doc: &Doc, acks: &Acks, owner: Owner) -> StoredCopy {
     StoredCopy {
         owner,
         metadata: Some(Metadata::encode(acks, host::random_u64())),
-        records: vec![(key.into(), record::encode(Kind::Snapshot, &snapshot))],
+        records: vec![(key.into(), format.encode(Kind::Snapshot, &snapshot))],
         ..StoredCopy::default()
     }
 }

@@ -98,6 +98,9 @@ impl Workspace {
     ) -> Option<Updated> {
         let (mut acks, salt) = Metadata::decode(copy.metadata.as_deref())?;
         let mut loaded = loading::load(READER, &std::mem::take(&mut copy.records)).ok()?;
+        let format = loaded
+            .format
+            .filter(|it| *it == self.client.format_of(name))?;
         // Only an open document repairs and compacts its records.
         let needs_care = !loaded.damaged.is_empty() || loaded.has_erased;
         if needs_care || loaded.backups.are_needed || are_too_many(&loaded.merged) {
@@ -111,7 +114,7 @@ impl Workspace {
         let mut bytes = loaded.merged.values().sum();
         for delta in deltas {
             let (from, to) = Delta::span(&delta).expect("the delta has been merged");
-            let encoded = record::encode(Kind::Delta, &delta);
+            let encoded = format.encode(Kind::Delta, &delta);
             copy.revision = record::key(Kind::Delta, &from, &to, &delta);
             put(
                 Key::Record(name.clone(), copy.revision.as_str().into()),

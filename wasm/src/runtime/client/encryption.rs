@@ -1,0 +1,130 @@
+//! Keeps the local content of an encrypted document away from clients that would upload it as plain.
+//!
+//! A document is plain or encrypted for as long as it is open. Stored records tell which by their [`Format`]. Tab links and the
+//! copies in a page's memory do not, so each page remembers the names that any tab has had open as encrypted.
+
+use std::sync::Arc;
+
+use driftwood_client_core::driver::io::Content as _;
+use driftwood_sync::encryption::Cipher;
+use driftwood_sync::{DocumentName, Scope};
+use js_sys::Set;
+use wasm_bindgen::JsValue;
+
+use crate::net::tabs::Notice;
+use crate::platform::error::Failure;
+use crate::platform::host;
+use crate::runtime::client::Client;
+use crate::runtime::document::sink::Event;
+use crate::runtime::document::Document;
+use crate::storage::record::Format;
+
+thread_local! {
+    /// The [`key`] of each document that is known to be encrypted.
+    static ENCRYPTED: Set = Set::new(&JsValue::UNDEFINED);
+}
+
+fn key(client: &Client, name: &str) -> JsValue {
+    host::fingerprint(&[&client.setup.borrow().database, name]).into()
+}
+
+/// The failure for a local copy whose format is not the one that the client uses.
+fn mismatch(found: Format) -> Failure {
+    match found {
+        Format::Encrypted => Failure::new(
+            "KEY_MISSING",
+            "this document is encrypted on this device; open it with { vault }",
+        ),
+        Format::Plain => Failure::new(
+            "DECRYPTION_FAILED",
+            "this document is not encrypted on this device; open it with { plain: true }",
+        ),
+    }
+}
+
+/// Checks that the client may use a local copy. `found` is the format of its records, if it has any.
+pub(crate) fn check(
+    client: &Client,
+    name: &DocumentName,
+    found: Option<Format>,
+) -> Result<(), Failure> {
+    let format = client.format_of(name);
+    if format == Format::Plain
+        && ENCRYPTED.with(|all| all.size() > 0 && all.has(&key(client, name.as_str())))
+    {
+        return Err(mismatch(Format::Encrypted));
+    }
+    found
+        .filter(|it| *it != format)
+        .map_or(Ok(()), |it| Err(mismatch(it)))
+}
+
+/// Tells this page and the linked tabs if a document is encrypted. Call it before the document syncs with a tab.
+pub(crate) fn declare(document: &Document) {
+    let (client, name) = (&document.client, document.name.as_str());
+    // An empty document without a key may be a plain one whose setting the app has yet to pass.
+    let is_certain = || !document.version().is_empty() || client.node().has_key(&document.name);
+    if document.format == Format::Encrypted && is_certain() {
+        on_declared(client, name);
+        if let Some(tabs) = client.tabs().filter(|it| it.has_links()) {
+            tabs.notify(&Notice::Encrypted(name.to_owned()));
+        }
+    }
+}
+
+/// Remembers that a document is encrypted, and closes it if it is open as plain.
+pub(super) fn on_declared(client: &Client, name: &str) {
+    ENCRYPTED.with(|all| all.add(&key(client, name)));
+    let open = DocumentName::new(name)
+        .ok()
+        .and_then(|it| client.document(&it));
+    if let Some(document) = open.filter(|it| it.format == Format::Plain) {
+        evict(&document);
+    }
+}
+
+fn evict(document: &Document) {
+    document.commit();
+    document.detach();
+    document.persistent.set(false);
+    document.tell(Event::Evicted(mismatch(Format::Encrypted)));
+}
+
+/// Installs or replaces the keys of a scope, after closing the plain documents in it.
+pub(crate) fn set_cipher(client: &Client, scope: String, cipher: Arc<dyn Cipher>) {
+    for document in &client.documents() {
+        if document.format == Format::Plain && document.name.as_str().starts_with(&scope) {
+            evict(document);
+        }
+    }
+    client.set_cipher(&scope, cipher.clone());
+    let mut ciphers = client.ciphers.borrow_mut();
+    match ciphers.iter_mut().find(|(other, _)| *other == scope) {
+        Some(entry) => entry.1 = cipher,
+        None => ciphers.push((scope, cipher)),
+    }
+}
+
+/// Treats reserved names as plain, after closing the encrypted documents that would then be uploaded.
+pub(crate) fn allow_plain(client: &Client, scope: Scope) {
+    for document in &client.documents() {
+        let name = &document.name;
+        if document.format == Format::Encrypted
+            && scope.includes(name)
+            && !client.node().has_key(name)
+        {
+            evict(document);
+        }
+    }
+    client.allow_plain(scope);
+}
+
+/// Makes an isolated client treat a document as the document's own client does.
+pub(super) fn inherit(client: &Client, document: &Document) {
+    if document.format == Format::Plain {
+        client.allow_plain(Scope::Name(document.name.as_str().into()));
+    }
+    for (scope, cipher) in &*document.client.ciphers.borrow() {
+        client.set_cipher(scope, cipher.clone());
+    }
+}

@@ -1,0 +1,42 @@
+/** Checks and applies the options `vault` and `plain`. All cryptography is in `driftwood-sync/encryption`. */
+import type { RawClient, Setup } from "./core.js";
+import { DriftwoodError } from "./error.js";
+import { isReserved } from "./reserved-names.js";
+import type { OpenOptions } from "./types.js";
+
+/** What the core needs of a vault. */
+export interface VaultSupport {
+  covers(name: string, isPrefix: boolean): boolean;
+  /** Makes a connection use the vault. If it has another vault for that scope, `replaces` decides. */
+  attach(client: RawClient, replaces: boolean): void;
+}
+
+export const vaults = new WeakMap<object, VaultSupport>();
+
+/** A `"member"` is a document that its workspace opens. */
+type Target = "document" | "workspace" | "member";
+
+/** Returns the function that applies the options to a connection, if they change anything. */
+export function prepareEncryption(name: string, { vault, plain = false }: Pick<OpenOptions, "vault" | "plain">, target: Target): Setup["configure"] {
+  const isPrefix = target === "workspace";
+  if (typeof plain !== "boolean") throw new DriftwoodError("INVALID_ARGUMENT", "plain must be true or false");
+  if (vault === undefined) {
+    if (plain) return (client) => { if (isPrefix || client.isEncrypted(name)) client.allowPlain(name, isPrefix); };
+    if (isReserved(name)) throw missingVaultError(name);
+    return undefined;
+  }
+  const support = vaults.get(vault);
+  if (support === undefined) throw new DriftwoodError("INVALID_ARGUMENT", "vault must be a Vault from driftwood-sync/encryption");
+  if (plain) throw new DriftwoodError("INVALID_ARGUMENT", "pass either vault or plain, not both");
+  if (!support.covers(name, isPrefix)) throw outsideVaultError(name, vault.scope);
+  // A workspace's vault may be outdated by now, and must not displace its successor.
+  return (client) => support.attach(client, target !== "member");
+}
+
+export function missingVaultError(name: string): DriftwoodError {
+  return new DriftwoodError("KEY_MISSING", `"${name}" is encrypted, because it contains ".e2ee/"; pass { vault } to open() or to a workspace within the vault's scope, or { plain: true } for existing unencrypted documents`);
+}
+
+export function outsideVaultError(name: string, scope: string): DriftwoodError {
+  return new DriftwoodError("INVALID_ARGUMENT", `"${name}" is outside the vault for "${scope}"; it must start with that scope, and shared keys cover only one document`);
+}
