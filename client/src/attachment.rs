@@ -4,8 +4,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use driftwood_client_core::transfers::Wait;
+use driftwood_client_core::vault::FileKey;
 use driftwood_crdt::{Item, Value};
-use serde::{Deserialize, Serialize};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::error::{Error, Result};
 
@@ -14,8 +16,11 @@ const SIZE_MAX: u64 = (1 << 53) - 1;
 
 /// Identifies an attachment within its document.
 ///
-/// It converts to and from the plain value `{ sha256, size, type, name? }`, which the npm package also uses. Store it
+/// It converts to and from the plain value `{ sha256, size, type, name?, key? }`, which the npm package also uses. Store it
 /// in a map, list or embed of that document.
+///
+/// The reference of an encrypted document's file includes that file's key, so keep it as secret as the document. Its hash and
+/// size describe the ciphertext.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Unchecked")]
 pub struct AttachmentRef {
@@ -25,6 +30,16 @@ pub struct AttachmentRef {
     media_type: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    #[serde(
+        skip_serializing_if = "Option::is_none",
+        serialize_with = "serialize_key"
+    )]
+    pub(crate) key: Option<FileKey>,
+}
+
+#[allow(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn serialize_key<S: Serializer>(key: &Option<FileKey>, serializer: S) -> Result<S::Ok, S::Error> {
+    key.as_ref().map(FileKey::encode).serialize(serializer)
 }
 
 #[derive(Deserialize)]
@@ -34,6 +49,15 @@ struct Unchecked {
     #[serde(rename = "type", default)]
     media_type: String,
     name: Option<String>,
+    key: Option<UncheckedKey>,
+}
+
+/// An app may use the field `key` for something else.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum UncheckedKey {
+    Text(String),
+    Other(IgnoredAny),
 }
 
 impl AttachmentRef {
@@ -51,6 +75,7 @@ impl AttachmentRef {
             size,
             media_type: String::new(),
             name: None,
+            key: None,
         })
     }
 
@@ -66,6 +91,18 @@ impl AttachmentRef {
     pub fn with_name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
+    }
+
+    /// Sets the key of a sealed file, such as the parameter `key` of a picture's `attachment:` URL.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` unless the key is the base64url of 32 bytes.
+    pub fn with_key(mut self, key: &str) -> Result<Self> {
+        let problem = "the attachment's key is malformed; use the one in its reference";
+        self.key = Some(
+            FileKey::parse(key).ok_or_else(|| Error::attachment("INVALID_ARGUMENT", problem))?,
+        );
+        Ok(self)
     }
 
     /// Returns the SHA-256 hash of the content, in lowercase hexadecimal.
@@ -86,6 +123,11 @@ impl AttachmentRef {
     /// Returns the file name. Any writer can choose it, so never use it as a path.
     pub fn name(&self) -> Option<&str> {
         self.name.as_deref()
+    }
+
+    /// Returns the key of a sealed file, in base64url.
+    pub fn key(&self) -> Option<String> {
+        self.key.as_ref().map(FileKey::encode)
     }
 }
 
@@ -112,17 +154,22 @@ impl TryFrom<Unchecked> for AttachmentRef {
             size,
             media_type,
             name,
+            key,
         }: Unchecked,
     ) -> Result<Self> {
         Ok(Self {
             media_type,
             name,
+            key: match key {
+                Some(UncheckedKey::Text(text)) => FileKey::parse(&text),
+                _ => None,
+            },
             ..Self::new(sha256, size)?
         })
     }
 }
 
-/// A `type` or `name` that is not a string is ignored, as are other keys.
+/// A `type` or `name` that is not a string is ignored, as are a malformed `key` and other fields.
 impl TryFrom<&Value> for AttachmentRef {
     type Error = Error;
 
@@ -135,6 +182,7 @@ impl TryFrom<&Value> for AttachmentRef {
             size: size.ok_or_else(invalid)?,
             media_type: text("type").unwrap_or_default(),
             name: text("name"),
+            key: text("key").map(UncheckedKey::Text),
         })
     }
 }
@@ -155,7 +203,8 @@ impl From<AttachmentRef> for Value {
             ("type", Self::String(reference.media_type)),
         ];
         let name = reference.name.map(|name| ("name", Self::String(name)));
-        let fields = fields.into_iter().chain(name);
+        let key = reference.key.map(|key| ("key", Self::String(key.encode())));
+        let fields = fields.into_iter().chain(name).chain(key);
         Self::Map(fields.map(|(key, value)| (key.to_owned(), value)).collect())
     }
 }

@@ -4,6 +4,9 @@
 //! the protocol and calls the host. All calls happen inside [`Client::handle`] and [`Client::step`] on the caller's
 //! task, so the host needs no lock.
 //!
+//! This client has no keys. It neither sends nor accepts changes of a document whose name contains `.e2ee/`, and reports a
+//! [`Notice::Problem`] instead. For an existing plain document with such a name, call [`Client::allow_plain_prefix`].
+//!
 //! ```no_run
 //! use std::sync::Arc;
 //! use driftwood_client::driver::{Client, Host, Notice, Refusal};

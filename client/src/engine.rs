@@ -13,14 +13,17 @@ mod queries;
 mod references;
 mod reports;
 mod shell;
+mod task;
 mod uplink;
 pub(crate) mod worker;
 mod workspaces;
 
-use std::future::Future;
+use std::future::{poll_fn, Future};
 use std::mem::take;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Poll;
 
 use driftwood_client_core::driver::io::{Content as _, Storage as _};
 use driftwood_client_core::LocalCopy;
@@ -35,6 +38,7 @@ use self::cache::External;
 use self::documents::{Documents, Tracked};
 use self::journals::Journals;
 use self::shell::{Pool, Shell};
+use self::task::RunningTask;
 use self::workspaces::Workspaces;
 use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
@@ -42,6 +46,7 @@ use crate::event::{Event, Subscribers};
 use crate::replica::SharedReplica;
 use crate::status::Connection;
 use crate::storage::Storage;
+use crate::vault::Vault;
 
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
@@ -52,6 +57,8 @@ pub(crate) struct Settings {
     pub(crate) replica: Option<ReplicaId>,
     /// Whether stored documents sync only on request.
     pub(crate) selective: bool,
+    pub(crate) vaults: Vec<Vault>,
+    pub(crate) plain_prefixes: Vec<String>,
 }
 
 pub(crate) struct Engine {
@@ -82,10 +89,14 @@ impl Drop for Engine {
 }
 
 impl Engine {
-    fn new(storage: Storage, settings: Settings, pool: Pool) -> (Self, Incoming) {
+    fn new(storage: Storage, mut settings: Settings, pool: Pool) -> (Self, Incoming) {
+        let vaults = take(&mut settings.vaults);
         let attachments = Attachments::new(&storage, settings.trust.clone());
         let (shell, incoming) = Shell::new(storage, settings, pool);
         ready(shell.retain().start()).expect("the data folder is open");
+        for vault in vaults {
+            shell.add_vault(vault);
+        }
         let engine = Self {
             shell,
             documents: Documents::default(),
@@ -98,6 +109,27 @@ impl Engine {
             refresh_failure: None,
         };
         (engine, incoming)
+    }
+
+    pub(crate) fn add_vault(&self, vault: Vault) {
+        self.shell.add_vault(vault);
+    }
+
+    pub(crate) fn start_reseal(&self, name: &DocumentName) -> Result<RunningTask> {
+        let document = self.shell.document(name).ok_or(Error::Closed)?;
+        Ok(RunningTask::spawn(
+            &self.shell.tasks,
+            async move |is_cancelled| {
+                let mut reseal = pin!(document.reseal());
+                poll_fn(|context| {
+                    if is_cancelled() {
+                        return Poll::Ready(Ok(false));
+                    }
+                    reseal.as_mut().poll(context).map_ok(|()| true)
+                })
+                .await
+            },
+        ))
     }
 
     /// Keeps a document in sync in the background.

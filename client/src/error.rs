@@ -1,6 +1,7 @@
 //! The crate's error type.
 
 mod attachment;
+mod encryption;
 mod history;
 
 use std::io;
@@ -14,6 +15,7 @@ use driftwood_store::StoreError;
 use driftwood_sync::{DocumentName, ErrorCode, NameError, ProtocolError, Reporter};
 
 pub use self::attachment::AttachmentError;
+pub use self::encryption::EncryptionError;
 pub use self::history::HistoryError;
 
 /// The result of a client operation.
@@ -129,6 +131,9 @@ pub enum Error {
     /// A request to the relay's history failed.
     #[error(transparent)]
     History(HistoryError),
+    /// A vault is missing, or an operation on it has failed.
+    #[error(transparent)]
+    Encryption(EncryptionError),
     /// A name lacks the workspace's prefix.
     #[error("`{document}` is outside the workspace; names must start with `{prefix}`")]
     OutsideWorkspace {
@@ -151,14 +156,18 @@ pub enum Error {
 impl Error {
     /// Returns the protocol error code, if there is one.
     pub fn code(&self) -> Option<ErrorCode> {
+        let named = |code| {
+            ErrorCode::ALL
+                .iter()
+                .copied()
+                .find(|it| it.as_str() == code)
+        };
         match self {
             Self::Protocol(error) => Some(error.code),
             Self::Store { cause, .. } => cause.code(),
             Self::Damaged { .. } | Self::JournalDamaged { .. } => Some(ErrorCode::StoreCorrupt),
-            Self::Attachment(error) => ErrorCode::ALL
-                .iter()
-                .copied()
-                .find(|it| it.as_str() == error.code()),
+            Self::Attachment(error) => named(error.code()),
+            Self::Encryption(error) => named(error.code()),
             _ => None,
         }
     }
@@ -199,8 +208,13 @@ impl From<driver::Error<Self>> for Error {
             | E::OutboxUnreadable(cause)
             | E::UploadFailed(_, cause)
             | E::DownloadFailed(_, cause) => cause,
+            E::NotEncrypted => Self::encryption(
+                "INVALID_ARGUMENT",
+                "a plain document cannot be resealed; use a name that contains `.e2ee/`",
+            ),
             // A repo has one user and no documents in memory, and no other client removes its open documents.
             E::WorkspaceClosed
+            | E::Closed
             | E::AlreadyOpen
             | E::AccountChanged
             | E::OtherUsersToken

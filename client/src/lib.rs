@@ -2,6 +2,7 @@
 
 mod api;
 mod attachment;
+mod coverage;
 pub mod driver;
 mod engine;
 mod error;
@@ -10,6 +11,7 @@ mod replica;
 mod status;
 pub mod storage;
 mod transfer;
+mod vault;
 
 pub use api::{Document, Options, Repo, Workspace};
 pub use api::{History, HistoryChange, Version};
@@ -23,6 +25,7 @@ pub use driftwood_sync::{
     AuthoredRange, Authors, ChangeKind, DocumentName, ErrorCode, Keep, Level, PeerId,
     ProtocolError, Reporter,
 };
-pub use error::{AttachmentError, Error, HistoryError, Result};
+pub use error::{AttachmentError, EncryptionError, Error, HistoryError, Result};
 pub use event::{Change, Event, Origin, Subscription, WorkspaceChange};
 pub use status::{Connection, DocumentStatus, Status, WorkspaceStatus};
+pub use vault::{generate_key, Vault};

@@ -11,6 +11,7 @@
 //! tombstones/   the age of each document's unreferenced tombstones
 //! journals/     the history of each document whose journal was opened
 //! expired/      the copy of each document that a relay expired while it had unseen edits
+//! plain/        a marker for each document that is plain although its name contains `.e2ee/`
 //! workspaces/   the last known listing of each workspace
 //! running       a shared lock, held by every `Storage`
 //! lock          an exclusive lock, held by a `Transaction`
@@ -20,6 +21,7 @@
 //! [`Storage::with_log_kept_open`].
 
 pub(crate) mod attachments;
+mod encryption;
 mod expired;
 mod gc;
 mod journal;
@@ -39,6 +41,7 @@ pub use driftwood_store::{make_folder, StoreError, Stored};
 
 pub use self::replica_pool::Lease;
 pub use self::transaction::Transaction;
+use crate::coverage::Coverage;
 use crate::error::{Error, Result};
 
 /// A data folder. Clones are cheap.
@@ -48,6 +51,7 @@ pub struct Storage {
     label: Arc<str>,
     running: gc::RunningLock,
     keeper: Option<Arc<open_log::LogKeeper>>,
+    pub(crate) coverage: Coverage,
 }
 
 /// An opaque value that changes whenever a transaction writes to the folder.
@@ -74,6 +78,7 @@ impl Storage {
             label: "driftwood-client".into(),
             running,
             keeper: None,
+            coverage: Coverage::default(),
         })
     }
 
@@ -91,6 +96,13 @@ impl Storage {
     #[must_use]
     pub fn with_log_kept_open(mut self) -> Self {
         self.keeper = Some(Arc::default());
+        self
+    }
+
+    /// Like [`Options::plain_prefix`](crate::Options::plain_prefix), for the transactions and repos that use the result.
+    #[must_use]
+    pub fn with_plain_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.coverage = self.coverage.with_plain_prefixes(&[prefix.into()]);
         self
     }
 

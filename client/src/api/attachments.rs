@@ -22,6 +22,8 @@ impl Document {
     /// It completes when the file is durable on this device, also offline. The upload runs in the background, and
     /// resumes after a restart. [`saved`](Self::saved) waits for it.
     ///
+    /// In an encrypted document, each call seals the file under a new key, which only the reference holds.
+    ///
     /// # Errors
     /// `LIMIT_ATTACHMENT_SIZE` above the relay's limit, which is 1 GiB by default, or if the folder cannot be written.
     pub async fn attach(&self, bytes: impl AsRef<[u8]> + Send + 'static) -> Result<AttachmentRef> {
@@ -65,7 +67,10 @@ impl Document {
     /// The call stays pending while the device is offline or the author is still uploading. Drop the future to stop
     /// a download; a later call resumes it, also after a restart.
     ///
+    /// A sealed file is decrypted into an unnamed temporary file in the data folder.
+    ///
     /// # Errors
+    /// `DECRYPTION_FAILED` if the reference has the wrong key, `ATTACHMENT_MISSING` if it has none in an encrypted document,
     /// `HASH_MISMATCH` if the content does not match the reference, `STORE_CORRUPT` if an unsent file is damaged,
     /// `ATTACHMENT_MISSING` without a relay, or if the relay refuses or the folder cannot be written.
     pub async fn attachment(&self, reference: &AttachmentRef) -> Result<File> {
@@ -82,6 +87,7 @@ impl Document {
         reference: &AttachmentRef,
         options: DownloadOptions,
     ) -> Result<File> {
+        self.check_reference(reference)?;
         let reference = reference.clone();
         self.transfer(
             |transfers, name| async move { transfers.get(name, &reference, &options).await },
@@ -100,11 +106,15 @@ impl Document {
         references: Option<&[AttachmentRef]>,
         options: DownloadOptions,
     ) -> Result<()> {
+        for reference in references.unwrap_or_default() {
+            self.check_reference(reference)?;
+        }
         let files = match references {
             Some(given) => given
                 .iter()
                 .map(|it| (it.sha256().into(), it.size()))
                 .collect(),
+            None if self.is_encrypted() => self.read(attachments::sealed_references),
             None => self.read(attachments::references),
         };
         let adds_listed = references.is_none();
@@ -143,6 +153,17 @@ impl Document {
                 .await
         })
         .await
+    }
+
+    /// Refuses a plain file in an encrypted document, because a request would reveal its hash.
+    fn check_reference(&self, reference: &AttachmentRef) -> Result<()> {
+        if reference.key.is_none() && self.is_encrypted() {
+            return Err(Error::attachment(
+                "ATTACHMENT_MISSING",
+                "the document is encrypted, but the reference has no key; attach the file to this document",
+            ));
+        }
+        Ok(())
     }
 
     /// Waits until the attachments that are below `level` now have reached it.

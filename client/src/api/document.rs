@@ -8,6 +8,7 @@ use std::sync::{Arc, MutexGuard};
 
 use driftwood_crdt::{Changes, Delta, Doc, Edit, EditError};
 use driftwood_net::clock;
+use driftwood_sync::encryption::PRESENCE_BYTES_MAX;
 use driftwood_sync::{DocumentName, ErrorCode, Level, Limits, PeerId, ProtocolError, Reporter};
 
 use crate::engine::worker::Worker;
@@ -48,6 +49,10 @@ impl Drop for Registration {
 
 impl Document {
     pub(super) async fn open(worker: &Arc<Worker>, name: DocumentName) -> Result<Self> {
+        worker
+            .coverage_for(name.as_str())
+            .await?
+            .check_document(&name)?;
         let registration = Arc::new(Registration {
             name: name.clone(),
             worker: Arc::clone(worker),
@@ -64,6 +69,11 @@ impl Document {
     /// Returns the document's name.
     pub fn name(&self) -> &DocumentName {
         &self.registration.name
+    }
+
+    /// Returns whether the document is encrypted under the keys of a [`Vault`](crate::Vault).
+    pub fn is_encrypted(&self) -> bool {
+        self.worker().coverage.is_encrypted(self.name())
     }
 
     pub(super) fn worker(&self) -> &Arc<Worker> {
@@ -209,6 +219,29 @@ impl Document {
             .await
     }
 
+    /// Uploads the whole document under its vault's first key, and waits until the relay has it. It stays pending while offline.
+    ///
+    /// The relay then replaces its log with that upload, after which the document no longer needs the older keys. A deleted
+    /// document stays deleted. Attachments keep their own keys.
+    ///
+    /// # Errors
+    /// `INVALID_ARGUMENT` if the document is not encrypted. Also if storage fails, there is no relay, or the document is refused.
+    pub async fn reseal(&self) -> Result<()> {
+        let name = self.name().clone();
+        let running = self
+            .worker()
+            .call(move |engine| engine.start_reseal(&name))
+            .await?;
+        let name = self.name().clone();
+        self.worker()
+            .wait_until(move |engine| {
+                running
+                    .take()
+                    .unwrap_or_else(|| engine.check_upload(&name).map(|()| false))
+            })
+            .await
+    }
+
     /// Returns the latest sync progress.
     pub fn status(&self) -> DocumentStatus {
         self.replica.lock().status.clone()
@@ -229,12 +262,14 @@ impl Document {
     /// Shares temporary state, such as a cursor, with the document's peers. Browsers expect JSON.
     ///
     /// # Errors
-    /// If the state exceeds 4 KiB.
+    /// If the state exceeds 4 KiB, or 3,900 bytes in an encrypted document.
     pub fn set_presence(&self, state: impl AsRef<[u8]>) -> Result<()> {
-        let (state, limit) = (
-            Arc::<[u8]>::from(state.as_ref()),
-            Limits::default().presence_bytes,
-        );
+        let state = Arc::<[u8]>::from(state.as_ref());
+        let limit = if self.is_encrypted() {
+            PRESENCE_BYTES_MAX
+        } else {
+            Limits::default().presence_bytes
+        };
         if state.len() > limit {
             return Err(Error::Protocol(ProtocolError {
                 code: ErrorCode::LimitPresence,

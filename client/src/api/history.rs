@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 /// of the document.
 ///
 /// Every method asks the relay. It fails with [`Error::History`] if the relay is unreachable or refuses the request, and with
-/// [`Error::NoRelay`] if there is none.
+/// [`Error::NoRelay`] if there is none. For an encrypted document, it fails with `HISTORY_UNSUPPORTED` and makes no request.
 ///
 /// ```
 /// # async fn example(doc: driftwood_client::Document) -> driftwood_client::Result<()> {
@@ -196,8 +196,20 @@ impl History {
         Ok(forgotten.dropped)
     }
 
+    /// A relay cannot read an encrypted document, so any version that it returned would be forged.
+    fn check_plain(&self) -> Result<()> {
+        if self.0.is_encrypted() {
+            return Err(Error::history(
+                "HISTORY_UNSUPPORTED",
+                "a relay keeps no history of an encrypted document; use `Document::journal`",
+            ));
+        }
+        Ok(())
+    }
+
     /// Waits until the relay has this device's changes. Unlike [`Document::saved`], it fails while offline.
     async fn saved(&self) -> Result<()> {
+        self.check_plain()?;
         let document = self.0.clone();
         let saved = self.0.transfer(|transfers, _| async move {
             transfers.online().await?;
@@ -216,6 +228,7 @@ impl History {
         query: Query,
         body: Vec<u8>,
     ) -> Result<Vec<u8>> {
+        self.check_plain()?;
         let response = self.0.transfer(|transfers, name| async move {
             transfers
                 .history_request(&name, (method, &path), &query, body)

@@ -8,6 +8,7 @@ use driftwood_net::connection::TokenSource;
 use driftwood_net::tls::Trust;
 
 use crate::engine::Settings;
+use crate::vault::Vault;
 
 /// Settings for [`Repo::open_with`](crate::Repo::open_with).
 #[derive(Clone, Default)]
@@ -49,6 +50,21 @@ impl Options {
     /// Otherwise only open and [tracked](crate::Repo::track) documents sync.
     pub fn sync_all(mut self, enabled: bool) -> Self {
         self.0.selective = !enabled;
+        self
+    }
+
+    /// Adds a vault, in place of an earlier one with the same scope. If several vaults cover a name, the longest scope applies.
+    pub fn vault(mut self, vault: &Vault) -> Self {
+        self.0.vaults.push(vault.clone());
+        self
+    }
+
+    /// Adds a prefix whose documents are not encrypted although their names contain `.e2ee/`. Use it for documents that had such
+    /// names before Driftwood reserved them. The relay needs the same `--plain-prefix`.
+    ///
+    /// A vault takes precedence. A copy that was stored as encrypted fails with `KEY_MISSING`, and is never uploaded as plain.
+    pub fn plain_prefix(mut self, prefix: impl Into<String>) -> Self {
+        self.0.plain_prefixes.push(prefix.into());
         self
     }
 

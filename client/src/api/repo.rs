@@ -13,6 +13,7 @@ use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, Subscription};
 use crate::status::Status;
 use crate::storage::Storage;
+use crate::vault::Vault;
 
 /// A folder of documents that syncs with a relay in the background.
 ///
@@ -51,7 +52,14 @@ impl Repo {
     ///
     /// # Errors
     /// If the folder cannot be read or written.
-    pub fn with_storage(storage: Storage, options: Options) -> Result<Self> {
+    pub fn with_storage(mut storage: Storage, options: Options) -> Result<Self> {
+        storage.coverage = storage
+            .coverage
+            .with_plain_prefixes(&options.0.plain_prefixes);
+        // The app may begin a transaction before the engine's thread has started.
+        for vault in &options.0.vaults {
+            storage.coverage.set_keys(&vault.current());
+        }
         let worker = Worker::spawn(&storage, options.0)?;
         Ok(Self {
             worker: Arc::new(worker),
@@ -87,18 +95,30 @@ impl Repo {
         self.worker.send(|engine| engine.set_token(token));
     }
 
+    /// Like [`Options::vault`], for a running repo. Documents that lacked their keys are retried at once.
+    ///
+    /// # Errors
+    /// If the repo is closed.
+    pub async fn add_vault(&self, vault: &Vault) -> Result<()> {
+        let vault = vault.clone();
+        self.worker.send(|engine| engine.add_vault(vault));
+        self.worker.wait_until(|_| Ok(true)).await
+    }
+
     /// Opens the local copy of a document, which is empty if there is none. It does not wait for the network.
     ///
     /// # Errors
-    /// If the name is not 1 to 256 bytes long, or the stored copy cannot be read.
+    /// If the name is not 1 to 256 bytes long, or the stored copy cannot be read. `KEY_MISSING` if the name contains `.e2ee/`
+    /// and no [`Vault`] covers it.
     pub async fn doc(&self, name: impl AsRef<str>) -> Result<Document> {
         Document::open(&self.worker, DocumentName::new(name.as_ref())?).await
     }
 
     /// Opens the workspace of all documents whose names start with `prefix`, and downloads them in the background.
+    /// If the prefix lacks `.e2ee/`, the workspace omits encrypted documents.
     ///
     /// # Errors
-    /// If the prefix exceeds 256 bytes or the folder cannot be read.
+    /// `KEY_MISSING` if the prefix contains `.e2ee/` and no [`Vault`] covers it. Also if it exceeds 256 bytes or the folder cannot be read.
     pub async fn workspace(&self, prefix: &str) -> Result<Workspace> {
         self.workspace_with(prefix, Keep::All).await
     }
@@ -107,7 +127,7 @@ impl Repo {
     /// If one prefix is opened in both modes, [`Keep::All`] applies.
     ///
     /// # Errors
-    /// If the prefix exceeds 256 bytes or the folder cannot be read.
+    /// As for [`workspace`](Self::workspace).
     pub async fn workspace_with(&self, prefix: &str, keep: Keep) -> Result<Workspace> {
         Workspace::subscribe(&self.worker, prefix, keep).await
     }
@@ -131,7 +151,7 @@ impl Repo {
     /// If there is no relay, the login is refused or storage fails. If a document is refused, the others finish
     /// first, and [`status`](Self::status) names it. Purged documents are skipped.
     pub async fn synced(&self) -> Result<()> {
-        self.worker.wait_until(|engine| engine.is_synced("")).await
+        self.worker.wait_until(Engine::is_repo_synced).await
     }
 
     /// Returns the connection state and the progress of each document, in O(documents).

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use driftwood_client_core::driver::Task;
 use driftwood_client_core::{Action, Purpose};
 use driftwood_sync::deletion::Content;
+use driftwood_sync::encryption::is_reserved;
 use driftwood_sync::{DocumentName, DocumentState, Keep, WorkspaceEntry};
 
 use super::Document;
@@ -42,6 +43,7 @@ impl Workspace {
         if !prefix.is_empty() {
             DocumentName::new(prefix)?;
         }
+        worker.coverage_for(prefix).await?.check_prefix(prefix)?;
         let prefix = Arc::<str>::from(prefix);
         let workspace = Self(Arc::new(Handle {
             prefix: Arc::clone(&prefix),
@@ -78,7 +80,8 @@ impl Workspace {
     /// A deleted document that this device lacks is downloaded first, for up to five seconds.
     ///
     /// # Errors
-    /// If the name is invalid or lacks the prefix, or the stored copy cannot be read.
+    /// If the name is invalid or lacks the prefix, or the stored copy cannot be read. `KEY_MISSING` if the document is encrypted
+    /// and the prefix lacks `.e2ee/`.
     pub async fn open(&self, name: impl AsRef<str>) -> Result<Document> {
         let document = DocumentName::new(name.as_ref())?;
         if !document.as_str().starts_with(self.prefix()) {
@@ -86,6 +89,12 @@ impl Workspace {
                 document,
                 prefix: self.prefix().to_owned(),
             });
+        }
+        if !is_reserved(self.prefix()) && self.0.worker.coverage.is_encrypted(&document) {
+            return Err(Error::encryption(
+                "KEY_MISSING",
+                format_args!("`{document}` is encrypted, so the workspace `{}` omits it; open a workspace on its vault's scope, or for an existing plain document set `Options::plain_prefix`", self.prefix()),
+            ));
         }
         let document = Document::open(&self.0.worker, document).await?;
         // If the download fails, the document's status tells why.
@@ -157,10 +166,11 @@ impl Workspace {
                     let state = node
                         .workspace_entry(&prefix, name)
                         .map(WorkspaceEntry::state);
-                    !matches!(
-                        state,
-                        Some(DocumentState::Purged | DocumentState::Forbidden)
-                    )
+                    node.workspace_covers(&prefix, name.as_str())
+                        && !matches!(
+                            state,
+                            Some(DocumentState::Purged | DocumentState::Forbidden)
+                        )
                 });
                 Ok(names)
             })
@@ -246,7 +256,7 @@ impl Workspace {
             .send(|engine| engine.attachments.retry_prefetches());
         self.0
             .worker
-            .wait_until(move |engine| engine.is_synced(&prefix))
+            .wait_until(move |engine| engine.is_workspace_synced(&prefix))
             .await
     }
 }

@@ -8,7 +8,7 @@ use driftwood_client_core::{Command, Core, MergeRefusal, Settings};
 use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{Event, TokenSource};
 use driftwood_net::tls::Trust;
-use driftwood_sync::{Config, DocumentName, Input, Node};
+use driftwood_sync::{Config, DocumentName, Input, Node, Scope};
 use tokio::time::Instant;
 
 use super::connections::{at, Connections, Incoming};
@@ -66,6 +66,11 @@ impl<H: Host> Client<H> {
         E: std::fmt::Display,
     {
         self.connections.tokens = Some(TokenSource::new(callback));
+    }
+
+    /// Like [`Options::plain_prefix`](crate::Options::plain_prefix). Call it before the documents are opened.
+    pub fn allow_plain_prefix(&mut self, prefix: &str) {
+        self.core.allow_plain(Scope::Prefix(prefix.into()));
     }
 
     /// Sets the delay before QUIC is retried after a fallback, for later calls of [`dial`](Self::dial). The default is

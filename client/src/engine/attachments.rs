@@ -6,7 +6,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use driftwood_client_core::attachments::References;
-use driftwood_client_core::transfers::{self, Answer, Command, Link, Records, Ticket};
+use driftwood_client_core::transfers::{self, Answer, Command, Link, Records, Request, Ticket};
 use driftwood_client_core::Core;
 use driftwood_crdt::Doc;
 use driftwood_net::clock::now;
@@ -92,7 +92,9 @@ impl Attachments {
     }
 
     pub(super) fn review(&mut self, name: &DocumentName, doc: &Doc) {
-        self.machine.review(&mut self.transfers.store, name, doc);
+        let is_encrypted = self.transfers.store.coverage.is_encrypted(name);
+        self.machine
+            .review_with(&mut self.transfers.store, name, doc, is_encrypted);
     }
 
     pub(super) fn review_stored(&mut self, name: &DocumentName, doc: &Doc) {
@@ -183,8 +185,8 @@ impl Attachments {
         }))
     }
 
-    pub(super) fn is_synced(&self, prefix: &str) -> Result<bool> {
-        self.machine.is_synced(prefix)
+    pub(super) fn is_synced(&self, selects: &dyn Fn(&str) -> bool) -> Result<bool> {
+        self.machine.is_synced_where(selects)
     }
 
     /// Adds a document's files to the status of its changes.
@@ -273,7 +275,19 @@ impl Attachments {
         match command {
             Command::Request(ticket, request, timeout) => {
                 let route = self.route.borrow().clone();
-                self.spawn(ticket, route.perform(request, timeout));
+                let transfers = self.transfers.clone();
+                self.spawn(ticket, async move {
+                    if let Request::Begin { file, copies, .. } = &request {
+                        transfers.store.coverage.check_document(&file.document)?;
+                        if !copies && transfers.store.coverage.is_encrypted(&file.document) {
+                            let file = file.clone();
+                            transfers
+                                .with_store(move |store| store.check_sealed(&file))
+                                .await?;
+                        }
+                    }
+                    route.perform(request, timeout).await
+                });
             }
             Command::Work(ticket, work) => {
                 let transfers = self.transfers.clone();

@@ -99,19 +99,47 @@ impl Engine {
         }
     }
 
-    /// Returns whether all documents under a prefix and their attachments are synced. If one has failed, its error is
-    /// returned once the others have finished.
-    pub(crate) fn is_synced(&self, prefix: &str) -> Result<bool> {
+    /// Fails if a document's changes cannot reach a relay until the app acts.
+    pub(crate) fn check_upload(&self, name: &DocumentName) -> Result<()> {
         self.check_storage()?;
         self.shell.uplink.borrow().check()?;
-        let files = self.attachments.is_synced(prefix);
+        self.document_status(name)?
+            .error
+            .clone()
+            .map_or(Ok(()), Err)
+    }
+
+    pub(crate) fn is_repo_synced(&self) -> Result<bool> {
+        self.is_synced("", &|_| true)
+    }
+
+    pub(crate) fn is_workspace_synced(&self, prefix: &str) -> Result<bool> {
+        self.as_workspace(|| {
+            self.is_synced(prefix, &|name| self.node().workspace_covers(prefix, name))
+        })
+    }
+
+    /// Runs a query in which the empty prefix stands for a workspace, which omits encrypted documents, and not for the repo.
+    fn as_workspace<T>(&self, query: impl FnOnce() -> T) -> T {
+        self.shell.core_mut().set_root_queries(false);
+        let result = query();
+        self.shell.core_mut().set_root_queries(true);
+        result
+    }
+
+    /// Returns whether the covered documents under a prefix and their attachments are synced. If one has failed, its error is
+    /// returned once the others have finished.
+    fn is_synced(&self, prefix: &str, covers: &dyn Fn(&str) -> bool) -> Result<bool> {
+        self.check_storage()?;
+        self.shell.uplink.borrow().check()?;
+        let files = self.attachments.is_synced(covers);
         let backlog = Backlog {
             has_transfers: matches!(files, Ok(false)),
             ..Backlog::default()
         };
         let open = self.workspaces.open.keys().map(|it| &**it);
         let nested: Vec<_> = open
-            .filter(|it| it.len() > prefix.len() && it.starts_with(prefix))
+            .filter(|it| it.len() > prefix.len() && covers(it))
             .collect();
         match self.shell.sync_state(prefix, &nested, backlog) {
             SyncState::Synced => files,
@@ -130,12 +158,11 @@ impl Engine {
     }
 
     pub(crate) fn workspace_status(&self, prefix: &str) -> Option<WorkspaceStatus> {
-        let (listing, synced) = (
-            self.node().workspace_status(prefix)?,
-            self.is_synced(prefix),
-        );
+        let listing = self.node().workspace_status(prefix)?;
+        let synced = self.is_workspace_synced(prefix);
         let mut unsent = BTreeSet::from_iter(self.shell.core().unsent(prefix));
         unsent.extend(self.attachments.unsent(prefix).cloned());
+        unsent.retain(|name| self.node().workspace_covers(prefix, name.as_str()));
         Some(WorkspaceStatus {
             documents: listing.documents,
             stored: listing.stored,

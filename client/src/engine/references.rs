@@ -2,7 +2,7 @@
 
 use std::mem::take;
 
-use driftwood_client_core::attachments::{references, References};
+use driftwood_client_core::attachments::{references, sealed_references, References};
 use driftwood_crdt::Doc;
 use driftwood_sync::DocumentName;
 
@@ -72,6 +72,9 @@ impl Engine {
     fn references_to_keep(&mut self, name: &DocumentName) -> Result<References> {
         if !self.workspaces.keeps_attachments_of(name) {
             return Ok(References::new());
+        }
+        if self.node().is_encrypted(name.as_str()) {
+            return self.with_content(name, |_, doc| sealed_references(doc));
         }
         self.with_content(name, |_, doc| references(doc))
     }

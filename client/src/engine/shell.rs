@@ -4,6 +4,7 @@
 
 mod content;
 mod storage;
+mod vaults;
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;
@@ -18,13 +19,14 @@ use driftwood_crdt::VersionVector;
 use driftwood_net::connection::{token_expiry, TokenSource};
 use driftwood_net::{clock, random};
 use driftwood_sync::{
-    ChangeKind, Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Time,
+    ChangeKind, Channel, Config, DocumentName, ErrorCode, Frame, LinkId, NodeId, Role, Scope, Time,
     WorkspaceEntry,
 };
 use tokio::task::JoinHandle;
 
 use self::content::Content;
 pub(super) use self::storage::Pool;
+use self::vaults::Vaults;
 use super::cache::{Cache, Report};
 use super::uplink::Uplink;
 use super::Settings;
@@ -45,6 +47,7 @@ pub(super) struct Shell {
     pub(super) uplink: RefCell<Uplink>,
     pub(super) pool: RefCell<Pool>,
     pub(super) commits: RefCell<Vec<Commits>>,
+    pub(super) vaults: Vaults,
     pub(super) tasks: Tasks,
     pub(super) timer: Cell<Option<Time>>,
     /// The last call of the token callback for an open connection.
@@ -84,6 +87,7 @@ impl Shell {
         };
         let shell = Rc::new_cyclic(|me| Self {
             driver: Driver::new(me.clone(), config, setup, options, Rc::default()),
+            vaults: Vaults::new(storage.coverage.clone()),
             cache: RefCell::new(Cache::new(storage)),
             connections: RefCell::new(connections),
             uplink: RefCell::default(),
@@ -94,6 +98,9 @@ impl Shell {
             renewal: RefCell::default(),
             is_failing: Cell::new(false),
         });
+        for prefix in &*shell.vaults.coverage.plain_prefixes {
+            shell.allow_plain(Scope::Prefix(prefix.as_str().into()));
+        }
         (shell, incoming)
     }
 

@@ -5,10 +5,12 @@
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use driftwood_sync::encryption::is_reserved;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::sleep_until;
 
 use super::{connection, Engine, Pool, Settings};
+use crate::coverage::Coverage;
 use crate::driver::connections::Incoming;
 use crate::error::{Error, Result};
 use crate::storage::Storage;
@@ -30,11 +32,13 @@ enum Command {
 pub(crate) struct Worker {
     commands: mpsc::UnboundedSender<Command>,
     thread: Option<JoinHandle<()>>,
+    pub(crate) coverage: Coverage,
 }
 
 impl Worker {
     pub(crate) fn spawn(storage: &Storage, settings: Settings) -> Result<Self> {
         let pool = Pool::new(storage, settings.replica)?;
+        let coverage = storage.coverage.clone();
         let (failed, storage) = (
             Error::io("start the sync thread for", storage.path()),
             storage.clone(),
@@ -58,7 +62,16 @@ impl Worker {
         Ok(Self {
             commands,
             thread: Some(thread),
+            coverage,
         })
+    }
+
+    /// Returns the coverage. For a reserved name, it first waits until the engine has the latest keys.
+    pub(crate) async fn coverage_for(&self, name: &str) -> Result<&Coverage> {
+        if is_reserved(name) {
+            self.call(|_| Ok(())).await?;
+        }
+        Ok(&self.coverage)
     }
 
     /// Queues an action. It is dropped if the repo is closed.
@@ -128,10 +141,12 @@ async fn run(
         tokio::select! {
             () = connection::step(&engine.shell, &mut incoming) => {}
             () = engine.attachments.step() => {}
+            () = engine.shell.vaults.signal.wake.notified() => {}
             Some(command) = commands.recv() => batch.push(command),
             () = sleep_until((ticked + TICK_PERIOD).into()) => {}
         }
         batch.extend((0..commands.len()).map_while(|_| commands.try_recv().ok()));
+        engine.shell.update_keys();
         for command in batch.drain(..) {
             match command {
                 Command::Run(action) => action(&mut engine),

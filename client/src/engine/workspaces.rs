@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use driftwood_client_core::driver::{DownloadResult, Task, Workspace};
 use driftwood_sync::{DocumentName, Keep};
 
 use super::shell::{Listener, Shell};
+use super::task::RunningTask;
 use super::{ready, Engine};
 use crate::error::{Error, Result};
 use crate::event::{Event, Subscribers, WorkspaceChange};
@@ -34,15 +35,6 @@ impl Workspaces {
     /// Reports the changes of each listing.
     pub(super) fn publish(&self) {
         self.open.values().for_each(|it| it.driver.emit_changes());
-    }
-}
-
-/// The result of a workspace's task, once it has ended. Dropping this cancels the task.
-pub(crate) struct RunningTask(Arc<Mutex<Option<Result<bool>>>>);
-
-impl RunningTask {
-    pub(crate) fn take(&self) -> Option<Result<bool>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 
@@ -121,17 +113,10 @@ impl Engine {
                 .ok_or(Error::Closed)?
                 .driver,
         );
-        let running = RunningTask(Arc::default());
-        let slot = Arc::downgrade(&running.0);
-        self.shell.tasks.spawn(Box::pin(async move {
-            let result = workspace
-                .run(&name, task, &|| slot.strong_count() == 0)
-                .await;
-            if let Some(slot) = slot.upgrade() {
-                *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some(result);
-            }
-        }));
-        Ok(running)
+        Ok(RunningTask::spawn(
+            &self.shell.tasks,
+            async move |is_cancelled| workspace.run(&name, task, is_cancelled).await,
+        ))
     }
 
     pub(super) fn store_listings(&mut self) {

@@ -61,6 +61,7 @@ impl TransferError for Error {
     fn code(&self) -> &str {
         match self {
             Self::Attachment(error) => error.code(),
+            Self::Encryption(error) => error.code(),
             Self::Protocol(error) => error.code.as_str(),
             _ => "STORAGE_FAILED",
         }
@@ -69,6 +70,7 @@ impl TransferError for Error {
     fn message(&self) -> String {
         match self {
             Self::Attachment(error) => error.message.clone(),
+            Self::Encryption(error) => error.message.clone(),
             _ => self.to_string(),
         }
     }

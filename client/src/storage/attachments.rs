@@ -19,6 +19,7 @@
 mod adapter;
 mod content;
 mod references;
+mod sealed;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -37,6 +38,7 @@ use self::references::{wanted_file, REFERENCES};
 use super::lock::FolderLock;
 use super::Storage;
 use crate::attachment::{is_sha256, AttachmentRef};
+use crate::coverage::Coverage;
 use crate::error::{Error, Result};
 
 const FORMAT: &str = "driftwood client attachments 1\n";
@@ -65,6 +67,7 @@ fn section(state: FileState) -> &'static str {
 pub(crate) struct AttachmentStore {
     root: PathBuf,
     label: Arc<str>,
+    pub(crate) coverage: Coverage,
     /// Threads queue here, because polling for the file lock could starve one of them.
     threads: Mutex<()>,
     /// The last revision that this value has seen or caused.
@@ -100,6 +103,7 @@ impl AttachmentStore {
         Self {
             root: storage.folder.join("attachments"),
             label: Arc::clone(&storage.label),
+            coverage: storage.coverage.clone(),
             threads: Mutex::default(),
             revision: AtomicU64::default(),
         }

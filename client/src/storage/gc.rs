@@ -13,7 +13,7 @@ use driftwood_client_core::gc::{self, Peers, Scan};
 use driftwood_client_core::Settings;
 use driftwood_crdt::{Delta, VersionVector};
 use driftwood_store::{make_folder, Store as _, Stored};
-use driftwood_sync::{deletion, DocumentName, PurgeId};
+use driftwood_sync::{deletion, encryption, DocumentName, PurgeId};
 use fs4::fs_std::FileExt;
 
 use super::{replica_pool, Storage, Transaction};
@@ -58,7 +58,8 @@ impl Storage {
     /// Drops tombstones that have been unreferenced for a week, from documents without unsent changes.
     ///
     /// Each document is scanned at most once a day, and no scan starts after 250 ms. Nothing is collected while a
-    /// clone of this value, a repo, a lease or another process uses the folder.
+    /// clone of this value, a repo, a lease or another process uses the folder. A document whose name contains `.e2ee/` keeps all
+    /// its tombstones, because a relay cannot supply those of an encrypted document.
     ///
     /// # Errors
     /// If the log cannot be read or written.
@@ -91,6 +92,9 @@ impl Storage {
         }
         let started = Instant::now();
         for document in store.documents()? {
+            if encryption::is_reserved(document.name.as_str()) {
+                continue;
+            }
             let is_discarded = deletion::is_discarded(&document.version);
             let bytes_min = if is_discarded {
                 let empty = Delta::without_content(VersionVector::new(), document.version.clone());

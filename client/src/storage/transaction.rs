@@ -129,6 +129,7 @@ impl Transaction {
     /// # Errors
     /// If the document is damaged.
     pub fn version(&self, name: &DocumentName) -> Result<VersionVector> {
+        self.refuse_downgrade(name)?;
         Ok(self
             .storage
             .check(self.store.version(name))?
@@ -250,13 +251,14 @@ impl Transaction {
         name: &DocumentName,
         version: &VersionVector,
     ) -> Result<Vec<Arc<[u8]>>> {
+        self.refuse_downgrade(name)?;
         self.storage.check(self.store.load_since(name, version))
     }
 
     /// Appends a commit of a document that was loaded from this folder. An empty delta is ignored.
     ///
     /// # Errors
-    /// If the disk is full, or the delta depends on changes that are not stored.
+    /// If the disk is full, the delta depends on changes that are not stored, or [`check_name`](Self::check_name) fails.
     pub fn append(&mut self, name: &DocumentName, delta: &Delta) -> Result<()> {
         if delta.is_empty() {
             return Ok(());
@@ -274,6 +276,7 @@ impl Transaction {
         delta: &[u8],
         to: &VersionVector,
     ) -> Result<()> {
+        self.record_encryption(name)?;
         self.storage.check(self.store.append(name, delta, to))?;
         self.sync_state.touch(name, now().as_millis());
         self.appended = true;
@@ -313,6 +316,7 @@ impl Transaction {
         self.storage.check(self.store.flush())?;
         // The document is now durably removed. The remaining files are only caches, so failures to update them are ignored.
         self.sync_state.remove(&document.name);
+        let _ = self.remove_plain_marker(&document.name);
         let _ = fs::remove_file(self.storage.ages_path(&document.name));
         let _ = self.write_sync_state();
         Ok(())

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use driftwood_client_core::attachments::{FileId, References};
 use driftwood_client_core::transfers::{Answer, Task, Wait, PREFETCH_WAIT};
+use driftwood_client_core::vault::{sealed_size, FileKey};
 use driftwood_net::clock::now;
 use driftwood_sync::DocumentName;
 use futures_util::{stream, StreamExt as _, TryStreamExt as _};
@@ -14,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::{Message, Transfers, Update};
 use crate::attachment::{AttachmentRef, DownloadOptions};
 use crate::error::{Error, Result};
+use crate::vault::system_random;
 
 /// The most files that one prefetch works on at a time. Some of them may be waiting for their authors.
 const PREFETCH_WINDOW: usize = 16;
@@ -31,8 +33,23 @@ impl Transfers {
         }
     }
 
-    /// Stores a source as an unsent file. `size` is its length, if that is known.
+    /// Stores a source as an unsent file, which is sealed if the document is encrypted. `size` is its length, if that is known.
     pub(crate) async fn attach(
+        &self,
+        document: DocumentName,
+        source: impl Read + Send + 'static,
+        size: Option<u64>,
+    ) -> Result<AttachmentRef> {
+        if !self.store.coverage.is_encrypted(&document) {
+            return self.import(document, source, size).await;
+        }
+        let (key, sealed) = FileKey::seal(source, &system_random())?;
+        let mut reference = self.import(document, sealed, size.map(sealed_size)).await?;
+        reference.key = Some(key);
+        Ok(reference)
+    }
+
+    async fn import(
         &self,
         document: DocumentName,
         source: impl Read + Send + 'static,
@@ -53,7 +70,7 @@ impl Transfers {
             .await
     }
 
-    /// Returns the verified content of a file, which is downloaded if necessary.
+    /// Returns the verified content of a file, which is downloaded and decrypted if necessary.
     pub(crate) async fn get(
         &self,
         document: DocumentName,
@@ -69,7 +86,13 @@ impl Transfers {
                 .await?;
             let file = file.clone();
             if let Some((content, _)) = self.with_store(move |store| store.open(&file)).await? {
-                return Ok(content);
+                return match reference.key.clone() {
+                    Some(key) => {
+                        self.with_store(move |store| store.decrypt(content, &key))
+                            .await
+                    }
+                    None => Ok(content),
+                };
             }
         }
     }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use driftwood_client::storage::Storage;
+use driftwood_client::{generate_key, Options, Repo, Vault};
 use driftwood_crdt::{Delta, Doc, ReplicaId, VersionVector};
 use driftwood_sync::deletion::{self, Content};
 use driftwood_sync::DocumentName;
@@ -72,5 +73,22 @@ fn after_a_week_a_discarded_document_keeps_only_its_version() -> Result<()> {
     let bytes = stored_bytes(&storage)?;
     assert!(bytes < limit, "{bytes} bytes");
     assert_eq!(storage.transaction()?.read(&name)?.version(), &version);
+    Ok(())
+}
+
+#[test]
+fn a_process_without_the_vault_keeps_the_tombstones_of_an_encrypted_document() -> Result<()> {
+    let (folder, name) = (tempfile::tempdir()?, DocumentName::new("team.e2ee/note")?);
+    let options = Options::default().vault(&Vault::new("team.e2ee/", [generate_key()])?);
+    let mut offline = store_discarded(Repo::open_with(folder.path(), options)?.storage(), &name)?;
+    age(folder.path(), &name)?;
+    let storage = Storage::open(folder.path())?;
+    storage.collect_garbage()?;
+
+    let mut edit = offline.edit(3);
+    edit.text("body").insert(100, "late")?;
+    let mut stored = storage.transaction()?.read(&name)?;
+    stored.merge(&edit.commit())?;
+    assert_eq!(stored.text("body").to_string(), "late");
     Ok(())
 }

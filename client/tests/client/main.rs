@@ -6,6 +6,7 @@ mod attachments;
 mod config_example;
 mod dependencies;
 mod discarded;
+mod encryption;
 mod expiry;
 mod history;
 mod interruptions;

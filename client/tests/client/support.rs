@@ -134,7 +134,7 @@ impl Relay {
     }
 }
 
-fn command(name: &str, args: &[&str]) -> Result<String> {
+pub(crate) fn command(name: &str, args: &[&str]) -> Result<String> {
     let (config, command) =
         Args::try_parse_from(["driftwood-relay", name].iter().chain(args))?.split()?;
     let mut output = Vec::new();

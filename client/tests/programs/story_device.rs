@@ -14,8 +14,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use driftwood_client::crdt::{Doc, MapEdit, Path};
 use driftwood_client::{
-    AttachmentRef, ChangeKind, Connection, Document, DocumentName, DownloadOptions, Error, Event,
-    Level, Options, Repo, Subscription, Workspace, WorkspaceChange,
+    generate_key, AttachmentRef, ChangeKind, Connection, Document, DocumentName, DownloadOptions,
+    Error, Event, Level, Options, Repo, Subscription, Vault, Workspace, WorkspaceChange,
 };
 use serde::Deserialize;
 use serde_json::{json, Value};
@@ -35,6 +35,8 @@ enum Command {
     #[serde(untagged)]
     Removal(RemovalAction),
     #[serde(untagged)]
+    Vault(VaultAction),
+    #[serde(untagged)]
     Run(Action),
 }
 
@@ -49,6 +51,34 @@ struct Login {
     keep_attachments: bool,
     #[serde(default)]
     without_workspace: bool,
+    vault: Option<VaultSource>,
+}
+
+#[derive(Deserialize)]
+struct VaultSource {
+    scope: String,
+    blob: Option<String>,
+    passphrase: Option<String>,
+}
+
+impl VaultSource {
+    fn open(self) -> driftwood_client::Result<Vault> {
+        match self.blob.zip(self.passphrase) {
+            Some((blob, passphrase)) => Vault::unwrap(&self.scope, &blob, &passphrase),
+            None => Vault::new(&self.scope, [generate_key()]),
+        }
+    }
+}
+
+/// The commands that need a vault.
+#[derive(Deserialize)]
+#[serde(tag = "op", rename_all = "camelCase")]
+enum VaultAction {
+    Wrap { passphrase: String },
+    Share { name: String },
+    SetKeys { keys: Vec<String> },
+    Rotate,
+    Reseal { name: String },
 }
 
 #[derive(Deserialize)]
@@ -90,6 +120,10 @@ enum Action {
     },
     Restore {
         name: String,
+    },
+    Reference {
+        name: String,
+        key: String,
     },
     Fetch {
         name: String,
@@ -149,6 +183,7 @@ enum RemovalAction {
 struct Session {
     repo: Repo,
     relay: String,
+    vault: Option<Vault>,
     notes: Option<Workspace>,
     token: watch::Sender<String>,
     open: Mutex<BTreeMap<String, Document>>,
@@ -193,6 +228,10 @@ async fn main() -> Result<()> {
                 let session = session.clone().context("send `start` first")?;
                 tokio::spawn(async move { reply(id, session.run_removal(action).await) });
             }
+            Command::Vault(action) => {
+                let session = session.clone().context("send `start` first")?;
+                tokio::spawn(async move { reply(id, session.run_vault(action).await) });
+            }
             Command::Run(action) => {
                 let session = session.clone().context("send `start` first")?;
                 tokio::spawn(async move { reply(id, session.run(action).await) });
@@ -214,6 +253,7 @@ fn reply(id: u64, result: Result<Value>) {
 fn describe(error: &anyhow::Error) -> Value {
     let code = match error.downcast_ref::<Error>() {
         Some(Error::Attachment(error)) => error.code(),
+        Some(Error::Encryption(error)) => error.code(),
         Some(Error::Io { .. } | Error::Store { .. }) => "STORAGE_FAILED",
         Some(Error::NotFound(_)) => "OFFLINE",
         Some(Error::OutsideWorkspace { .. }) => "INVALID_ARGUMENT",
@@ -235,6 +275,8 @@ impl Session {
         let options = Options::default().token_callback(move || {
             std::future::ready(Ok::<_, Infallible>(latest.borrow().clone()))
         });
+        let vault = login.vault.map(VaultSource::open).transpose()?;
+        let options = vault.iter().fold(options, Options::vault);
         let repo = Repo::open_with(login.folder.join(login.user), options)?;
         let mut events = repo.events();
         let has_storage_failed = Arc::new(AtomicBool::new(false));
@@ -255,7 +297,10 @@ impl Session {
         let notes = if login.without_workspace {
             None
         } else {
-            Some(repo.workspace("notes/").await?)
+            Some(
+                repo.workspace(vault.as_ref().map_or("notes/", Vault::scope))
+                    .await?,
+            )
         };
         if let (Some(notes), true) = (&notes, login.keep_attachments) {
             notes.keep_attachments();
@@ -268,6 +313,7 @@ impl Session {
         Ok(Self {
             repo,
             relay: login.relay,
+            vault,
             notes,
             token,
             open: Mutex::default(),
@@ -341,6 +387,13 @@ impl Session {
             Action::Delete { name } => self.notes()?.delete(name).await?,
             Action::Discard { name } => self.notes()?.discard(name).await?,
             Action::Restore { name } => self.notes()?.restore(name).await?,
+            Action::Reference { name, key } => {
+                let item = self
+                    .open_note(name)
+                    .await?
+                    .read(|doc| doc.map("files").get(&key));
+                return Ok(json!(item.map(AttachmentRef::try_from).transpose()?));
+            }
             Action::Fetch { name, reference } => {
                 let file = self.open_note(name).await?.attachment(&reference).await?;
                 return Ok(io::read_to_string(file)?.into());
@@ -363,6 +416,21 @@ impl Session {
             }
             Action::Status => return self.status().await,
             Action::Report { names } => return self.report(names).await,
+        }
+        Ok(Value::Null)
+    }
+
+    async fn run_vault(&self, action: VaultAction) -> Result<Value> {
+        let vault = self.vault.as_ref().context("the command needs a vault")?;
+        match action {
+            VaultAction::Wrap { passphrase } => return Ok(vault.wrap(&passphrase)?.into()),
+            VaultAction::Share { name } => return Ok(vault.share(name)?.into()),
+            VaultAction::SetKeys { keys } => vault.set_keys(keys)?,
+            VaultAction::Rotate => {
+                vault.set_keys([generate_key()].into_iter().chain(vault.keys()))?;
+                return Ok(vault.keys().into());
+            }
+            VaultAction::Reseal { name } => self.open_note(name).await?.reseal().await?,
         }
         Ok(Value::Null)
     }

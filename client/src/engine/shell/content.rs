@@ -123,7 +123,10 @@ impl io::Content<Shell> for Content {
     fn export(&self, since: &VersionVector, anchors: &[Dot]) -> (VersionVector, Vec<Arc<[u8]>>) {
         let mut cache = self.client.cache.borrow_mut();
         let exported = cache.export(&self.name, since, anchors);
-        (exported.map_err(|error| cache.failed(&self.name, error))).unwrap_or_default()
+        let exported = exported.map_err(|error| cache.failed(&self.name, error));
+        drop(cache);
+        self.client.update_keys();
+        exported.unwrap_or_default()
     }
 
     fn store(&self, write: Write<'_>) {

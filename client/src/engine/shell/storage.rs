@@ -52,6 +52,7 @@ impl Shell {
         let mut cache = self.cache.borrow_mut();
         let (flushed, has_failed) = (take(&mut cache.flushed), take(&mut cache.has_new_failure));
         drop(cache);
+        self.update_keys();
         match &result {
             Err(error) if has_failed => {
                 self.is_failing.set(true);

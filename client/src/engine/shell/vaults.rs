@@ -1,0 +1,69 @@
+//! Passes the keys of a repo's vaults to the driver.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use driftwood_client_core::vault::Keys;
+
+use super::Shell;
+use crate::coverage::Coverage;
+use crate::engine::cache::Report;
+use crate::vault::{KeySignal, Vault};
+
+pub(in crate::engine) struct Vaults {
+    /// The latest vault of each scope.
+    all: RefCell<BTreeMap<String, Vault>>,
+    pub(in crate::engine) coverage: Coverage,
+    pub(in crate::engine) signal: Arc<KeySignal>,
+}
+
+impl Vaults {
+    pub(super) fn new(coverage: Coverage) -> Self {
+        Self {
+            all: RefCell::default(),
+            coverage,
+            signal: Arc::default(),
+        }
+    }
+}
+
+impl Shell {
+    pub(in crate::engine) fn add_vault(&self, vault: Vault) {
+        let (vaults, keys) = (&self.vaults, vault.current());
+        vault.subscribe(&vaults.signal);
+        vaults
+            .all
+            .borrow_mut()
+            .insert(vault.scope().to_owned(), vault);
+        vaults.coverage.set_keys(&keys);
+        self.install(keys);
+    }
+
+    /// Installs the keys that have changed.
+    ///
+    /// The app's threads edit while the engine works, so a queued command could come too late for an edit that follows
+    /// [`Vault::set_keys`]. Call this after reading changes and before the driver may send them.
+    pub(in crate::engine) fn update_keys(&self) {
+        if !self.vaults.signal.take() {
+            return;
+        }
+        let mut changed: Vec<_> = self
+            .vaults
+            .all
+            .borrow()
+            .values()
+            .map(Vault::current)
+            .collect();
+        changed.retain(|keys| self.vaults.coverage.set_keys(keys));
+        for keys in changed {
+            self.install(keys);
+        }
+    }
+
+    fn install(&self, keys: Arc<Keys>) {
+        let scope = keys.scope().to_owned();
+        self.set_cipher(&scope, keys);
+        self.report(Report::UploadRound);
+    }
+}
