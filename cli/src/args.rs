@@ -22,6 +22,10 @@ pub(crate) struct Args {
     #[arg(long, global = true)]
     pub(crate) json: bool,
 
+    /// Treat the notes under this prefix as unencrypted although their names contain `.e2ee/` (repeatable; the relay needs it too)
+    #[arg(long, global = true, value_name = "PREFIX")]
+    pub(crate) plain_prefix: Vec<String>,
+
     #[command(flatten)]
     pub(crate) access: Access,
 

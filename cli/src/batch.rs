@@ -24,6 +24,10 @@ pub(crate) trait Store {
     /// See [`Transaction::deltas`].
     fn deltas(&self, document: &DocumentName) -> Result<Vec<Delta>>;
     fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()>;
+    /// See [`Transaction::check_name`].
+    fn check_name(&self, _: &DocumentName) -> Result<()> {
+        Ok(())
+    }
     fn flush(&mut self) -> Result<()>;
     /// See [`Lease::set_reusable`].
     fn set_replica_reusable(&mut self, reusable: bool) -> Result<()>;
@@ -50,6 +54,10 @@ impl Store for DataFolder {
 
     fn append(&mut self, document: &DocumentName, delta: &Delta) -> Result<()> {
         Ok(self.transaction.append(document, delta)?)
+    }
+
+    fn check_name(&self, document: &DocumentName) -> Result<()> {
+        Ok(self.transaction.check_name(document)?)
     }
 
     fn flush(&mut self) -> Result<()> {
@@ -118,6 +126,11 @@ impl Batch {
         }
     }
 
+    /// Fails if a new document would be encrypted. Storing it would fail the whole batch.
+    pub(crate) fn check_name(&self, document: &DocumentName) -> Result<()> {
+        self.store.check_name(document)
+    }
+
     /// Chooses an unused document name for a new note.
     pub(crate) fn allocate(&self, name: &str) -> DocumentName {
         self.names.allocate(name, |it| {
@@ -162,6 +175,7 @@ impl Batch {
         document: &DocumentName,
         fill: impl Fn(&mut Edit<'_>) -> Result<(), EditError>,
     ) -> Result<Doc> {
+        self.check_name(document)?;
         // A seed has a replica ID of its own, so this one is never used.
         let mut doc = Doc::new(ReplicaId::new(0));
         let (delta, _) = doc

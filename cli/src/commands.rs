@@ -64,6 +64,10 @@ pub(crate) fn run(mut args: Args) -> Result<Outcome> {
         _ => {}
     }
     let storage = open_storage(args.data, args.command.name())?;
+    let storage = args
+        .plain_prefix
+        .iter()
+        .fold(storage, Storage::with_plain_prefix);
     crate::names::resolve(&storage, args.command.notes_mut())?;
     let collects = matches!(
         args.command,

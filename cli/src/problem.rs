@@ -21,6 +21,9 @@ pub(crate) fn explain(error: ProtocolError) -> String {
         ErrorCode::ClockAhead => {
             "a change has a timestamp in the future; correct this computer's clock and sync again"
         }
+        code if code.depends_on_keys() => {
+            "a name that contains `.e2ee/` marks an encrypted document, and the CLI has no keys; for an existing plain note, pass --plain-prefix here and to the relay"
+        }
         _ => &error.explanation(),
     };
     format!("{words} ({})", error.code)
@@ -30,6 +33,7 @@ pub(crate) fn explain(error: ProtocolError) -> String {
 pub(crate) fn refuser(error: ProtocolError) -> &'static str {
     match (error.code, error.reporter) {
         (ErrorCode::LimitDelta, Reporter::Here) => "this device",
+        (code, _) if code.depends_on_keys() => "this device",
         _ => "the relay",
     }
 }

@@ -652,6 +652,8 @@ impl Inbound<'_, '_> {
     /// document in the notebook. Once the relay has acknowledged that claim, every earlier claim has arrived here.
     fn reserve(&mut self, name: &str, content: &str) -> Result<Option<DocumentName>> {
         let document = self.batch.allocate(name);
+        // A claim would publish the hash of the content.
+        self.batch.check_name(&document)?;
         if matches!(self.pass.relay, Relay::None) {
             return Ok(Some(document));
         }
@@ -692,6 +694,7 @@ impl Inbound<'_, '_> {
             })
             .find(|it| !self.batch.names.recorded.contains_key(it) && self.entry(it).is_none())
             .expect("only finitely many names are taken");
+        self.batch.check_name(&document)?;
         let Some(reference) = self.attached(&document, path, saved)? else {
             return Ok(None);
         };

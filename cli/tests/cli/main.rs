@@ -6,6 +6,7 @@
 mod damage;
 mod editor;
 mod encodings;
+mod encryption;
 mod environment;
 mod folders;
 mod guarded;

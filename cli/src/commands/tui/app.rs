@@ -81,9 +81,16 @@ impl App {
     }
 
     pub(super) async fn show_selected(&mut self) -> Result<()> {
-        match self.model.selected_name() {
-            Some(name) => self.show(&name).await,
-            None => Ok(()),
+        let Some(name) = self.model.selected_name() else {
+            return Ok(());
+        };
+        match self.show(&name).await {
+            // An encrypted note must not keep the user from the others.
+            Err(error) if matches!(error.downcast_ref(), Some(Error::Encryption(_))) => {
+                self.show_error(Err(error));
+                Ok(())
+            }
+            result => result,
         }
     }
 
