@@ -11,7 +11,7 @@ import { run, scratch, serveApp, signingKey, startRelay, until } from "../suppor
 /** @typedef {import("../stories/app.mjs").Failure} Failure */
 /** @typedef {import("../stories/app.mjs").Status} Status */
 /** @typedef {import("../stories/story.mjs").Profile} Profile */
-/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean }} StartOptions */
+/** @typedef {{ token?: string, keepAttachments?: boolean, summaries?: boolean, withoutWorkspace?: boolean, withoutNamespace?: boolean, vault?: { scope: string, blob?: string, passphrase?: string } }} StartOptions */
 /** @typedef {Awaited<ReturnType<typeof startSite>>} Site */
 /** @typedef {Awaited<ReturnType<typeof createApp>>} App */
 

@@ -36,7 +36,7 @@
  */
 /** @typedef {{ code: string, message: string }} Failure */
 /** @typedef {{ id?: number, value?: unknown, error?: Failure }} Reply Without `id`, it reports an error event. */
-/** @typedef {typeof import("../../../wasm/dist/index.js") & typeof import("../../../wasm/dist/attachments.js")} Package */
+/** @typedef {typeof import("../../../wasm/dist/index.js") & typeof import("../../../wasm/dist/attachments.js") & typeof import("../../../wasm/dist/encryption.js")} Package */
 
 /** Reads the stored views and summaries directly, because a preview hides and deletes outdated ones. @param {string} [namespace] */
 async function cachedRows(namespace) {
@@ -66,6 +66,8 @@ export function createApp(driftwood, storageIn, send) {
   /** The latest token of each user. A client can outlive its user's sign-out, while a call still holds a note. */
   const tokens = new Map();
   let account = {};
+  /** @type {import("../../../wasm/dist/encryption.js").Vault | undefined} */
+  let vault;
   /** @type {import("../../../wasm/dist/index.js").WorkspaceChange[]} */
   let changes = [];
   let hasStorageFailed = false;
@@ -105,19 +107,25 @@ export function createApp(driftwood, storageIn, send) {
     return { open: (name) => driftwood.open(name, options), on() {}, synced: () => home.synced(), close: () => home.close() };
   }
 
+  /** @param {{ scope: string, blob?: string, passphrase?: string }} source */
+  const openVault = async ({ scope, blob, passphrase }) =>
+    blob ? driftwood.Vault.unwrap(scope, blob, passphrase) : new driftwood.Vault(scope, [driftwood.generateKey()]);
+
   const commands = {
     /**
      * Signs a user in. With `keepAttachments`, the workspace also downloads the files of its notes. With `summaries`, it keeps their
      * texts as summaries. With `withoutWorkspace`, only `stop`, `synced`, `unsent` and the commands that open one note work.
-     * With `withoutNamespace`, the npm package uses the default namespace.
+     * With `withoutNamespace`, the npm package uses the default namespace. With `vault`, the workspace is that vault's scope, and the
+     * keys come from its blob or are new.
      */
-    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace, withoutNamespace }) {
+    async start({ folder, user, relay, token, keepAttachments, summaries, withoutWorkspace, withoutNamespace, vault: source }) {
+      vault = source && (await openVault(source));
       const namespace = withoutNamespace ? undefined : user;
       account = { namespace, storage: storageIn(folder) };
       tokens.set(namespace, token);
       const summarize = summaries ? ({ body = "" }) => body : undefined;
       const options = { ...account, relay, token: () => tokens.get(namespace) };
-      notes = await (withoutWorkspace ? singleDocuments(options) : driftwood.workspace("notes/", { ...options, keepAttachments, summarize }));
+      notes = await (withoutWorkspace ? singleDocuments(options) : driftwood.workspace(vault?.scope ?? "notes/", { ...options, vault, keepAttachments, summarize }));
       notes.on("error", reportError);
       [changes, hasStorageFailed] = [[], false];
       notes.on("change", (change) => changes.push(change));
@@ -223,6 +231,17 @@ export function createApp(driftwood, storageIn, send) {
         rows: globalThis.indexedDB ? await cachedRows(account.namespace) : [],
       };
     },
+    wrap: ({ passphrase }) => vault.wrap(passphrase),
+    share: ({ name }) => vault.share(name),
+    setKeys: ({ keys }) => vault.setKeys(keys),
+    /** Adds a new writing key, and returns all keys. */
+    rotate() {
+      vault.setKeys([driftwood.generateKey(), ...vault.keys]);
+      return vault.keys;
+    },
+    reseal: ({ name }) => withNote(name, driftwood.reseal),
+    /** Returns the reference under a key. */
+    reference: ({ name, key }) => withNote(name, async (doc) => doc.map("files").get(key)),
     /** Returns a file's content. */
     fetch: ({ name, reference }) => withNote(name, async (doc) => (await doc.attachment(reference)).text()),
     /** Waits until a note has the relay's changes. */
