@@ -1,11 +1,12 @@
 /** The calls from the core to attachments. They do nothing until an app imports `driftwood-sync/attachments`. */
 import type { DocumentAttachments, Host } from "./attachments/document.js";
+import type { FileCipher } from "./attachments/sealing.js";
 import type { WorkspaceAttachments, WorkspaceHost } from "./attachments/workspace.js";
 import type { ClientInfo, LateReferences, RawClient, RawWorkspace, RowKey, Setup } from "./core.js";
 
 export interface AttachmentHooks {
   forDocument?: (host: Host) => DocumentAttachments;
-  forWorkspace?: (raw: RawWorkspace, prefix: string, keepsFiles: boolean, host: WorkspaceHost) => WorkspaceAttachments;
+  forWorkspace?: (raw: RawWorkspace, keepsFiles: boolean, host: WorkspaceHost) => WorkspaceAttachments;
   /** A client can reach a relay, or has found that the relay has lost data. */
   upload?: (client: RawClient, hasLostData: boolean, late?: LateReferences) => void;
   /** The documents with unsent attachments in memory. The WebAssembly module lists and removes the stored ones. */
@@ -14,6 +15,8 @@ export interface AttachmentHooks {
   finishCopies?: () => Promise<void>;
   /** Removes from memory and `localStorage` the attachments of one document, or of a whole namespace. */
   remove?: (setup: Setup, document?: string) => Promise<void>;
+  /** Set by `driftwood-sync/encryption`. */
+  cipher?: FileCipher;
 }
 
 export const attachmentHooks: AttachmentHooks = {};

@@ -8,6 +8,8 @@ export type AttachmentRef = {
   readonly type: string;
   /** The file name, if a `File` was attached. */
   readonly name?: string;
+  /** The secret key of a file that was attached to an encrypted document. `sha256` and `size` then describe the ciphertext. */
+  readonly key?: string;
 };
 
 /** The options of `doc.attachment`. */

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use driftwood_client_core::attachments::{
-    references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue, Reference,
-    References, RemoteState, Retry, StoredFile, Verdict, Written, POLL_PAUSE,
+    keyed_references, references, Attempt, Command, Failure, FileId, FileState, OutboxEntry, Queue,
+    Reference, RemoteState, Retry, StoredFile, Verdict, Written, POLL_PAUSE,
 };
 use driftwood_client_core::driver::io::Content as _;
+use driftwood_crdt::Doc;
 use driftwood_sync::{DocumentName, Level, Time};
 use js_sys::{Array, Promise};
 use wasm_bindgen::prelude::*;
@@ -201,13 +202,12 @@ impl RawQueue {
         self.0.retry_prefetches();
     }
 
-    /// Returns the documents under a prefix that have unsent files, the result of [`Queue::is_synced`], and the refusals of files.
-    pub fn outcome(&self, prefix: &str) -> Array {
+    /// Returns the documents of a workspace that have unsent files, the result of [`Queue::is_synced`], and the refusals of files.
+    pub fn outcome(&self, workspace: &RawWorkspace) -> Array {
         let (unsent, refusals) = (Array::new(), Array::new());
         let mut previous = None;
         for document in self.0.documents() {
-            if document.as_str().starts_with(prefix) && previous.replace(document) != Some(document)
-            {
+            if workspace.covers(document.as_str()) && previous.replace(document) != Some(document) {
                 let name = document.as_str().into();
                 unsent.push(&name);
                 if let Some(error) = self.0.unsent(document).find_map(|(_, it)| it) {
@@ -215,7 +215,9 @@ impl RawQueue {
                 }
             }
         }
-        let is_synced = self.0.is_synced(prefix);
+        let is_synced = self
+            .0
+            .is_synced_where(&|name| workspace.covers(name));
         let is_synced = is_synced.map_or_else(JsValue::clone, JsValue::from);
         Array::of3(&unsent, &is_synced, &refusals)
     }
@@ -321,27 +323,32 @@ impl RawDocument {
         self.0.has_merged_hashes.take()
     }
 
-    /// Returns the attachment references in the content, as pairs of a hash and a size.
+    /// Returns the attachment references in the content: a hash, a size and, if it has one, a key for each.
     pub fn references(&self) -> Array {
-        pairs(&references(&self.0.doc.borrow()))
+        reference_list(&self.0.doc.borrow())
     }
 }
 
 #[wasm_bindgen]
 impl RawWorkspace {
-    /// Resolves to the attachment references in a local copy, as pairs of a hash and a size.
+    /// Resolves to the attachment references in a local copy, like [`RawDocument::references`].
     pub fn references(&self, name: String) -> Promise {
         let workspace = self.0.clone();
         host::promise(async move {
-            Ok(pairs(&workspace.references(&document_name(&name)?).await?).into())
+            let name = document_name(&name)?;
+            Ok(workspace.read_with(&name, reference_list).await?.into())
         })
     }
 }
 
-fn pairs(references: &References) -> Array {
-    let all = Array::new();
-    for (sha256, size) in references {
-        all.push(&pair(sha256, *size));
+fn reference_list(doc: &Doc) -> Array {
+    let (all, keyed) = (Array::new(), keyed_references(doc));
+    for (sha256, size) in &references(doc) {
+        let fields = pair(sha256, *size);
+        if let Some((_, key)) = keyed.get(sha256) {
+            fields.push(&(&**key).into());
+        }
+        all.push(&fields);
     }
     all
 }

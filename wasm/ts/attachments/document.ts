@@ -9,6 +9,7 @@ import { hashOf, readerOf, type ReadRange } from "./hash.js";
 import { isReachable } from "./http.js";
 import { Link } from "./link.js";
 import { MemoryTable } from "./memory-table.js";
+import { fileCipher, type FileContent, keyOf, plainFileError, SEALED_FORMAT } from "./sealing.js";
 import { AttachmentStore, type FileId, isComplete, isCopyRecord, isUnsent, PART_BYTES, type StoredFile } from "./store.js";
 import type { Owner } from "./table.js";
 import { finishCopies, SaveTracker } from "./tracker.js";
@@ -47,8 +48,13 @@ export class DocumentAttachments {
     this.loaded = this.#tracker.load();
   }
 
-  attach(blob: Blob): Promise<AttachmentRef> {
-    const attaching = this.#attach(blob).finally(() => this.#attaching.delete(attaching));
+  get isEncrypted(): boolean {
+    return this.host.session.isEncrypted;
+  }
+
+  /** `key` repeats the sealing of an earlier reference, and must not have sealed any other content. */
+  attach(blob: Blob, key?: string): Promise<AttachmentRef> {
+    const attaching = this.#attach(blob, key).finally(() => this.#attaching.delete(attaching));
     this.#attaching.add(attaching);
     return attaching;
   }
@@ -56,7 +62,22 @@ export class DocumentAttachments {
   async get(ref: AttachmentRef, given?: AttachmentOptions): Promise<Blob> {
     const [id, options] = [checkedRef(ref), checkedOptions(given)];
     const type = typeof ref.type === "string" ? ref.type : "";
+    const key = keyOf(ref);
     this.#link.checkOpen();
+    if (key !== undefined) {
+      const cipher = fileCipher();
+      return cipher.open(this.#contentOf(await this.#storedBlob(id, "", options), options.signal), key, type);
+    }
+    // A request would tell the relay the hash of the plain content.
+    if (this.isEncrypted) throw plainFileError(this.host.name, id.sha256);
+    const blob = await this.#storedBlob(id, type, options);
+    if (typeof ref.key === "string" && (await readerOf(blob)(0, 1))[0] === SEALED_FORMAT) {
+      throw new DriftwoodError("DECRYPTION_FAILED", `the reference to attachment ${id.sha256} has a malformed key; pass it as doc.attach() returned it`);
+    }
+    return blob;
+  }
+
+  async #storedBlob(id: FileId, type: string, options: AttachmentOptions): Promise<Blob> {
     try {
       return await this.#downloader.blob(id, type, options);
     } catch (error) {
@@ -71,7 +92,7 @@ export class DocumentAttachments {
     const [link, options] = [this.#link, checkedOptions(given)];
     if (refs !== undefined && !(Symbol.iterator in Object(refs))) throw new DriftwoodError("INVALID_ARGUMENT", "refs must be an array of attachment references");
     if (link.checkOpen().state === "local" && refs === undefined) return;
-    const files = [...(refs ?? (await this.#allFiles(options)))].map(checkedRef);
+    const files = (refs === undefined ? await this.#allFiles(options) : this.#transferable([...refs])).map(checkedRef);
     const total = files.reduce((sum, { size }) => sum + size, 0);
     let received = 0;
     await Promise.all(files.map(async (file) => {
@@ -85,15 +106,24 @@ export class DocumentAttachments {
     }));
   }
 
+  /** Leaves out and reports the references without a key, if the document is encrypted. */
+  #transferable<T extends FileId>(refs: T[]): T[] {
+    return refs.filter((ref) => {
+      const isRefused = this.isEncrypted && keyOf(ref) === undefined;
+      if (isRefused) this.#tracker.warn(plainFileError(this.host.name, checkedRef(ref).sha256));
+      return !isRefused;
+    });
+  }
+
   /**
    * The files that the relay lists. A file that is only referenced may never be uploaded, so it is included only with
    * `wait: true`, and otherwise reported.
    */
   async #allFiles(options: AttachmentOptions): Promise<FileId[]> {
     const listed = await this.#link.retry(() => this.#link.request((relay) => relay.list()), options);
-    const sizes = new Map(this.host.session.demand((raw) => raw.references()));
-    for (const { sha256 } of listed) sizes.delete(sha256);
-    const unlisted = [...sizes].map(([sha256, size]) => ({ sha256, size }));
+    const hashes = new Set(listed.map(({ sha256 }) => sha256));
+    const referenced = this.host.session.demand((raw) => raw.references()).map(([sha256, size, key]) => ({ sha256, size, key }));
+    const unlisted = this.#transferable(referenced.filter(({ sha256 }) => !hashes.has(sha256)));
     if (options.wait === true) return [...listed, ...unlisted];
     const stored = await this.#store.files();
     for (const { sha256 } of unlisted.filter((file) => !isComplete(stored.get(file.sha256)))) {
@@ -185,16 +215,15 @@ export class DocumentAttachments {
     if (this.#uploader.table instanceof MemoryTable) await this.#uploader.finish(this.host.name);
   }
 
-  async #attach(blob: Blob): Promise<AttachmentRef> {
+  async #attach(blob: Blob, earlierKey: string | undefined): Promise<AttachmentRef> {
     // `instanceof` would refuse a file from another frame.
     if (typeof blob?.arrayBuffer !== "function" || typeof blob.size !== "number") {
       throw new DriftwoodError("INVALID_ARGUMENT", "attach takes a Blob or a File; wrap bytes in new Blob([bytes])");
     }
-    const { size, type, name } = blob as Blob & { name?: unknown };
-    const read: ReadRange = (start, end) => {
-      this.#link.checkOpen();
-      return readerOf(blob)(start, end);
-    };
+    const { type, name } = blob as Blob & { name?: unknown };
+    const key = earlierKey ?? (this.isEncrypted ? fileCipher().generateKey() : undefined);
+    // The hash names the stored parts, so an encrypted file is sealed twice: for the hash, and for the copy.
+    const { size, read } = key === undefined ? this.#contentOf(blob) : fileCipher().seal(this.#contentOf(blob), key);
     await this.#uploader.checkSize(size);
     const id = { sha256: await hashOf(size, read), size };
     try {
@@ -206,7 +235,17 @@ export class DocumentAttachments {
       throw error;
     }
     this.#tracker.added(id);
-    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }) });
+    return Object.freeze({ ...id, type, ...(typeof name === "string" && { name }), ...(key !== undefined && { key }) });
+  }
+
+  /** Reading it fails once the document is closed or the signal is aborted. */
+  #contentOf(blob: Blob, signal?: AbortSignal): FileContent {
+    const read: ReadRange = (start, end) => {
+      this.#link.checkOpen();
+      signal?.throwIfAborted();
+      return readerOf(blob)(start, end);
+    };
+    return { size: blob.size, read };
   }
 
   async #copy(id: FileId, read: ReadRange): Promise<void> {

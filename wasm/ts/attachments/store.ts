@@ -13,6 +13,7 @@ import type { Row, RowKey } from "../core.js";
 import { DriftwoodError } from "../error.js";
 import type { AttachmentRef } from "../types.js";
 import { hashOf, readerOf } from "./hash.js";
+import { SEALED_FORMAT } from "./sealing.js";
 import { type Owner, ownerOf, section, type Table } from "./table.js";
 
 export const PART_BYTES = 1 << 20;
@@ -219,6 +220,15 @@ export class AttachmentStore {
       } while (offset < id.size);
       await this.verify(id);
     }
+  }
+
+  /** Whether this document, or another of the same owner, has the file's content, and it does not begin like a sealed file. */
+  async isKnownAsPlain(sha256: string): Promise<boolean> {
+    const own = await this.file(sha256);
+    const holder = isComplete(own) ? { ...own!, document: this.document } : (await readFiles(this.table, this.owner(), isComplete)).find((file) => file.sha256 === sha256);
+    if (holder === undefined) return false;
+    const [first] = await new AttachmentStore(this.table, holder.document, this.owner).read(sha256, 0, 1);
+    return holder.size === 0 || (first !== undefined && first !== SEALED_FORMAT);
   }
 
   /** Gives up the upload of a file if it `matches`, and returns whether it did. Complete content is kept. */

@@ -6,6 +6,7 @@ import { addCopyNote } from "./copy-notes.js";
 import type { Host } from "./document.js";
 import { type RemoteStatus, retryRule } from "./http.js";
 import type { Link } from "./link.js";
+import { plainFileError } from "./sealing.js";
 import { type AttachmentStore, type Destination, type FileId, isComplete, isUnsent, lostError, type StoredFile } from "./store.js";
 import { destinationOf, type Uploader, type UploadObserver } from "./uploader.js";
 
@@ -71,7 +72,7 @@ export class SaveTracker implements UploadObserver {
     if (!hasHashes && !(isThorough && [...this.#files.values()].some((file) => isUnsent(file) || file.reference === "removed"))) return;
     let added: [sha256: string, size: number][] = [];
     this.uploader.update((queue) => { added = queue.review(raw); });
-    const files = added.map(([sha256, size]) => ({ sha256, size }));
+    const files = this.#withoutPlain(added.map(([sha256, size]) => ({ sha256, size })));
     const due = files.filter(({ sha256 }) => this.#files.get(sha256)?.state !== "local");
     const lacking = due.filter(({ sha256 }) => !isComplete(this.#files.get(sha256)));
     if (due.length === 0) return;
@@ -87,6 +88,16 @@ export class SaveTracker implements UploadObserver {
       this.#carried -= due.length;
       this.#publish(this.#summary);
     });
+  }
+
+  /** An encrypted document takes no file whose reference lacks a key. Nothing is stored about it, so no other client can upload it. */
+  #withoutPlain(files: FileId[]): FileId[] {
+    const { name, session: { raw, isEncrypted } } = this.host;
+    if (!isEncrypted || files.length === 0) return files;
+    const keys = new Map(guarded(() => raw.references(), raw).map(([sha256, , key]) => [sha256, key]));
+    // A listener may edit the document, so it must not run during a review.
+    for (const { sha256 } of files) if (!keys.get(sha256)) queueMicrotask(() => this.uploader.warn(name, plainFileError(name, sha256)));
+    return files.filter(({ sha256 }) => keys.get(sha256));
   }
 
   setReference(sha256: string, isPresent: boolean): void {

@@ -1,6 +1,6 @@
 /** Executes the commands of a client's attachment queue, for open and closed documents. */
 import { lossKey } from "../attachment-hooks.js";
-import { type ClientInfo, type FilesOutcome, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type Summary } from "../core.js";
+import { type ClientInfo, type FilesOutcome, type QueueCommand, type QueuedFile, type QueueFailure, type RawClient, RawQueue, type RawWorkspace, type Summary } from "../core.js";
 import { asDriftwoodError, DriftwoodError, reportUncaught } from "../error.js";
 import { guarded, guardedAsync } from "../load.js";
 import { parseToken } from "../login.js";
@@ -10,6 +10,7 @@ import { type CopyNote, copyNotes, removeCopyNote } from "./copy-notes.js";
 import { type Connection, isReachable, type Limits, onAnyRelay, type RelayApi, retryRule, TransientError } from "./http.js";
 import { inOneTab } from "./lock.js";
 import { MemoryTable, memoryTableOf } from "./memory-table.js";
+import { plainFileError } from "./sealing.js";
 import { AttachmentStore, type Destination, isComplete, isUnsent, lostError, readFiles, readOutbox } from "./store.js";
 import { DatabaseTable, type Owner, type Table } from "./table.js";
 
@@ -138,8 +139,21 @@ export class Uploader {
 
   /** Queues the file of a copied reference, which ends the need for its note. */
   async want(store: AttachmentStore, note: CopyNote, info: ClientInfo): Promise<void> {
-    await store.want(note, destinationOf(info));
+    if (await this.#isMisplaced(store, note.sha256)) this.warn(store.document, plainFileError(store.document, note.sha256));
+    else await store.want(note, destinationOf(info));
     removeCopyNote(info, note);
+  }
+
+  /** Whether a plain file is bound for an encrypted document. Its reference may have a stale key, or an earlier release may have queued it. */
+  async #isMisplaced(store: AttachmentStore, sha256: string): Promise<boolean> {
+    return this.client.isEncrypted(store.document) && store.isKnownAsPlain(sha256);
+  }
+
+  /** Emits a warning, or logs it if the document is closed. */
+  warn(document: string, warning: DriftwoodError): void {
+    const observer = this.observers.get(document);
+    if (observer === undefined) console.warn(`driftwood-sync: ${warning.message}`);
+    else observer.warn(warning);
   }
 
   /** Queues the files that an earlier page has only noted: those of one open document, or else all of the user's. */
@@ -170,9 +184,9 @@ export class Uploader {
     }
   }
 
-  outcome(prefix: string): FilesOutcome {
+  outcome(workspace: RawWorkspace): FilesOutcome {
     if (!this.client.info()?.relays.length) return [[], true, []];
-    const [unsent, result, refusals] = guarded((queue) => queue.outcome(prefix), this.#queue);
+    const [unsent, result, refusals] = guarded((queue) => queue.outcome(workspace), this.#queue);
     return [unsent, this.#busy === 0 && !this.#hasLostData && result, refusals];
   }
 
@@ -361,11 +375,16 @@ export class Uploader {
 
   async #send(upload: Upload, relay: RelayApi): Promise<void> {
     const { store, sha256 } = upload;
+    // This comes first, because a file that is being discarded is no longer known as plain.
+    const isMisplaced = await this.#isMisplaced(store, sha256);
     const file = await store.file(sha256);
     if (file === undefined || !isUnsent(file)) {
       // An earlier release leaves the outbox entry behind if it downloads a wanted file.
       await store.abandon(sha256, (now) => now?.state !== "relay" && !isUnsent(now));
       return;
+    }
+    if (isMisplaced) {
+      throw new DriftwoodError("ATTACHMENT_MISSING", "the file is plain, but its document has an encrypted name; discard the attachment, or open the document with { plain: true }");
     }
     const id = { sha256, size: file.size };
     let status = await relay.begin(id, file.isWanted === true);
@@ -407,9 +426,7 @@ export class Uploader {
 
   #warnMissing({ document, sha256 }: QueuedFile): void {
     const message = `"${document}" refers to attachment ${sha256}, which neither this device nor the relay has; attach the file to that document`;
-    const observer = this.observers.get(document);
-    if (observer === undefined) console.warn(`driftwood-sync: ${message}`);
-    else observer.warn(new DriftwoodError("ATTACHMENT_MISSING", message));
+    this.warn(document, new DriftwoodError("ATTACHMENT_MISSING", message));
   }
 
   #report(document: string, error: DriftwoodError): void {

@@ -23,7 +23,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   isSettled = true;
   #refusals: FilesOutcome[2] = [];
 
-  constructor(private readonly raw: RawWorkspace, private readonly prefix: string, private readonly keepsFiles: boolean, private readonly host: WorkspaceHost) {
+  constructor(private readonly raw: RawWorkspace, private readonly keepsFiles: boolean, private readonly host: WorkspaceHost) {
     this.#uploader = uploaderOf(raw.client());
     this.#uploader.workspaces.add(this);
   }
@@ -74,11 +74,11 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   async lacksReference({ document, sha256 }: QueuedFile): Promise<boolean> {
-    return document.startsWith(this.prefix) && (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256);
+    return this.raw.covers(document) && (await guardedAsync(() => this.raw.references(document))).every(([other]) => other !== sha256);
   }
 
   report(document: string, { code, message }: DriftwoodError): void {
-    if (document.startsWith(this.prefix)) this.host.error(new DriftwoodError("UPLOAD_FAILED", `${message} (${code})`));
+    if (this.raw.covers(document)) this.host.error(new DriftwoodError("UPLOAD_FAILED", `${message} (${code})`));
   }
 
   close(): void {
@@ -86,7 +86,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   queueChanged(): void {
-    const [unsent, result, refusals] = this.#uploader.outcome(this.prefix);
+    const [unsent, result, refusals] = this.#uploader.outcome(this.raw);
     const [isSettled, error] = [result !== false, typeof result === "boolean" ? undefined : asDriftwoodError(result)];
     const areListsSame = isSameList(unsent, this.unsent) && isSameList(refusals.flat(), this.#refusals.flat());
     if (areListsSame && isSettled === this.isSettled && error === this.error) return;
@@ -95,7 +95,7 @@ export class WorkspaceAttachments implements WorkspaceObserver {
   }
 
   keeps(document: string): boolean {
-    return this.keepsFiles && document.startsWith(this.prefix);
+    return this.keepsFiles && this.raw.covers(document);
   }
 
   async prefetch(document: string): Promise<QueueFailure | undefined> {
@@ -111,7 +111,9 @@ export class WorkspaceAttachments implements WorkspaceObserver {
     const downloader = new Downloader(new AttachmentStore(table, document, () => owner, isEnded), requester);
     const failures: unknown[] = [];
     const fail = (error: unknown): never[] => (failures.push(error), []);
-    const files = await guardedAsync(() => this.raw.references(document)).catch(fail);
+    const referenced = await guardedAsync(() => this.raw.references(document)).catch(fail);
+    // A request for a file without a key would tell the relay the hash of plain content.
+    const files = referenced.filter(([, , key]) => key !== undefined || !client.isEncrypted(document));
     await Promise.all(files.map(([sha256, size]) => downloader.fetch({ sha256, size }, { wait: false }).catch(fail)));
     if (failures.length === 0 || isEnded()) return undefined;
     const thrown = failures.find((error) => asDriftwoodError(error).code !== "ATTACHMENT_MISSING") ?? failures[0];

@@ -3,6 +3,9 @@ import { Fragment, type Node, Slice } from "prosemirror-model";
 import { Plugin, PluginKey } from "prosemirror-state";
 import { Decoration, DecorationSet, type EditorView } from "prosemirror-view";
 
+import { attachmentHooks } from "../attachment-hooks.js";
+import type { DocumentAttachments } from "../attachments/document.js";
+import type { DocumentFace } from "../document.js";
 import { report } from "../editors/report.js";
 import { asDriftwoodError, DriftwoodError } from "../error.js";
 import type { Doc, Unsubscribe } from "../types.js";
@@ -55,11 +58,16 @@ export function pictures(doc: PictureDoc, options: PictureOptions = {}): Plugin 
       transformCopied: (slice) => handler.remember(slice),
       transformPasted: (slice) => handler.attachCopied(slice),
       handlePaste(view, event, slice) {
+        if (handler.convert(view, slice)) return true;
         // Office programs add a screenshot to copied text.
         const isRichText = event.clipboardData?.types.includes("text/html") && slice.content.textBetween(0, slice.content.size).trim() !== "";
         return !isRichText && handler.take(view, event.clipboardData);
       },
-      handleDrop: (view, event) => !view.dragging && handler.take(view, event.dataTransfer, view.posAtCoords({ left: event.clientX, top: event.clientY })?.pos),
+      handleDrop(view, event, slice) {
+        if (view.dragging) return false;
+        const position = view.posAtCoords({ left: event.clientX, top: event.clientY })?.pos;
+        return handler.convert(view, slice, position) || handler.take(view, event.dataTransfer, position);
+      },
     },
   });
 }
@@ -109,10 +117,50 @@ class Pictures implements PictureLoader {
 
   attachCopied(slice: Slice): Slice {
     for (const source of this.#sourcesIn(slice)) {
-      const attached = copied.get(source)?.then((blob) => blob && this.doc.attach(blob));
+      if (this.#needsConversion(source)) continue;
+      const attached = copied.get(source)?.then((blob) => blob && this.#attachAs(source, blob));
       if (attached) this.#arriving.set(source, attached.catch((error: unknown) => this.#refuse(error)).finally(() => this.#arriving.delete(source)));
     }
     return slice;
+  }
+
+  /** The key has decrypted this content, so sealing it again gives the file that the source names. */
+  async #attachAs(source: string, blob: Blob): Promise<unknown> {
+    const fileKey = pictureRef(source)!.key;
+    return fileKey === undefined ? this.doc.attach(blob) : this.#attachments?.attach(blob, fileKey);
+  }
+
+  /** `undefined` if the app has not imported attachments, or has passed its own wrapper of a document. */
+  get #attachments(): DocumentAttachments | undefined {
+    return attachmentHooks.forDocument && (this.doc as Partial<DocumentFace>).attachments?.();
+  }
+
+  /** Whether a picture was copied from a plain document to an encrypted one, or the reverse. It then needs a new source. */
+  #needsConversion(source: string): boolean {
+    return copied.has(source) && this.#attachments?.isEncrypted === (pictureRef(source)!.key === undefined);
+  }
+
+  /** Takes over a paste or drop whose pictures need new sources, and inserts it once they are attached. */
+  convert(view: EditorView, slice: Slice, position?: number): boolean {
+    const sources = [...new Set(this.#sourcesIn(slice))].filter((source) => this.#needsConversion(source));
+    if (sources.length === 0) return false;
+    const attaching = sources.map(async (source) => {
+      const ref = await copied.get(source)!.then((blob) => blob && this.doc.attach(blob)).catch((error: unknown) => this.#refuse(error));
+      return [source, ref ? pictureSource(ref) : source] as const;
+    });
+    const converted = Promise.all(attaching).then((pairs) => new Slice(this.#withSources(slice.content, new Map(pairs)), slice.openStart, slice.openEnd));
+    this.#insertWhenReady(view, converted, position).catch((error: unknown) => this.#refuse(error));
+    return true;
+  }
+
+  #withSources(content: Fragment, sources: ReadonlyMap<unknown, string>): Fragment {
+    const nodes: Node[] = [];
+    content.forEach((node) => {
+      const source = node.type.name === this.node ? sources.get(node.attrs[this.attribute]) : undefined;
+      const attrs = source === undefined ? node.attrs : { ...node.attrs, [this.attribute]: source };
+      nodes.push(node.isText ? node : node.type.create(attrs, this.#withSources(node.content, sources), node.marks));
+    });
+    return Fragment.from(nodes);
   }
 
   /** Inserts the files of a paste or drop, if there is a picture among them. */
@@ -124,17 +172,21 @@ class Pictures implements PictureLoader {
   }
 
   async insert(view: EditorView, files: readonly Blob[], position?: number): Promise<void> {
+    const attaching = Promise.all(files.map((file) => this.#nodeFor(view, file)));
+    await this.#insertWhenReady(view, attaching.then((nodes) => new Slice(Fragment.from(nodes.flat()), 0, 0)), position);
+  }
+
+  async #insertWhenReady(view: EditorView, content: Promise<Slice>, position: number | undefined): Promise<void> {
     const id = {};
     const { selection } = view.state;
     view.dispatch(view.state.tr.setMeta(key, new Map(key.getState(view.state)).set(id, position ?? selection.to)));
-    const nodes = (await Promise.all(files.map((file) => this.#nodeFor(view, file)))).flat();
+    const slice = await content;
     const pending = new Map(key.getState(view.state));
     const at = pending.get(id);
     if (view.isDestroyed || at === undefined) return;
     pending.delete(id);
     const tr = view.state.tr.setMeta(key, pending);
-    if (nodes.length > 0) {
-      const slice = new Slice(Fragment.from(nodes), 0, 0);
+    if (slice.size > 0) {
       // The selection is replaced only now, so that a refused picture deletes nothing.
       const isStillSelected = position === undefined && tr.selection.to === at && tr.selection.content().eq(selection.content());
       if (isStillSelected) tr.replaceSelection(slice);

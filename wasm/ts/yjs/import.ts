@@ -5,6 +5,7 @@ import { checkOptions } from "../check.js";
 import { DocumentFace } from "../document.js";
 import { DriftwoodError } from "../error.js";
 import type { Session } from "../session.js";
+import { untilPoisoned } from "../trap.js";
 import type { DocText } from "../types.js";
 import { findErased, reportMismatches, reportPossibleCopies } from "./audit.js";
 import { isClosed } from "./closed.js";
@@ -14,7 +15,7 @@ import { type Draft, draft, importsIn } from "./draft.js";
 import { IdSet } from "./ids.js";
 import { Ledger, storeRecord } from "./ledger.js";
 import { caughtUp, checkedDocument, schemaLookup } from "./options.js";
-import { findPictures, type Picture } from "./pictures.js";
+import { findPictures, type Picture, sealPictures } from "./pictures.js";
 import { reconcile } from "./reconcile.js";
 import { Run } from "./run.js";
 import { partsOf, readSource, type Shared, type Source } from "./source.js";
@@ -40,9 +41,10 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
   // An app without pages need not install ProseMirror.
   const support = pages.size > 0 ? await import("./pages.js") : undefined;
   const mergers = new Map([...pages].map(([shared, { schema, path }]) => [shared, (run: Run, text: DocText) => support!.mergePage(run, shared, text, schema, path)]));
-  const pictures = await findPictures(source, attachAbove);
+  const found = await findPictures(source, attachAbove);
   // A copy that lacks the relay's import would write all of it again, including what has been deleted since.
   await caughtUp(doc, () => importsIn(session).length > 0, signal);
+  const pictures = session.isEncrypted ? await sealPictures(session, found) : found;
 
   const attached = new Set<Picture>();
   for (;;) {
@@ -53,7 +55,7 @@ export async function importDocument(target: unknown, ydoc: Y.Doc, options: Impo
     if (changed && !mayWrite(session)) throw new DriftwoodError("FORBIDDEN", "the Yjs document has edits that are not imported yet, but this user may only read; import them with the right to write");
     const missing = neededPictures(session, run, pictures).filter((picture) => !attached.has(picture));
     for (const picture of missing) {
-      await doc.attach(picture.blob);
+      await untilPoisoned(doc.attachments().attach(picture.blob, picture.key));
       attached.add(picture);
     }
     // The document may have changed meanwhile.
@@ -111,6 +113,6 @@ function prepare(session: Session, source: Source, pages: PageMergers, pictures:
 
 /** Includes the pictures that the document already refers to, because an interrupted process may not have uploaded them. */
 function neededPictures(session: Session, run: Run, pictures: ReadonlyMap<string, Picture>): Picture[] {
-  const referenced = new Map(pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()) : []);
+  const referenced = new Set(pictures.size > 0 && mayWrite(session) ? session.ask((raw) => raw.references()).map(([sha256]) => sha256) : []);
   return [...pictures.values()].filter((picture) => run.usedPictures.has(picture) || referenced.has(picture.sha256));
 }

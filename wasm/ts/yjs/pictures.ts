@@ -1,6 +1,8 @@
 /** Converts between `data:` URLs and attachments. */
+import { attachmentHooks } from "../attachment-hooks.js";
 import { hashOf, readerOf } from "../attachments/hash.js";
 import { pictureSource } from "../prosemirror/picture-source.js";
+import type { Session } from "../session.js";
 import { partsOf, type Shared, type Source } from "./source.js";
 
 /** A `data:` URL that is no picture stays in place for as long as it fits into a value. */
@@ -13,6 +15,8 @@ export interface Picture {
   readonly sha256: string;
   /** The `attachment:` URL. */
   readonly url: string;
+  /** Set for an encrypted document. */
+  readonly key?: string;
 }
 
 /** Replaces the strings in plain data. Unchanged parts keep their identity. */
@@ -50,6 +54,33 @@ export async function findPictures({ roots }: Source, attachAbove: number): Prom
     pictures.set(url, { blob, sha256, url: pictureSource({ sha256, size: blob.size, type: blob.type }) });
   }
   return pictures;
+}
+
+/**
+ * Gives each picture a key, for an encrypted document. A picture that the document already refers to keeps its key, so that a
+ * repeated import sees the same URL, and can upload a file that an interrupted import has not.
+ */
+export async function sealPictures(session: Session, pictures: ReadonlyMap<string, Picture>): Promise<Map<string, Picture>> {
+  // The document's vault has installed it.
+  const cipher = attachmentHooks.cipher!;
+  const references = pictures.size > 0 ? session.demand((raw) => raw.references()) : [];
+  const seal = async ({ blob }: Picture): Promise<Picture> => {
+    const [plain, newKey] = [{ size: blob.size, read: readerOf(blob) }, cipher.generateKey()];
+    const { size } = cipher.seal(plain, newKey);
+    const withKey = async (key: string): Promise<Picture> => {
+      const sha256 = await hashOf(size, cipher.seal(plain, key).read);
+      return { blob, sha256, key, url: pictureSource({ sha256, size, type: blob.type, key }) };
+    };
+    for (const [sha256, otherSize, key] of references) {
+      // The ciphertext under another file's key is only hashed and compared. It is never stored or sent.
+      const picture = key !== undefined && otherSize === size ? await withKey(key) : undefined;
+      if (picture?.sha256 === sha256) return picture;
+    }
+    return withKey(newKey);
+  };
+  const sealed = new Map<string, Picture>();
+  for (const [url, picture] of pictures) sealed.set(url, await seal(picture));
+  return sealed;
 }
 
 /** `fetch` can do this too, but a Content-Security-Policy usually forbids it. */
