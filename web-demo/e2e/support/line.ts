@@ -22,6 +22,12 @@ export class Line {
     return `ws://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
+  /** Delays the relay's data on the present connections, until the returned function is called. */
+  hold(): () => void {
+    for (const uplink of this.#uplinks.values()) uplink.pause();
+    return () => this.#uplinks.forEach((uplink) => uplink.resume());
+  }
+
   /** Discards all further data on the present connections. */
   forget(): void {
     for (const uplink of this.#uplinks.values()) uplink.destroy();

@@ -45,14 +45,17 @@ export class AbsenceTracker {
     return !document.hidden && this.doc.status.synced;
   }
 
-  /** The first download of a note is not news. */
+  /** The first download of a note is not news. The workspace may have stored only its beginning, so the first mark waits for the rest. */
   get #hasContent(): boolean {
-    return this.doc.status.loaded || holdsAnything(this.doc);
+    const { loaded, synced, state } = this.doc.status;
+    const isDownloading = !synced && (state === "online" || state === "connecting");
+    if (isDownloading && this.marks.get(this.doc.name) === null) return false;
+    return loaded || holdsAnything(this.doc);
   }
 
   readonly #onEvent = (): void => {
-    // Mark the start of an absence at once, before anything else can arrive.
-    if (!this.#wasAway && !this.#isPresent) this.#check();
+    // Set the first mark, and mark the start of an absence, at once, before anything else can arrive.
+    if (this.marks.get(this.doc.name) === null || (!this.#wasAway && !this.#isPresent)) this.#check();
     else this.#timer ??= setTimeout(() => this.#check(), CHECK_DELAY_MS);
   };
 
