@@ -40,10 +40,14 @@ interface Props {
   startup: Startup;
   identity: IdentityStore;
   settings: Settings;
+  /** Replaces the link to the private notebook in the sidebar. */
+  links?: ReactNode;
+  /** Takes the inspector's place while that is closed. */
+  panel?: ReactNode;
 }
 
 /** The whole page: the list on one side, the open note on the other, and how things stand above. */
-export function App({ notebook, startup, identity, settings }: Props) {
+export function App({ notebook, startup, identity, settings, links, panel }: Props) {
   const notes = useStore(notebook ? { get: notebook.notes, subscribe: notebook.subscribe } : { get: () => startup.notes, subscribe: ignore });
   const self = useStore(identity);
   const visitors = visitorsOf(useOthers(notebook?.doc ?? NOBODY_PRESENT));
@@ -115,6 +119,7 @@ export function App({ notebook, startup, identity, settings }: Props) {
         self={self}
         identity={identity}
         search={search}
+        links={links}
         onNew={create}
         onRemove={remove}
         onShortcuts={() => setShortcuts(true)}
@@ -149,7 +154,7 @@ export function App({ notebook, startup, identity, settings }: Props) {
           <Welcome shared={settings.relays.length > 0} onNew={() => create("note")} onExample={showExample} />
         )}
       </main>
-      {notebook && inspecting && open !== null && listed.has(open) && <InspectorPanel notebook={notebook} id={open} onClose={() => setInspecting(false)} />}
+      {notebook && inspecting && open !== null && listed.has(open) ? <InspectorPanel notebook={notebook} id={open} onClose={() => setInspecting(false)} /> : panel}
       {removed && (
         <UndoToast
           key={removed.id}

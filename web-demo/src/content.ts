@@ -28,7 +28,7 @@ const EXCERPT_LENGTH = 120;
 
 /** The kind is part of the document name: it never changes, and it is known before the document arrives. */
 export function kindOf(id: string): NoteKind {
-  return (/^(page|board)-[0-9a-f]{16}$/.exec(id)?.[1] as NoteKind | undefined) ?? "note";
+  return (/(?:^|\.e2ee\/)(page|board)-[0-9a-f]{16}$/.exec(id)?.[1] as NoteKind | undefined) ?? "note";
 }
 
 export const asString = (value: unknown): string => (typeof value === "string" ? value : "");

@@ -1,16 +1,17 @@
 import { StrictMode } from "react";
 import type { ReactNode } from "react";
 import { createRoot } from "react-dom/client";
+import { open } from "driftwood-sync";
 import "driftwood-sync/attachments";
 import { App } from "./app";
 import { TroubleBanner } from "./components/trouble-banner";
 import { previewNotes } from "./early";
 import { IdentityStore, localStorageOrNull } from "./identity";
 import { goToLastNote, resumeLastNote } from "./last-note";
-import { Notebook } from "./notebook";
+import { isSwitchedOff, Notebook } from "./notebook";
 import type { NoteSummary } from "./notebook";
 import { keepPage } from "./page-cache";
-import { noteInHash, readSettings } from "./settings";
+import { connectionOptions, noteInHash, readSettings } from "./settings";
 import { openingTrouble } from "./words";
 import "./styles/base.css";
 import "./styles/layout.css";
@@ -29,6 +30,7 @@ const identity = new IdentityStore(localStorageOrNull());
 /** The previewed list of notes, once the page shows it. */
 let earlyNotes: readonly NoteSummary[] | undefined;
 let hasAnswered = false;
+let opening: Promise<Notebook>;
 
 function showApp(notebook: Notebook | null, trouble?: ReactNode): void {
   root.render(
@@ -69,25 +71,43 @@ function openNotebook(): Promise<Notebook> {
   return attempt.catch((error: unknown) => showFailure(error).then(openNotebook));
 }
 
-const opening = openNotebook();
+function startShared(): Promise<unknown> {
+  opening = openNotebook();
 
-void previewNotes(settings).then((notes) => {
-  if (hasAnswered || !notes?.length) return;
-  earlyNotes = notes;
-  goToLastNote(settings.notebook, (id) => notes.some((note) => note.id === id));
-  showApp(null);
-});
+  void previewNotes(settings).then((notes) => {
+    if (hasAnswered || !notes?.length) return;
+    earlyNotes = notes;
+    goToLastNote(settings.notebook, (id) => notes.some((note) => note.id === id));
+    showApp(null);
+  });
 
-void opening.then(async (notebook) => {
-  resumeLastNote(notebook);
-  // The list and a previewed note become live together. The note's pane reports a failure.
-  const id = noteInHash(location.hash);
-  if (earlyNotes !== undefined && id !== null && notebook.has(id)) await notebook.note(id).catch(() => undefined);
-  showApp(notebook);
-});
+  void opening.then(async (notebook) => {
+    resumeLastNote(notebook);
+    // The list and a previewed note become live together. The note's pane reports a failure.
+    const id = noteInHash(location.hash);
+    if (earlyNotes !== undefined && id !== null && notebook.has(id)) await notebook.note(id).catch(() => undefined);
+    showApp(notebook);
+  });
+  return opening;
+}
+
+/** A private notebook has no preview, because its notes are shown only after the passphrase. */
+async function startPrivate(): Promise<void> {
+  const { PrivateApp } = await import("./private/private-app");
+  const keyring = await open(`${settings.notebook}.keys`, connectionOptions(settings));
+  if (isSwitchedOff()) keyring.offline(true);
+  keyring.on("error", ({ code }) => code === "ACCOUNT_CHANGED" && location.reload());
+  root.render(
+    <StrictMode>
+      <PrivateApp keyring={keyring} identity={identity} settings={settings} />
+    </StrictMode>,
+  );
+}
+
+const started = settings.isPrivate ? startPrivate().catch(showFailure) : startShared();
 
 // Fields write what was typed when they are left: a page that goes leaves the last one, too.
 addEventListener("beforeunload", () => (document.activeElement as HTMLElement | null)?.blur());
 
 // Not before everything is loaded that the page needs to open, the engine included.
-if (import.meta.env.PROD) void opening.then(keepPage);
+if (import.meta.env.PROD) void started.then(keepPage);

@@ -12,7 +12,7 @@ export interface NoteSummary extends TreeRow, Omit<Preview, "fingerprint"> {
 }
 
 /** The names that `Notebook.create` generates. */
-export const GENERATED_ID = /^(note|page|board)-[0-9a-f]{16}$/;
+export const GENERATED_ID = /(^|\.e2ee\/)(note|page|board)-[0-9a-f]{16}$/;
 const EMPTY_PREVIEW = previewOf({});
 
 /** `stored` is the workspace's summary of the note. `isComplete` says that a note without one is empty, and not still downloading. */

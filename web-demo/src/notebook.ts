@@ -6,6 +6,7 @@
  */
 import { open, persist, unsent, workspace } from "driftwood-sync";
 import type { Doc, DocSnapshot, Value, Workspace } from "driftwood-sync";
+import type { Vault } from "driftwood-sync/encryption";
 import { addDefaultColumns } from "./board/board";
 import { PREVIEW_VERSION, previewOf } from "./content";
 import type { NoteKind, Preview } from "./content";
@@ -49,16 +50,18 @@ export class Notebook {
   readonly notes = this.#notes.get;
   readonly subscribe = this.#notes.subscribe;
 
-  static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null)): Promise<Notebook> {
-    const options = connectionOptions(settings);
-    const doc = await open(settings.notebook, { ...options, view: true });
+  /** With a vault, it opens the private notebook in the vault's scope. */
+  static async open(settings: Settings, identity: IdentityStore = new IdentityStore(null), vault?: Vault): Promise<Notebook> {
+    const options = { ...connectionOptions(settings), ...(vault && { vault }) };
+    const doc = await open(vault ? `${vault.scope}notebook` : settings.notebook, { ...options, view: true });
     // The workspace shares this connection, so cut it before the workspace can send anything.
     if (isSwitchedOff()) doc.offline(true);
     const status = new PageStatusStore();
     status.watch(doc);
-    // The prefix is empty because the CLI lets users choose any name. A new app would use one such as "notes/".
-    const documents = await workspace<DocSnapshot, Preview>("", { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
-    await status.watchWorkspace(documents, () => unsent(login()));
+    // The shared prefix is empty because the CLI lets users choose any name. A new app would use one such as "notes/".
+    const prefix = vault?.scope ?? "";
+    const documents = await workspace<DocSnapshot, Preview>(prefix, { ...options, keep: "all", summarize: previewOf, summaryVersion: PREVIEW_VERSION });
+    await status.watchWorkspace(documents, async () => (await unsent(login())).filter((name) => scopeOf(name) === prefix));
     return new Notebook(doc, documents, status, identity);
   }
 
@@ -93,8 +96,7 @@ export class Notebook {
 
   /** Cuts or restores the link to the relays. The choice survives a reload of this tab. */
   workOffline(off: boolean): void {
-    if (off) sessionStorageOrNull()?.setItem(OFFLINE, "true");
-    else sessionStorageOrNull()?.removeItem(OFFLINE);
+    rememberOffline(off);
     this.workspace.offline(off);
   }
 
@@ -139,8 +141,7 @@ export class Notebook {
 
   /** Adds a note at the top of the tree and returns its document name. */
   create(kind: NoteKind = "note"): string {
-    const random = crypto.getRandomValues(new Uint8Array(8));
-    const id = `${kind}-${[...random].map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+    const id = this.workspace.prefix + randomName(kind);
     this.doc.transact(() => {
       this.doc.map("notes").set(id, { created: Date.now() });
       this.tree.add(id);
@@ -158,7 +159,7 @@ export class Notebook {
 
   /** Whether a name from the address bar may belong to a deleted note. */
   canPutBack(id: string): boolean {
-    return this.#entries.has(id) || GENERATED_ID.test(id);
+    return this.#entries.has(id) || (GENERATED_ID.test(id) && scopeOf(id) === this.workspace.prefix);
   }
 
   putBack(id: string): void {
@@ -187,6 +188,21 @@ export class Notebook {
     const isSame = notes.length === before.length && notes.every((note, index) => note === before[index]);
     this.#notes.set(isSame ? before : notes);
   }
+}
+
+export function randomName(kind: string): string {
+  const random = crypto.getRandomValues(new Uint8Array(8));
+  return `${kind}-${[...random].map((byte) => byte.toString(16).padStart(2, "0")).join("")}`;
+}
+
+/** The scope of an encrypted document, or "" for a plain one. */
+function scopeOf(name: string): string {
+  return /^.*\.e2ee\//.exec(name)?.[0] ?? "";
+}
+
+export function rememberOffline(off: boolean): void {
+  if (off) sessionStorageOrNull()?.setItem(OFFLINE, "true");
+  else sessionStorageOrNull()?.removeItem(OFFLINE);
 }
 
 /** Whether the user chose to work offline in this tab. */

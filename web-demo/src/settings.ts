@@ -6,6 +6,8 @@ export interface Settings {
   readonly notebook: string;
   /** Addresses of relays; none means that only tabs of this browser share. */
   readonly relays: readonly string[];
+  /** Whether the page shows an encrypted notebook in place of the shared one. */
+  readonly isPrivate: boolean;
 }
 
 /** A key in the tab's session storage. */
@@ -18,7 +20,7 @@ export function readSettings(search: string): Settings {
   const query = new URLSearchParams(search);
   const given = query.getAll("relay").filter((relay) => relay !== "");
   const relays = given.length === 0 ? [DEFAULT_RELAY] : given.filter((relay) => relay !== "none");
-  return { notebook: query.get("notebook") || DEFAULT_NOTEBOOK, relays };
+  return { notebook: query.get("notebook") || DEFAULT_NOTEBOOK, relays, isPrivate: query.has("private") };
 }
 
 /** The options with which documents are opened and previewed. */
@@ -36,7 +38,8 @@ export function rememberToken(token: string): void {
 }
 
 /** What to call the notebook on the page. */
-export function notebookTitle({ notebook }: Settings): string {
+export function notebookTitle({ notebook, isPrivate }: Settings): string {
+  if (isPrivate) return "Private notebook";
   return notebook === DEFAULT_NOTEBOOK ? "Driftwood notes" : notebook;
 }
 
@@ -51,6 +54,14 @@ export function noteInHash(hash: string): string | null {
 
 export function hashOf(note: string | null): string {
   return note === null ? "#" : `#${encodeURIComponent(note)}`;
+}
+
+/** The address of the shared or the private notebook on the same relays. */
+export function notebookAddress(kind: "shared" | "private"): string {
+  const query = new URLSearchParams(location.search);
+  if (kind === "private") query.set("private", "");
+  else query.delete("private");
+  return `?${query}`;
 }
 
 /** The playground keeps the query, so that its link back leads to the same notebook and relay. */

@@ -112,6 +112,8 @@ export function relayTrouble(error: unknown): Trouble {
       return { title: "The picture is too large", advice: messageOf(error) };
     case "WORKSPACES_UNSUPPORTED":
       return { title: "The relay is too old to list notes", advice: "Each note syncs when you open it. Update the relay to sync all of them." };
+    case "ENCRYPTION_UNSUPPORTED":
+      return { title: "The relay is too old for a private notebook", advice: "Changes stay on this device until the relay is updated." };
     case "UNSUPPORTED_VERSION":
       return { title: "The relay speaks another version", advice: "Reload the page, or update the relay." };
     case "CLOCK_AHEAD":

@@ -18,6 +18,7 @@ const PATHS = {
   keyboard: "M4 7h16a1 1 0 0 1 1 1v8a1 1 0 0 1-1 1H4a1 1 0 0 1-1-1V8a1 1 0 0 1 1-1zM7 10.5h.01M10.3 10.5h.01M13.7 10.5h.01M17 10.5h.01M8 13.8h8",
   laptop: "M5 6h14v10H5zM2.5 19h19",
   link: "M10 8H7a4 4 0 0 0 0 8h3M14 8h3a4 4 0 0 1 0 8h-3M8.5 12h7",
+  lock: "M5.5 11h13v9h-13zM8 11V8a4 4 0 0 1 8 0v3M12 14.5v2",
   move: "M5 5v6a3 3 0 0 0 3 3h11M15 10l4 4-4 4",
   network: "M9.5 4h5v5h-5zM3 15h5v5H3zM16 15h5v5h-5zM10.5 9l-4 6M13.5 9l4 6M8 17.5h8",
   note: "M5 6.5h14M5 12h14M5 17.5h8",

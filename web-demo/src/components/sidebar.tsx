@@ -1,11 +1,11 @@
 import { useDeferredValue, useEffect, useState } from "react";
-import type { Ref } from "react";
+import type { ReactNode, Ref } from "react";
 import type { NoteKind } from "../content";
 import { useStore } from "../hooks";
 import type { Identity, IdentityStore } from "../identity";
 import type { Notebook, NoteSummary } from "../notebook";
 import type { Visitor } from "../presence";
-import { hashOf, playgroundAddress } from "../settings";
+import { hashOf, notebookAddress, playgroundAddress } from "../settings";
 import { Store } from "../store";
 import { DownloadProgress } from "./download-progress";
 import { Icon } from "./icon";
@@ -32,6 +32,7 @@ interface Props {
   self: Identity;
   identity: IdentityStore;
   search: Ref<HTMLInputElement>;
+  links: ReactNode;
   onNew: (kind: NoteKind) => void;
   onRemove: (note: NoteSummary) => void;
   onShortcuts: () => void;
@@ -39,7 +40,7 @@ interface Props {
 
 /** The column with the search, the list of notes and the own name. */
 export function Sidebar(props: Props) {
-  const { title, notebook, notes, open, fresh, visitors, self, identity, search, onNew, onRemove, onShortcuts } = props;
+  const { title, notebook, notes, open, fresh, visitors, self, identity, search, links, onNew, onRemove, onShortcuts } = props;
   const [words, setWords] = useState("");
   useEffect(() => {
     // No search has found it yet, and it is to be seen in the list.
@@ -107,7 +108,13 @@ export function Sidebar(props: Props) {
         onRemove={onRemove}
       />
       {notebook && <DownloadProgress workspace={notebook.workspace} />}
-      <a className="button bare playground-link" href={playgroundAddress()}>
+      {links ?? (
+        <a className="button bare side-link" href={notebookAddress("private")}>
+          <Icon name="lock" />
+          Private notebook
+        </a>
+      )}
+      <a className="button bare side-link playground-link" href={playgroundAddress()}>
         <Icon name="network" />
         Playground: see how it merges
       </a>

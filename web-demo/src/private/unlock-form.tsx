@@ -1,0 +1,109 @@
+import { useState } from "react";
+import type { ReactNode } from "react";
+import type { Doc, DriftwoodErrorShape } from "driftwood-sync";
+import type { Vault } from "driftwood-sync/encryption";
+import { useStatus } from "driftwood-sync/react";
+import { LoginForm } from "../components/login-form";
+import { OfflineSwitch } from "../components/offline-switch";
+import { TroubleBanner } from "../components/trouble-banner";
+import { asString } from "../content";
+import { recall, remember } from "../device-state";
+import { useStore } from "../hooks";
+import { isSwitchedOff, rememberOffline } from "../notebook";
+import { notebookAddress, rememberToken } from "../settings";
+import { relayTrouble, wantsToken } from "../words";
+import { createVault, lockedNotebooks, unlockVault } from "./keyring";
+
+const PASSPHRASE_LENGTH_MIN = 8;
+/** Among several notebooks, the form preselects the one that this browser opened last. */
+const LAST_SCOPE = "last-private-notebook";
+
+/** Asks for the passphrase of a private notebook, or creates one. */
+export function UnlockForm({ keyring, onVault }: { keyring: Doc; onVault: (vault: Vault) => Promise<void> }): ReactNode {
+  const notebooks = lockedNotebooks(useStore({ get: () => keyring.toJSON()["vaults"], subscribe: (listener) => keyring.on("change", listener) }));
+  const { state, synced } = useStatus(keyring);
+  const [wantsNew, setWantsNew] = useState(false);
+  const [isBusy, setBusy] = useState(false);
+  const [problem, setProblem] = useState("");
+  const creates = wantsNew || notebooks.length === 0;
+
+  const submit = async (fields: FormData): Promise<void> => {
+    const passphrase = asString(fields.get("passphrase"));
+    if (creates && passphrase !== fields.get("repeated")) return setProblem("The two passphrases differ.");
+    setProblem("");
+    setWantsNew(creates);
+    setBusy(true);
+    try {
+      const chosen = notebooks.find(({ scope }) => scope === fields.get("scope")) ?? notebooks[0]!;
+      const vault = await (creates ? createVault(keyring, passphrase) : unlockVault(chosen, passphrase));
+      remember(LAST_SCOPE, vault.scope);
+      await onVault(vault);
+    } catch (error) {
+      const { code, message } = error as DriftwoodErrorShape;
+      setProblem(code === "WRONG_PASSPHRASE" ? "This passphrase is wrong." : `The notebook did not open: ${message}`);
+      setBusy(false);
+    }
+  };
+
+  return (
+    <main className="message unlock">
+      <h1>{creates ? "Create a private notebook" : "Unlock your private notebook"}</h1>
+      <p>Its notes and pictures are encrypted before they leave this browser. The relay cannot read them, and cannot reset a forgotten passphrase.</p>
+      <ConnectionHelp keyring={keyring} />
+      {notebooks.length === 0 && state !== "local" && !synced && (
+        <p role="status">This device has not heard from the relay. If you already have a private notebook, it appears here once you are connected. A new one does not replace it.</p>
+      )}
+      <form
+        onSubmit={(event) => {
+          event.preventDefault();
+          void submit(new FormData(event.currentTarget));
+        }}
+      >
+        {!creates && notebooks.length > 1 && (
+          <label>
+            Notebook ({notebooks.length} were created)
+            <select className="field" name="scope" defaultValue={asString(recall(LAST_SCOPE))}>
+              {notebooks.map(({ scope, created }) => <option key={scope} value={scope}>Created {new Date(created).toLocaleString()}</option>)}
+            </select>
+          </label>
+        )}
+        <label>
+          Passphrase
+          <input className="field" type="password" name="passphrase" required autoFocus minLength={creates ? PASSPHRASE_LENGTH_MIN : 1} autoComplete={creates ? "new-password" : "current-password"} />
+        </label>
+        {creates && (
+          <label>
+            Repeat the passphrase
+            <input className="field" type="password" name="repeated" required autoComplete="new-password" />
+          </label>
+        )}
+        {problem && <p role="alert">{problem}</p>}
+        <div className="actions">
+          <button type="submit" className="button primary" disabled={isBusy}>{isBusy ? "Deriving the key…" : creates ? "Create" : "Unlock"}</button>
+          {notebooks.length > 0 && !isBusy && (
+            <button type="button" className="button" onClick={() => setWantsNew(!creates)}>{creates ? "Unlock an existing one" : "Create another"}</button>
+          )}
+          <a className="button bare" href={notebookAddress("shared")}>Shared notebook</a>
+        </div>
+      </form>
+      <p>The copy in this browser is not encrypted, even while the notebook is locked. Changes that no relay has yet are sent after you unlock it.</p>
+    </main>
+  );
+}
+
+/** Offers the login or the switch that stands between this tab and the relay. */
+function ConnectionHelp({ keyring }: { keyring: Doc }): ReactNode {
+  const { refusal } = useStatus(keyring);
+  const [isOffline, setOffline] = useState(isSwitchedOff);
+  const switchTo = (off: boolean): void => {
+    rememberOffline(off);
+    keyring.offline(off);
+    setOffline(off);
+  };
+  const logIn = (token: string): void => {
+    rememberToken(token);
+    keyring.setToken(token);
+  };
+  if (isOffline) return <div><OfflineSwitch off onChange={switchTo} /></div>;
+  return refusal && <TroubleBanner trouble={relayTrouble(refusal)}>{wantsToken(refusal) && <LoginForm onToken={logIn} />}</TroubleBanner>;
+}
