@@ -2,19 +2,17 @@
  * The first sync of a workspace and a board of records in Chromium, beside Yjs with Hocuspocus and y-indexeddb. `cargo xtask bench workspace` builds and runs it.
  * To run it directly, set CHROMIUM_PATH and DRIFTWOOD_RELAY_BIN. first-sync/NOTES.md and records/NOTES.md describe the method.
  */
-import { once } from "node:events";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
 import { cpus, loadavg } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { parseArgs } from "node:util";
 import { chromium } from "playwright-core";
-import { build } from "rolldown";
 import { WebSocket } from "ws";
 import { open } from "../../wasm/dist/index.node.js";
 import { forEachNote, nameOf, textOf } from "./first-sync/notes.mjs";
 import { measureRefill } from "./first-sync/refill.mjs";
+import { servePage } from "./page-server.mjs";
 import { measureRecords } from "./records/measure.mjs";
 import { startRelay, startServer, stopServers } from "./servers.mjs";
 import { table } from "./table.mjs";
@@ -52,18 +50,6 @@ async function startFilledRelay(count, data) {
     await doc.close();
   });
   return relay;
-}
-
-/** @param {string} script */
-async function servePage(script) {
-  const { output } = await build({ input: here(script), platform: "browser", write: false });
-  const files = { "/page.js": ["text/javascript", output[0].code], "/core.wasm": ["application/wasm", readFileSync(here("../../wasm/dist/core.wasm"))] };
-  const server = createServer(({ url }, response) => {
-    const [type, body] = files[url] ?? ["text/html", '<meta charset="utf-8"><script type="module" src="/page.js"></script>'];
-    response.writeHead(200, { "content-type": type }).end(body);
-  });
-  await once(server.listen(0, "127.0.0.1").unref(), "listening");
-  return `http://127.0.0.1:${server.address().port}/`;
 }
 
 /** @param {string} pageUrl @param {{ stack: string, url: string, count: number }} job @returns {Promise<Record<string, number | string>>} */

@@ -39,6 +39,8 @@ enum What {
     Mirror,
     /// Compare version history with Loro and Automerge, and measure its cost to the relay; needs Linux
     History,
+    /// Compare keystrokes and the first sync of 1,000 notes with and without encryption, in headless Chromium
+    Encryption,
 }
 
 /// Runs a benchmark and prints its tables. A complete run also updates `bench/RESULTS.md`.
@@ -51,6 +53,7 @@ pub(crate) fn run(workspace: &Workspace, args: &Args) -> Result<()> {
         What::Canvas => js::canvas(workspace),
         What::Mirror => js::mirror(workspace),
         What::History => js::history(workspace),
+        What::Encryption => js::encryption(workspace),
     }
 }
 

@@ -1,4 +1,4 @@
-//! `cargo xtask bench js`, `workspace`, `canvas`, `mirror` and `history`: build what they need and run `bench/js` in Node and in Chromium.
+//! `cargo xtask bench js`, `workspace`, `canvas`, `mirror`, `history` and `encryption`: build what they need and run `bench/js` in Node and in Chromium.
 
 use super::results;
 use crate::workspace::Workspace;
@@ -50,6 +50,13 @@ pub(super) fn first_sync(workspace: &Workspace) -> Result<()> {
     measure(workspace, node)
 }
 
+/// Measures the cost of end-to-end encryption, with a release build of the relay.
+pub(super) fn encryption(workspace: &Workspace) -> Result<()> {
+    let mut node = prepare(workspace, "bench/js/encryption.mjs")?;
+    build_relay(workspace, &mut node)?;
+    measure(workspace, node)
+}
+
 /// Measures boards of many shapes.
 pub(super) fn canvas(workspace: &Workspace) -> Result<()> {
     measure(workspace, prepare(workspace, "bench/js/canvas.mjs")?)
@@ -94,6 +101,7 @@ pub(crate) fn smoke(workspace: &Workspace) -> Result<()> {
             "--idle-seconds=1",
         ],
         &["bench/js/history.mjs", "--versions=10", "--keystrokes=20"],
+        &["bench/js/encryption.mjs", "--notes=10", "--keystrokes=20"],
         &["bench/js/from-yjs.mjs", "20"],
         &["bench/js/canvas.mjs", "--shapes=200", "--frames=20"],
     ] {
