@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use driftwood_crdt::codec::sealed::Sealed;
 use driftwood_crdt::{Delta, ReplicaId, VersionVector};
@@ -11,7 +12,7 @@ use proptest::prelude::*;
 use tempfile::TempDir;
 
 use crate::store_contract::{append, on_each, ON_DISK};
-use crate::support::{name, noise, Author};
+use crate::support::{name, noise, soon, Author, Program};
 
 const NAME: &str = "team.e2ee/plan";
 
@@ -203,6 +204,23 @@ fn verify_backup_restore_and_migrate_keep_a_sealed_log() {
             "{line}: {text}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_log_that_a_state_doubles_at_the_memory_limit_is_compacted() {
+    // With 64 MiB of memory, a document may have 12 MiB, and a plain log of over 18 MiB is set aside.
+    let states = [1, 2].map(|seq| [state(&[(1, seq)]), vec![0; 11_000_000]].concat());
+    let folder = TempDir::new().expect("temporary folder");
+    let data = folder.path().join("a");
+    add(&LogStore::open(&data).expect("a store"), &states);
+    let _relay = Program::start_with(&data, "127.0.0.1:0", &["--memory", "64MiB"]);
+    let compacted = format!("{} bytes in 1 documents", states[1].len());
+    soon("the checkpoint", async {
+        while !succeeds(folder.path(), "inspect --data a").contains(&compacted) {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    })
+    .await;
 }
 
 proptest! {
