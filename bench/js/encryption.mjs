@@ -25,7 +25,7 @@ const { values: options } = parseArgs({
   options: {
     notes: { type: "string", default: "1000" },
     // For each table of a first sync, the number of changes in which a note is written.
-    changes: { type: "string", default: "1,128" },
+    changes: { type: "string", default: "1,64" },
     keystrokes: { type: "string", default: "1000" },
     rounds: { type: "string", default: "3" },
     results: { type: "string" },
@@ -58,7 +58,7 @@ const optionsOf = ({ relay, prefix, key }) => ({ relay, storage: "memory", ...(k
 /** @param {Place} place @param {number} changes */
 async function writeNotes(place, changes) {
   const connection = optionsOf(place);
-  await forEachNote(count, 200, async (index) => {
+  await forEachNote(count, 64, async (index) => {
     const [doc, text] = [await open(place.prefix + index, connection), textOf(index)];
     const step = Math.ceil(text.length / changes);
     for (let at = 0; at < text.length; at += step) await doc.text("body").insert(at, text.slice(at, at + step)).saved("relay");
