@@ -4,6 +4,7 @@ import { existsSync, mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, type BrowserContext, type Page } from "@playwright/test";
 import type * as Driftwood from "driftwood-sync";
+import type * as Encryption from "driftwood-sync/encryption";
 import type * as Previews from "driftwood-sync/preview";
 import { relayProgram } from "../web-demo/e2e/support/paths";
 import { repository, test as base } from "./support/project";
@@ -165,3 +166,93 @@ for (const [first, second] of [["0.1.1", "today"], ["today", "0.1.1"], ["0.1.2",
     await otherDevice.context().close();
   });
 }
+
+const [SCOPE, KEY, SECRET] = ["private.e2ee/", `k1${"A".repeat(43)}`, "Zq7xSecretMarker"];
+const PRIVATE = `${SCOPE}note`;
+
+const openEncrypted = (tab: Page, relay: string[]): Promise<void> =>
+  tab.evaluate(async ([url, name, key, relay]) => {
+    // An insecure page has no `crypto.subtle`.
+    Object.defineProperty(crypto, "subtle", { value: undefined });
+    const { Vault } = (await import(url)) as typeof Encryption;
+    window.doc = await window.driftwood.open(name, { relay, vault: new Vault(name, [key]), journal: true });
+    window.doc.on("storage", ({ code }) => window.codes.push(code));
+  }, ["/today/encryption.js", PRIVATE, KEY, relay] as const);
+
+const prepend = (tab: Page, word: string, level: Driftwood.Level = "local"): Promise<void> =>
+  tab.evaluate(([word, level]) => window.doc.text("body").insert(0, `${word} `).saved(level), [word, level] as const);
+
+test("two tabs share an encrypted document across a reload, including an edit that only the stash holds", async ({ newTab, relay, browser }) => {
+  const tabs = [await newTab("today"), await newTab("today")] as const;
+  const frames: (string | Buffer)[] = [];
+  for (const tab of tabs) {
+    tab.on("websocket", (socket) => socket.on("framesent", ({ payload }) => frames.push(payload)));
+    await openEncrypted(tab, []);
+    await prepend(tab, SECRET);
+  }
+  for (const tab of tabs) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET]);
+  await tabs[1].reload();
+  await tabs[0].evaluate(() => {
+    IDBObjectStore.prototype.put = () => { throw new DOMException("full", "QuotaExceededError"); };
+    window.doc.text("body").insert(0, "stashed ");
+  });
+  await tabs[0].reload();
+  expect(await tabs[0].evaluate(() => Object.keys(localStorage).join())).toContain("driftwood-stash");
+
+  const otherDevice = await newTab("today", await browser.newContext());
+  for (const tab of [...tabs, otherDevice]) await openEncrypted(tab, [relay]);
+  for (const tab of [...tabs, otherDevice]) await expect.poll(() => words(tab)).toEqual([SECRET, SECRET, "stashed"]);
+  expect(frames.length).toBeGreaterThan(0);
+  expect(frames.filter((frame) => frame.includes(SECRET))).toEqual([]);
+  await otherDevice.context().close();
+});
+
+test("tabs that have an encrypted name open as plain exchange no content with the encrypted document", async ({ newTab, relay }) => {
+  const others = await Promise.all(VERSIONS.map((version) => newTab(version)));
+  const openPlain = (tab: Page): Promise<string> =>
+    tab.evaluate(async ([name, options]) => window.driftwood.open(name, options).then((doc) => {
+      (window.doc = doc).on("error", ({ code }) => window.codes.push(code));
+      return "opened";
+    }, ({ code }: Driftwood.DriftwoodError) => code), [PRIVATE, tab === others.at(-1) ? { plain: true } : {}] as const);
+  for (const tab of others) expect(await openPlain(tab)).toBe("opened");
+  const today = await newTab("today");
+  await openEncrypted(today, [relay]);
+  // Other tabs accept early changes only after a handshake, which the first edit starts.
+  const secrets = [SECRET, SECRET, SECRET];
+  for (const word of secrets) await prepend(today, word, "relay");
+  await today.evaluate(() => window.doc.discardUnsent());
+  await prepend(today, "last", "relay");
+  for (const tab of others.slice(0, -1)) for (const word of ["forged", "forged"]) await prepend(tab, word);
+  await expect.poll(() => others.at(-1)!.evaluate(() => window.codes)).toContain("KEY_MISSING");
+  expect(await words(today)).toEqual([...secrets, "last"]);
+  await today.reload();
+
+  for (const tab of others) {
+    expect(await words(tab)).not.toContain(SECRET);
+    await tab.reload();
+    expect(await openPlain(tab)).toBe(tab === others.at(-1) ? "KEY_MISSING" : "FORMAT_TOO_NEW");
+  }
+  await openEncrypted(today, []);
+  expect(await words(today)).toEqual([...secrets, "last"]);
+  await expect.poll(() => today.evaluate(() => window.codes)).toContain("STORE_CORRUPT");
+});
+
+test("an encrypted workspace waits neither for a released tab nor for one with a wrong key", async ({ newTab, relay, browser }) => {
+  const otherDevice = await newTab("today", await browser.newContext());
+  await openEncrypted(otherDevice, [relay]);
+  await prepend(otherDevice, SECRET, "relay");
+  await (await newTab("0.1.2")).evaluate(async ([scope, relay]) => void (window.notes = await window.driftwood.workspace(scope, { relay })), [SCOPE, relay] as const);
+  const wrongKey = KEY.replace("A", "B");
+  for (const key of [wrongKey, wrongKey, KEY]) {
+    const result = await (await newTab("today")).evaluate(async ([url, scope, name, key, relay]) => {
+      // Without locks that can be stolen, no timeout ends the wait for another tab.
+      const request = navigator.locks.request.bind(navigator.locks) as (...args: unknown[]) => Promise<never>;
+      navigator.locks.request = (...args: unknown[]) => ((args[1] as LockOptions).steal ? new Promise<never>(() => undefined) : request(...args));
+      const { Vault } = (await import(url)) as typeof Encryption;
+      const notes = await window.driftwood.workspace(scope, { relay, vault: new Vault(scope, [key]) });
+      return notes.synced().then(() => notes.read(name), ({ code }: Driftwood.DriftwoodError) => code);
+    }, ["/today/encryption.js", SCOPE, PRIVATE, key, relay] as const);
+    expect(result).toEqual(key === KEY ? { body: `${SECRET} ` } : "KEY_MISSING");
+  }
+  await otherDevice.context().close();
+});
