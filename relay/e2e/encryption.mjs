@@ -3,11 +3,12 @@ import assert from "node:assert/strict";
 import { randomBytes, randomInt, randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { setImmediate } from "node:timers/promises";
+import { crc32 } from "node:zlib";
 import { generateKey, reseal, Vault } from "../../wasm/dist/encryption.js";
 import { open, workspace } from "../../wasm/dist/index.node.js";
 import { deleteNote, expired, hasFile } from "./expiry.mjs";
-import { startBalancer, within } from "./postgres/support.mjs";
-import { FULL_SCALE, run, scratch, until } from "./support.mjs";
+import { prints, startBalancer, within } from "./postgres/support.mjs";
+import { FULL_SCALE, run, scratch, startRelay, until } from "./support.mjs";
 
 /** @typedef {import("./support.mjs").Test} Test */
 /** @typedef {import("./support.mjs").Relay} Relay */
@@ -34,7 +35,7 @@ export async function openOn(t, relay, options, name = NAME) {
 
 /** @param {Test} t @param {Relay} relay @param {Vault} vault */
 async function workspaceOn(t, relay, vault) {
-  const notes = await workspace(SCOPE, { relay: relay.url, namespace: randomUUID(), storage: "memory", vault });
+  const notes = await workspace(vault.scope, { relay: relay.url, namespace: randomUUID(), storage: "memory", vault });
   t.after(() => notes.close());
   await within("the workspace is synced", notes.synced());
   return notes;
@@ -157,6 +158,31 @@ export async function freesAFullQuota(t, relays) {
   refused.offline(false);
   await within("the refused edit is stored", refused.saved("relay"));
   logsNoFailure(relays);
+}
+
+/** A relay cannot check that a discard is empty, so it goes by the size. @param {Test} t @param {string[]} flags They select an empty store. */
+export async function countsALargeDiscard(t, flags) {
+  const [data, file, prefixes] = [scratch(), scratch(), ["large/", "small/"]];
+  const source = await startRelay(t, ["--data", data]);
+  for (const prefix of prefixes) {
+    const notes = await workspaceOn(t, source, new Vault(prefix + SCOPE, [generateKey()]));
+    const note = await notes.open(prefix + NAME);
+    await note.text("body").insert(0, "Milk").saved("relay");
+    await note.close();
+    await notes.delete(prefix + NAME, { discard: true });
+    await notes.synced();
+  }
+  await prints(["backup", file, "--data", data], /2 documents/);
+  // No client writes such a discard, so this lengthens the backup's first record. Its length and checksum follow the first line.
+  const backup = readFileSync(file);
+  const end = 27 + backup.readUInt32LE(19);
+  const body = Buffer.concat([backup.subarray(27, end), randomBytes(100_000)]);
+  backup.writeUInt32LE(body.length, 19);
+  backup.writeUInt32LE(crc32(body), 23);
+  await prints(["restore", scratch(Buffer.concat([backup.subarray(0, 27), body, backup.subarray(end)])), ...flags], /2 documents/);
+  const relay = await startRelay(t, [...flags, ...EXPIRE, ...prefixes.flatMap((prefix) => ["--quota", `${prefix}:documents=1`])]);
+  await until("the small discard leaves its quota", async () => (await relay.write("small/next", 1)).status === 200);
+  assert.match((await relay.write("large/next", 1)).text, /QUOTA_DOCUMENTS/);
 }
 
 /**

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { describe, it } from "node:test";
 import { reseal } from "../../wasm/dist/encryption.js";
 import {
-  EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, letters, listed, logsNoFailure, NAME, newVault, openOn, QUOTA, refusalOf, retiresAKey, SCOPE,
+  countsALargeDiscard, EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, letters, listed, logsNoFailure, NAME, newVault, openOn, QUOTA, refusalOf, retiresAKey, SCOPE,
   staysSmallWhileThreeUsersType, storesNoMarker,
 } from "./encryption.mjs";
 import { deleteNote, expired, hasFile } from "./expiry.mjs";
@@ -27,6 +27,7 @@ await describe("encrypted documents", { concurrency: 4 }, () => {
     await freesOnlyDiscardedFiles(t, FULL_SCALE ? await mesh(t, EXPIRE) : [await startRelay(t, EXPIRE)]);
   });
   void it("a discard frees a full quota", async (t) => freesAFullQuota(t, await mesh(t, QUOTA)));
+  void it("a discard that stays large still counts", (t) => countsALargeDiscard(t, ["--data", scratch()]));
 
   void it("neither the folder nor its backup holds content, and the backup restores", async (t) => {
     const [data, copy] = [scratch(), scratch()];

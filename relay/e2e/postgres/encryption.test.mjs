@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { Bucket } from "../bucket.mjs";
 import {
-  EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, NAME, newVault, openOn, QUOTA, retiresAKey, staysSmallWhileThreeUsersType, storesNoMarker,
+  countsALargeDiscard, EXPIRE, freesAFullQuota, freesOnlyDiscardedFiles, NAME, newVault, openOn, QUOTA, retiresAKey, staysSmallWhileThreeUsersType, storesNoMarker,
 } from "../encryption.mjs";
 import { run, until } from "../support.mjs";
 import { databaseUrl, prints, readyRelay, readyRelays, storeFlags, suite, within } from "./support.mjs";
@@ -53,4 +53,6 @@ await suite("encrypted documents across relays", 4, (test) => {
   test("a discard frees a full quota", async (t, server) => {
     await freesAFullQuota(t, await readyRelays(t, 2, [...(await server.createDatabase()).flags, ...QUOTA]));
   });
+
+  test("a discard that stays large still counts", async (t, server) => countsALargeDiscard(t, (await server.createDatabase()).flags));
 });
